@@ -13,17 +13,19 @@ from typing import Any
 from peer.pushing import ownership
 from peer.transfer.download.downloader import Cancelled
 from tracker_raft.client import Rollout, TrackerClient, Undone
+from tracker_raft.client.calls.steering import cluster_version
 from tracker_raft.client.undo import described, has_completed
 from tracker_raft.errors import Conflict, NotFound, OutcomeUnknown, P2PError, Unsupported
 from tracker_raft.protocol.commands import FileRecord, split_reference
 from tracker_raft.support.output.hints import quoted_command
-from tracker_raft.versions import OLDEST, ROLLOUTS_SINCE, SOFTWARE_SINCE
+from tracker_raft.versions import ROLLOUTS_SINCE, SOFTWARE_SINCE
 
 
 def check_cluster(client: TrackerClient) -> None:
-    """Raise :class:`Unsupported` if the cluster records no version to go back to."""
-    version = client.status().get("cluster_version", OLDEST)
-    if version < ROLLOUTS_SINCE:
+    """Raise :class:`Unsupported` if the cluster records no version to go back to. Only an operator
+    can know that beforehand; for others, the undo finds no good version."""
+    version = cluster_version(client)
+    if version is not None and version < ROLLOUTS_SINCE:
         raise Unsupported(
             f"the cluster is at version {version}, and --undo-on-failure needs {ROLLOUTS_SINCE}; "
             f"nothing was published. Upgrade all trackers to release "

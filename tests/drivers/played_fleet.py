@@ -19,6 +19,8 @@ from tracker_raft.protocol.copies import ready_mark
 class Fleet(TrackerClient):
     """A client of hosts a and b. ``before_write`` runs once, before the next write."""
 
+    is_operator = True
+
     def __init__(self, version=6):
         super().__init__(["127.0.0.1:1"], identity="none")
         self.driver, self.version, self.before_write = Driver(), version, None
@@ -28,6 +30,8 @@ class Fleet(TrackerClient):
 
     def call(self, operation, *, level=None, deadline_s=None):
         if isinstance(operation, commands.Status):
+            if not self.is_operator:
+                raise errors.Forbidden("status: needs role operator")
             body = {"cluster_version": self.version}
         elif type(operation) in commands.READS:
             body = self.driver.query(operation)

@@ -6,10 +6,11 @@ from typing import Any
 
 from tracker_raft.cli.common import emit_json
 from tracker_raft.client import Release, TrackerClient
+from tracker_raft.client.calls.steering import cluster_version
 from tracker_raft.client.history import why_failed
 from tracker_raft.errors import Unsupported
 from tracker_raft.support.output.printing import echo, print_table
-from tracker_raft.versions import OLDEST, RELEASES_SINCE, SOFTWARE_SINCE
+from tracker_raft.versions import RELEASES_SINCE, SOFTWARE_SINCE
 
 HEADS = "reference", "release", "version", "time", "by", "state", "notes"
 
@@ -23,7 +24,8 @@ def print_history(client: TrackerClient, name: str, as_json: bool) -> None:
     if as_json:
         emit_json([release_json(*row) for row in rows])
     elif not rows:
-        echo(f"{name} has had no release yet", err=True)
+        since = SOFTWARE_SINCE[RELEASES_SINCE]
+        echo(f"no release of {name} is recorded; trackers before {since} record none", err=True)
     else:
         cells = [_cells(*row) for row in rows]
         is_only = [*histories] == [name]
@@ -36,8 +38,8 @@ def release_json(reference: str, release: Release) -> dict[str, Any]:
 
 
 def _check_recorded(client: TrackerClient, name: str) -> None:
-    version = client.status().get("cluster_version", OLDEST)
-    if version < RELEASES_SINCE:
+    version = cluster_version(client)
+    if version is not None and version < RELEASES_SINCE:
         raise Unsupported(
             f"the cluster is at version {version}, and records releases only from version "
             f"{RELEASES_SINCE} on. Upgrade all trackers to release "

@@ -55,7 +55,7 @@ def check_meant(found: Rollout, version: int | None, *, unless_complete: bool) -
         )
 
 
-def no_way_back(found: Rollout, cluster_version: int) -> Conflict | Unsupported:
+def no_way_back(found: Rollout, cluster_version: int | None) -> Conflict | Unsupported:
     """The error for a rollout without a version to go back to."""
     name, tag = split_reference(found.name)
     if isinstance(tag, str):
@@ -64,7 +64,7 @@ def no_way_back(found: Rollout, cluster_version: int) -> Conflict | Unsupported:
         move = "push its files again"
     listing = quoted_command("ls", name, "--versions")
     cure = f"Nothing was done. Choose a version from {listing}, and {move}"
-    if cluster_version < ROLLOUTS_SINCE:
+    if cluster_version is not None and cluster_version < ROLLOUTS_SINCE:
         return Unsupported(
             f"the cluster is at version {cluster_version}, and records the last good version only "
             f"once all trackers run release {SOFTWARE_SINCE[ROLLOUTS_SINCE]} or later. {cure}"

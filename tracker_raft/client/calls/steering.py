@@ -12,7 +12,7 @@ from tracker_raft.client.references import Reference, reference_of
 from tracker_raft.client.results import PeerPage, Published, Rollout, Tagged, Undone
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.undo import check_meant, check_movable, is_good, no_way_back
-from tracker_raft.errors import Conflict, P2PError, UnknownOperation, Unsupported
+from tracker_raft.errors import Conflict, Forbidden, P2PError, UnknownOperation, Unsupported
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import FileRecord, split_reference
 from tracker_raft.protocol.fields import VERSION_MAX, check_int
@@ -122,8 +122,7 @@ class SteeringCalls(Shown, shows=""):
         found = self.rollout(name, deadline_s=deadline_s)
         check_meant(found, version, unless_complete=unless_complete)
         if not found.undo:
-            status = self.status(deadline_s=deadline_s)
-            raise no_way_back(found, status.get("cluster_version", OLDEST))
+            raise no_way_back(found, cluster_version(self, deadline_s))
         bare, tag = split_reference(name)
         before = 0 if found.file is None else found.file.version
         gives_up = found.release.number if unless_complete and found.release else 0
@@ -169,6 +168,14 @@ class SteeringCalls(Shown, shows=""):
             restore = quoted_command("push", "PATH", "--name", file.versioned)
             warnings.append(f"{file.versioned} has no copies of its own ({error}); run {restore}")
         return file, ". ".join(warnings)
+
+
+def cluster_version(client: SteeringCalls, deadline_s: Duration | None = None) -> int | None:
+    """Return the version of the cluster, or None if the caller's role may not read it."""
+    try:
+        return int(client.status(deadline_s=deadline_s).get("cluster_version", OLDEST))
+    except Forbidden:
+        return None
 
 
 @contextmanager

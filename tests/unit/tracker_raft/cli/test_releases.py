@@ -11,6 +11,7 @@ from played_fleet import run, start
 
 from peer.fetching.bad_releases import warn_of_bad_release
 from peer.progress import Fetched
+from peer.pushing.undoing import check_cluster
 from peer.transfer.download.downloader import DownloadOptions
 from peer.transfer.download.request import FetchRequest
 from tracker_raft import Conflict, errors
@@ -90,6 +91,17 @@ def test_a_wrong_request_names_the_cure(start, version, arguments, status, cure)
     halted(start, version=version)
     done = run("rollout", *arguments.split())
     assert done.exit_code == status and cure in done.stderr
+
+
+@pytest.mark.parametrize("version", [6, 7])
+def test_a_publisher_needs_no_right_to_read_the_status(start, version):
+    fleet = start(version)
+    fleet.is_operator = False
+    fleet.place("m@stable", ahead=True)
+    assert "no release of m@stable is recorded" in run("rollout", "m@stable", "--history").stderr
+    fleet.roll_out("1")
+    assert "no earlier good version" in run("rollout", "m@stable", "--undo").stderr
+    check_cluster(fleet)
 
 
 def test_a_fetch_warns_of_a_version_that_halted_or_was_undone(start, caplog):
