@@ -20,15 +20,10 @@ from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import Parsed, time_option
 from tracker_raft.client import Rollout, RolloutHost, TrackerClient
 from tracker_raft.client.calls.waiting import Waiter
-from tracker_raft.client.rollout_wait import (
-    RolloutFailed,
-    Wait,
-    needs_operator,
-    not_counted,
-    state_of,
-)
+from tracker_raft.client.rollout_wait import RolloutFailed, Wait
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.undo import check_movable, described
+from tracker_raft.client.verdict import Standing, Status, Tally, judge, standing_of
 from tracker_raft.errors import BadRequest, NotFound, P2PError
 from tracker_raft.protocol.commands import RolloutState, SkipHost
 from tracker_raft.protocol.fields import VERSION_MAX, brief
@@ -44,7 +39,10 @@ from tracker_raft.support.system.streams import as_text
 PRINTED = 100, 60
 """Columns and rows where the output is no terminal."""
 TROUBLE = RolloutState.FAILED, SwitchState.RETURNING, RolloutState.GONE
-MOVING = SwitchState.SWITCHING, RolloutState.FETCHING, SwitchState.QUEUED, RolloutState.WAITING
+MOVING = (
+    *(Standing.RESTARTING, SwitchState.SWITCHING),
+    *(RolloutState.FETCHING, SwitchState.QUEUED, RolloutState.WAITING),
+)
 ORDER: Sequence[str] = (*TROUBLE, *MOVING, RolloutState.HAS)
 """What needs attention comes first."""
 STYLES = {RolloutState.FAILED: "red", RolloutState.GONE: "yellow", RolloutState.HAS: "green"}
@@ -174,8 +172,8 @@ def rollout(
         echo_lines(line.text for line in frame(wait.found, *PRINTED))
     if waits:
         warn_of_uncounted(wait.found)
-    elif not as_json and (advice := needs_operator(wait.found)):
-        echo(advice, err=True)
+    elif not as_json and wait.verdict.cure:
+        echo(wait.verdict.text, err=True)
     if failure is not None:
         echo(f"error: {failure}", err=True)
         click.get_current_context().exit(EXIT_FAILED)
@@ -276,13 +274,22 @@ def interrupted(names: Sequence[str]) -> str:
 
 
 def warn_of_uncounted(found: Rollout) -> None:
-    for text in not_counted(found):
-        echo(f"warning: {repo_url(found.name)}: {text}", err=True)
+    hosts = Tally(found.hosts)
+    for why in (Standing.GONE, Standing.SKIPPED):
+        if names := hosts.names(why):
+            echo(f"warning: {repo_url(found.name)}: {why}, and not counted: {names}", err=True)
 
 
 def rollout_json(wait: Wait) -> dict[str, Any]:
-    obstacle = wait.obstacle or wait.found.obstacle
-    return {**asdict(wait.found), "complete": wait.is_complete, "obstacle": obstacle}
+    found, verdict = wait.found, judge(wait.found)
+    return {
+        **asdict(found),
+        "complete": wait.is_complete,
+        "obstacle": wait.obstacle or verdict.obstacle,
+        "status": verdict.status,
+        "cure": verdict.cure,
+        "waits_for": sorted(one.host for one in found.awaited if one.state is not RolloutState.HAS),
+    }
 
 
 def headline(found: Rollout) -> str:
@@ -311,8 +318,20 @@ def frame(found: Rollout, columns: int, rows: int) -> list[Line]:
     return [*head, *map(Line, lines, styles), *more]
 
 
+def state_of(host: RolloutHost) -> str:
+    """The state of a host, or the step of its switch, which says more."""
+    if standing_of(host) is Standing.RESTARTING:
+        return Standing.RESTARTING
+    if host.switch is None or host.state is RolloutState.GONE:
+        return host.state
+    is_failed = host.state is RolloutState.FAILED and host.switch is not SwitchState.RETURNING
+    return host.state if is_failed else host.switch
+
+
 def summary(found: Rollout) -> str:
     """``8 of 10 hosts have it, 1 fetching, 1 failed``."""
+    if found.is_past:
+        return "all hosts had it, and another release has begun since"
     counts = Counter(map(state_of, found.hosts))
     others = [f"{counts[state]} {state}" for state in (*MOVING, *TROUBLE) if counts[state]]
     if not found.hosts or (found.file is None and not found.is_bound):
@@ -321,8 +340,8 @@ def summary(found: Rollout) -> str:
     few = [f"copies without an agent: {found.unassigned}"] if found.unassigned else []
     skipped = sum(one.skipped for one in found.hosts)
     counted = ", ".join([have, *others, *few]) + (f" ({skipped} skipped)" if skipped else "")
-    if found.halted or found.blocked:
-        return f"{counted}; {'halted' if found.halted else 'blocked'}"
+    if (status := judge(found).status) in (Status.HALTED, Status.BLOCKED):
+        return f"{counted}; {status}"
     return f"{counted}; {found.at_once} at a time" if found.at_once else counted
 
 
@@ -333,6 +352,7 @@ def _row(one: RolloutHost) -> dict[str, str]:
         "" if one.switching_s is None else f"for {duration(one.switching_s)}",
         one.message,
         "retries by itself" if one.retries else "",
+        "the release waits for it" if standing_of(one) is Standing.RESTARTING else "",
     ]
     return {
         "state": state_of(one),
@@ -346,4 +366,5 @@ def _row(one: RolloutHost) -> dict[str, str]:
 def _runs(one: RolloutHost) -> str:
     if one.down:
         return f"down (was v{one.runs})" if one.runs else "down"
-    return f"v{one.runs}" if one.runs else "-"
+    behind = f" ({one.behind} behind)" if one.behind else ""
+    return f"v{one.runs}{behind}" if one.runs else "-"

@@ -73,6 +73,7 @@ if TYPE_CHECKING:
     from tracker_raft.client.results import Undone as Undone
     from tracker_raft.client.results import UserState as UserState
     from tracker_raft.client.rollout_wait import RolloutFailed as RolloutFailed
+    from tracker_raft.client.rollout_wait import WaitFailure as WaitFailure
     from tracker_raft.client.tracker_client import TrackerClient as TrackerClient
     from tracker_raft.client.transport.call import Reply as Reply
 else:
@@ -89,7 +90,7 @@ else:
             "PartClaim PeerPage Placement Published Quota QuotaUse Release RequestedRole "
             "RetentionPolicy Rollout RolloutHost Switches SwitchFailure Tagged Turn Undone "
             "UserState",
-            "rollout_wait": "RolloutFailed",
+            "rollout_wait": "RolloutFailed WaitFailure",
             "tracker_client": "TrackerClient",
             "calls.watch": "Watch",
         },

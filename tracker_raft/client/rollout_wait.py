@@ -14,11 +14,11 @@ from collections.abc import Iterable
 from enum import StrEnum
 
 from tracker_raft.client.old_failures import ADMITTED_S, OldFailures
-from tracker_raft.client.results import Release, Rollout, RolloutHost
-from tracker_raft.client.verdict import Standing, Status, Tally, judge
+from tracker_raft.client.results import Release, Rollout
+from tracker_raft.client.verdict import Status, Tally, judge
 from tracker_raft.client.verdict.rules import unfinished
 from tracker_raft.errors import P2PError
-from tracker_raft.protocol.commands import FileRecord, RolloutState, SwitchState
+from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.placed_repos import repo_url
 from tracker_raft.protocol.releases import ReleaseState
 from tracker_raft.support.output.escape import shown
@@ -134,24 +134,3 @@ class Wait:
             reason = WaitFailure.TIMEOUT
             why = f"{late}{hosts}. The rollout goes on; to wait again, run {again}"
         return RolloutFailed(shown(f"{name}: {why}"), self.found, reason)
-
-
-def state_of(host: RolloutHost) -> str:
-    """Its state, or the step of its switch, which says more."""
-    if host.switch is None or host.state is RolloutState.GONE:
-        return host.state
-    is_failed = host.state is RolloutState.FAILED and host.switch is not SwitchState.RETURNING
-    return host.state if is_failed else host.switch
-
-
-def needs_operator(found: Rollout) -> str:
-    """The text of the verdict if it has a cure, unescaped; else empty."""
-    verdict = judge(found)
-    return verdict.text if verdict.cure else ""
-
-
-def not_counted(found: Rollout) -> list[str]:
-    """A line for the hosts that are gone, and one for those that are skipped."""
-    hosts = Tally(found.hosts)
-    absent = (why for why in (Standing.GONE, Standing.SKIPPED) if hosts.count(why))
-    return [f"{why}, and not counted: {hosts.names(why)}" for why in absent]

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from tracker_raft.cli.rollout import frame, summary
+from tracker_raft.cli.rollout import frame, rollout_json, summary
 from tracker_raft.client import Rollout, RolloutHost, SwitchFailure
 from tracker_raft.client.old_failures import RETRIED_S
 from tracker_raft.client.rollout_wait import Wait
@@ -148,3 +148,17 @@ def test_turns_and_a_halt_are_shown() -> None:
         "a     queued     100 %  -     -",
     ]
     assert summary(replace(found, halted=None)).endswith("; 2 at a time")
+
+
+def test_it_shows_who_is_behind_and_who_is_awaited() -> None:
+    hosts = (
+        RolloutHost("p", "a", GONE, runs=6, behind=1, server=True, restarting=True),
+        RolloutHost("q", "b", FETCHING, 40, runs=4, behind=3),
+        RolloutHost("r", "c", GONE),
+    )
+    found = Rollout("m", FILE, hosts)
+    head, _, _, a, b = (line.text for line in frame(found, 100, 9))
+    assert head.endswith("1 restarting, 1 fetching, 1 gone")
+    assert "restarting" in a and "the release waits for it" in a and "v4 (3 behind)" in b
+    document = rollout_json(Wait(found, 0))
+    assert (document["status"], document["waits_for"]) == ("running", ["a", "b"])
