@@ -1,12 +1,21 @@
-"""Logs with turns at cluster version 5, as release 0.4.0 (commit 00919029) applied them.
+"""Logs with turns at cluster versions 5 and 6, as releases 0.4.0 (commit 00919029) and 0.5.0
+(commit 0d155c02) applied them.
 
-The hashes are this file's output, run as a script on the code of that commit with ``tests/drivers``
-on the path. A change to the draws of ``rollout_logs`` at version 5 needs such a run again.
+The hashes are this file's output, run as a script on the code of such a commit with
+``tests/drivers`` on the path and the version as its argument. A change to the draws of
+``rollout_logs`` at these versions needs such a run again.
 """
+
+import sys
 
 import pytest
 from rollout_logs import RolloutLog
 
+GOLDEN_6 = {
+    0: "4a53728222211840658fb9460d04861f",
+    1: "7b4d7c490212a309f28114ff0e410416",
+    2: "0427ce44993ba21e120d66c5bb927ccd",
+}
 GOLDEN = {
     0: "d3a2337449aa00b87a52e95482db7e51",
     1: "e09537d653a6d627d504e6360181623e",
@@ -14,9 +23,9 @@ GOLDEN = {
 }
 
 
-def replay(seed):
+def replay(seed, version=5):
     """A hash of all replies, reads and state hashes, and of some snapshots."""
-    log = RolloutLog(seed, 5)
+    log = RolloutLog(seed, version)
     for _ in range(10):
         for _ in range(40):
             log.step()
@@ -29,6 +38,11 @@ def test_a_log_with_turns_gives_what_it_gave(seed):
     assert replay(seed) == GOLDEN[seed]
 
 
+@pytest.mark.parametrize("seed", GOLDEN_6)
+def test_a_log_with_rollouts_gives_what_it_gave(seed):
+    assert replay(seed, 6) == GOLDEN_6[seed]
+
+
 if __name__ == "__main__":
     for seed in range(3):
-        print(f'    {seed}: "{replay(seed)}",')
+        print(f'    {seed}: "{replay(seed, int(sys.argv[1]))}",')

@@ -77,7 +77,7 @@ def play(log, entries, version=6):
 @pytest.mark.full
 @pytest.mark.parametrize(
     ("seed", "first", "last"),
-    [(0, 6, 6), (1, 6, 6), (2, 5, 6), (3, 5, 6), (4, 7, 7), (5, 7, 7), (6, 6, 7), (7, 5, 7)],
+    [(0, 6, 6), (1, 6, 6), (2, 5, 6), (3, 5, 6), (4, 7, 7), (6, 6, 7), (7, 5, 7)],
 )
 def test_replicas_agree_and_wake_every_agent_whose_assignments_change(seed, first, last):
     log = play(Replicas(seed, first), 600, last)

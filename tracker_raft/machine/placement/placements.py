@@ -511,7 +511,7 @@ class PlacementTable(TimedPart):
         reply = {"assignments": found, "kept": kept, "run": holder.run}
         if held:
             reply["held"] = held
-        if self.rollouts.current.keeps_releases:
+        if found and self.rollouts.current.keeps_releases:
             reply["releases"] = True
         return {"revision": _revision(reply), **reply, "copies": holder.revision}
 

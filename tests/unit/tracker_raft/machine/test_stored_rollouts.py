@@ -212,6 +212,8 @@ def forge(hosts, kind, field, odd):
     kept = rows._hosts if kind == "rollout_host" else rows._good
     key, row = kept.peekitem(0)
     kept[key] = forged = row._replace(**{field: odd})
+    if kind == "rollout_host":
+        row, forged = row.stored(), forged.stored()
     hosts.machine._digest.remove(kind, *row)
     hosts.machine._digest.add(kind, *forged)
     return hosts.machine.snapshot()

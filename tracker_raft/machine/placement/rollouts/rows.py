@@ -24,7 +24,7 @@ _STATES: Final = IDLE, QUEUED, SWITCHING, RETURNING, FAILED, PARKED
 RESTORED_MS: Final = 1
 """A time in a row from a backup. The first entry replaces it, so that hosts can come back."""
 
-_FIELDS_6: Final = 21
+_FIELDS_6: Final = 23
 """The number of fields of a host's row at cluster version 6."""
 
 Version = tuple[int, bytes]
