@@ -26,6 +26,7 @@ Modules, in reading order
 
 The other operations are grouped by subject. Read them when you need them:
 
+* Releases: :mod:`.releases` lists what has become of the versions of a placed reference.
 * Names: :mod:`.batches` publishes many at once, :mod:`.retention` tags and expires versions,
   :mod:`.origins` binds a name to a URL, and :mod:`.staging` has the steps of a push.
 * Hosts: :mod:`.swarm` says which peer serves what, :mod:`.agents` which hosts exist,

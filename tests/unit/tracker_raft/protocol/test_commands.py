@@ -233,6 +233,7 @@ EXAMPLES: list[Operation] = [
     commands.SkipHost("models/a@stable", "worker-1"),
     commands.Preheat("models/a@v2", "gpu=h200", 2, 5_000),
     commands.ReadSwitches("models/a", 5),
+    commands.ReadReleases("models/a", "models/", "models/a@rc", 5),
     commands.ReleaseCopies("p1", (CONTENT,)),
     commands.CheckPush("models/a", CONTENT, 5, ("stable",), 3, "zone=a", True, True, 9),
     commands.Stage("models/a", CONTENT, 7, 5, tags=("stable",), apart="p1", lease_ms=2_000),
