@@ -258,6 +258,25 @@ def test_the_third_interruption_halts_the_rollout(by_restart):
     assert hosts.rollout()["halted"]["message"] == INTERRUPTED
 
 
+def test_a_host_that_has_missed_its_grant_does_not_begin_after_a_halt():
+    hosts = Hosts(at_once=2)
+    hosts.tag(2)
+    assert hosts.granted("ab") == "ab"
+    assert hosts.fail("a")["halted"]
+    assert not hosts.asks("b")
+
+
+def test_the_third_restart_during_a_return_ends_the_turn():
+    hosts = Hosts()
+    hosts.tag(2)
+    assert hosts.asks("a")
+    hosts.say("a", "returning", message="no such layer", down=True)
+    for _ in range(3):
+        assert hosts.row("a")["switch"] == "returning"
+        hosts.restart("a")
+    assert (hosts.row("a")["switch"], hosts.row("a")["down"]) == ("failed", True)
+
+
 # -- sick hosts -----------------------------------------------------------------------------------
 
 
