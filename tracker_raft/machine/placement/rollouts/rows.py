@@ -32,7 +32,26 @@ Version = tuple[int, bytes]
 
 
 class HostRow(NamedTuple):
-    """A row of ``rollout_hosts``: one agent in the rollouts of one reference."""
+    """A row of ``rollout_hosts``: one agent in the rollouts of one reference.
+
+    A stored row keeps these invariants, which ``tests/model`` checks in every state:
+
+    * ``IDLE``: The host waits for nothing. ``order``, ``run``, ``since_ms`` and ``due_ms`` are 0.
+      A plain row also has no ``interruptions`` or ``retries``. In every other state, ``version``
+      and ``content`` are set.
+    * ``QUEUED``: It waits for a turn. Only this state has an ``order``. ``run``, ``since_ms`` and
+      ``due_ms`` are 0, and the host is not leaving.
+    * ``SWITCHING``: It has a turn since ``since_ms``, and is not leaving. Only a turn has a
+      ``run``.
+    * ``RETURNING``: It keeps its turn after a failure, with the invariants of ``SWITCHING``. Only
+      this state can be cleared.
+    * ``FAILED``: Its turn is over, so ``run`` and ``since_ms`` are 0. It runs another version than
+      ``version``, or is down. It is the only state without a turn that can have a ``due_ms``.
+    * ``PARKED``: It never gets a turn. ``order``, ``run``, ``since_ms`` and ``due_ms`` are 0.
+
+    In any state, a host that is leaving runs a version and is not down, and only a host that is
+    down has a ``key``.
+    """
 
     name: str
     peer: str
