@@ -223,6 +223,8 @@ class RolloutChecks(Checks):
             return False
         if not seen.runs and self._good:  # it has never served, or the operator has stopped it
             return False
+        if not seen.runs and not self._is_calm(host, seen.began_s):  # its failure ends with it
+            return False
         if seen.may_lose_link and not (self._is_member(host) and seen.link):  # it has left
             return False
         if not is_back:

@@ -10,6 +10,8 @@ from rollout_driver import BARE, LONG_MS, NAME, Hosts
 from test_audit import ANN, BOB, Audited
 
 from tracker_raft.config import MachineLimits, WireLimits
+from tracker_raft.errors import Damaged
+from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.placement.copies.conditions import AWAY_MS
 from tracker_raft.machine.placement.rollouts.replies import HISTORIES_MAX
 from tracker_raft.protocol import commands as ops
@@ -133,6 +135,20 @@ def test_the_history_is_in_snapshots_and_backups(reopen):
     reopen(fleet)
     fleet.wait()
     assert (fleet.releases(), fleet.good(), fleet.halted_at()) == (before, 1, "a")
+
+
+@pytest.mark.parametrize(
+    "odd", [{"state": "resting"}, {"name": "team/a"}, {"by": "a\nb"}, {"floor": -1}, {"is_back": 1}]
+)
+def test_a_snapshot_with_a_forged_release_is_refused(odd):
+    machine = Fleet().machine
+    kept = machine.placements.rollouts.current.stored._releases
+    key, row = kept.peekitem(0)
+    kept[key] = forged = row._replace(**odd)
+    machine._digest.remove("release", *row)
+    machine._digest.add("release", *forged)
+    with pytest.raises(Damaged):
+        TrackerMachine.restore(machine.snapshot())
 
 
 def test_the_rise_to_version_7_keeps_the_good_versions_and_the_halt():
