@@ -15,10 +15,12 @@ from peer.tasks import Cancel, interrupted_by
 from peer.transfer.download.downloader import Cancelled
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.calls.watch import changes_from
+from tracker_raft.client.history import latest_releases
 from tracker_raft.client.transport.deadline import Deadline
-from tracker_raft.errors import Compacted, NotFound, P2PError
+from tracker_raft.errors import Compacted, NotFound, P2PError, UnknownOperation, Unsupported
 from tracker_raft.protocol.changes import Change, Place
 from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.releases import ReleaseState
 from tracker_raft.support.system import real_time as time
 
 LOOK_S: Final = 1.0
@@ -146,7 +148,7 @@ class CancelWhenSuperseded(Cancel):
 
     def _judge(self, record: FileRecord, present: FileRecord, deadline: Deadline) -> None:
         """Find out whether ``record`` was taken back, also if a later release has followed."""
-        if goes_back(record, present, ()):
+        if goes_back(record, present, ()) or self._has_halted(record, deadline):
             self._is_taken_back = True
             return
         if self._earlier is None:
@@ -156,6 +158,14 @@ class CancelWhenSuperseded(Cancel):
                 self._name, record, page, self._earlier, so_far=self._was_taken_back
             )
         self._is_taken_back = self._was_taken_back or goes_back(record, present, self._earlier)
+
+    def _has_halted(self, record: FileRecord, deadline: Deadline) -> bool:
+        """Whether the followed name is placed, and a switch to ``record`` has halted there."""
+        with suppress(UnknownOperation, Unsupported):  # the cluster keeps no releases yet
+            histories = self._client.releases(record.name, deadline_s=deadline.rest())
+            release = latest_releases(histories, record.version).get(self._name)
+            return release is not None and release.state is ReleaseState.HALTED
+        return False
 
     def _kept_before(self, record: FileRecord, deadline: Deadline) -> list[bytes]:
         with suppress(NotFound):

@@ -12,6 +12,8 @@ from peer.files import failpoints
 from peer.support.agent_socket import events
 from peer.tasks import Cancel
 from tracker_raft import Cluster, ContentId, FileRecord, TrackerClient, Unavailable
+from tracker_raft.client import Release
+from tracker_raft.protocol.releases import ReleaseState
 
 
 def record(version):
@@ -23,6 +25,7 @@ class Follower:
 
     def __init__(self):
         self.version, self.now_s, self.pace = 1, 0.0, Pace()
+        self.history = ()
 
     def lookup(self, name, **options):
         if self.version is None:
@@ -31,6 +34,9 @@ class Follower:
 
     def versions(self, name, **options):
         return []
+
+    def releases(self, name, **options):
+        return {"n": self.history}
 
     def begin(self, cancel=None):
         options = {"clock": lambda: self.now_s, "pace": self.pace, "history": History(self, "n")}
@@ -90,6 +96,17 @@ def test_a_rollback_ends_a_fetch_at_once_and_so_does_a_correction_after_catching
         follower.version, follower.now_s = then, follower.now_s + LOOK_S
         fetch(Progress(5, 9, 1, 5.0))
         assert fetch.is_set()
+
+
+def test_a_follower_that_lags_gives_up_a_version_that_has_halted():
+    follower = Follower()
+    follower.train(9, fetch_s=9)
+    fetch, own = follower.begin(), follower.version
+    for state in (ReleaseState.SUPERSEDED, ReleaseState.HALTED):
+        follower.history = (Release(number=own, version=own, state=state),)
+        follower.version, follower.now_s = own + 1, follower.now_s + LOOK_S
+        fetch(Progress(5, 9, 1, 5.0))
+        assert fetch.is_set() == (state is ReleaseState.HALTED)
 
 
 def test_the_end_of_a_follower_ends_its_fetch():
