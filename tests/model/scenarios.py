@@ -51,4 +51,4 @@ DEEPER: Final = {
     "replaced-of-three": Scenario((CRASHING,), Budget(replacements=1)),
     "undos-in-a-release": Scenario((GOOD,), Budget(undos=2), history=2),
 }
-"""Each of these takes up to a few minutes."""
+"""These are too large for CI, and are explored by hand."""
