@@ -134,6 +134,9 @@ class FakeClient:
     def placements(self, prefix: str = "") -> Iterator[Any]:
         return iter(())
 
+    def all_releases(self, prefix: str = "", **options: Any) -> dict[str, Any]:
+        return {}  # nothing is placed
+
     def missing_copies(self, prefix: str = "") -> Iterator[Any]:
         return iter(())
 

@@ -40,7 +40,7 @@ class Switcher:
 
     def draw_read(self) -> Operation | None:
         """None: the next read is not about a rollout."""
-        reads = commands.ReadSwitches(), commands.ReadRollout(self._name)
+        reads = commands.ReadSwitches(), commands.ReadRollout(self._name), commands.ReadReleases()
         return self._random.choice(reads) if self._happens(READ_SHARE) else None
 
     def _happens(self, share: float) -> bool:
