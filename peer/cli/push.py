@@ -34,6 +34,7 @@ from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.commands import check_tag
 from tracker_raft.protocol.meta import Metadata
 from tracker_raft.protocol.placements import RolloutState
+from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.printing import echo, echo_lines
 from tracker_raft.support.output.units import size
 from tracker_raft.support.system.stopping import stopped_by_signals
@@ -196,6 +197,11 @@ def _wait(job: Push, pushed: Pushed, as_json: bool, *, undoes: bool) -> None:
         raise
     except KeyboardInterrupt:
         echo(interrupted(job.moved), err=True)
+        if undoes and not undone:
+            for name in job.moved:
+                undo = "rollout", name, "--undo", "--version", str(pushed.record.version)
+                advice = f"If it halts, run {quoted_command(*undo)}"
+                echo(f"{name} will not be undone automatically. {advice}", err=True)
         raise
     finally:
         if as_json:

@@ -50,6 +50,7 @@ def _check_recorded(client: TrackerClient, name: str) -> None:
 
 def _cells(reference: str, one: Release) -> tuple[str, ...]:
     time = "" if one.released_at is None else f"{one.released_at:%Y-%m-%dT%H:%M:%SZ}"
-    notes = "; ".join(filter(None, ["rollback" * one.back, why_failed(one)]))
+    facts = "rollback" * one.back, "had completed" * one.was_complete, why_failed(one)
+    notes = "; ".join(filter(None, facts))
     state = one.state.replace("_", " ")
     return reference, str(one.number), f"v{one.version}", time, one.by, state, notes

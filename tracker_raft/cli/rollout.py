@@ -69,8 +69,8 @@ def _version_of(text: object) -> int:
 
     '--undo' moves the tag to the last good version, and waits. If the tag names that version
     already, it goes to the good version before it. For a name without a tag, it publishes the files
-    of the good version again. With '--version N' it does nothing unless NAME still names vN, so it
-    is safe to repeat. Scripts use 'push --wait --undo-on-failure'.
+    of the good version again. With '--version N' it fails unless NAME still names vN, so a repeat
+    never goes back twice. Scripts use 'push --wait --undo-on-failure'.
 
     '--history' lists the latest releases: their version, time, user and state, and why they failed.
     For a name without a tag, it covers all placed references of that name.

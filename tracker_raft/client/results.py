@@ -168,6 +168,8 @@ class Release(AsJson):
     """The host on which it failed first; empty: it has not failed."""
     message: str = ""
     """Why it failed there."""
+    was_complete: bool = False
+    """It had completed before it was undone."""
 
     def __repr__(self) -> str:
         return f"<Release {self.number} of v{self.version}: {self.state.value}>"

@@ -44,9 +44,9 @@ class ReadReleases(Operation):
     """Lists the placed references with their releases, by name.
 
     Reply: ``{"references": [{"name", "releases": [{"number", "version", "state", "time_ms", "by",
-    "back", "proven", "host", "message"}...]}...], "more": bool}``, the newest release first and
-    without the keys that are false or empty. A page may have fewer references than ``limit``. The
-    list is empty before cluster version 7.
+    "back", "proven", "was_complete", "host", "message"}...]}...], "more": bool}``, the newest
+    release first and without the keys that are false or empty. A page may have fewer references
+    than ``limit``. The list is empty before cluster version 7.
     """
 
     name: str = ""

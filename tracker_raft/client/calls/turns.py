@@ -176,6 +176,7 @@ def release_of(row: dict[str, Any]) -> Release:
         str(row.get("by", "")),
         back=row.get("back") is True,
         proven=row.get("proven") is True,
+        was_complete=row.get("was_complete") is True,
         host=str(row.get("host", "")),
         message=str(row.get("message", "")),
     )

@@ -281,6 +281,7 @@ def test_a_finished_return_to_an_old_version_undoes_all_later_ones():
     for version in (2, 3, 1):
         fleet.release(version)
     assert [state for _, state in fleet.history()] == ["complete", "undone", "undone", "complete"]
+    assert ["was_complete" in one for one in fleet.releases()] == [False, True, True, False]
 
 
 @pytest.mark.parametrize("placement", [{"at_once": 1}, {"on": ""}])
@@ -321,6 +322,12 @@ def test_a_halt_outlasts_its_machine_and_the_next_release_completes(end):
     fleet.tag(3)
     fleet.switch(*(peer for peer in fleet.placed() if peer != "a"))
     assert fleet.good() == 3
+
+
+def test_a_crashed_server_that_was_replaced_is_not_shown_as_running():
+    fleet = crashed()
+    reinstalled(fleet)
+    assert fleet.row("a").keys().isdisjoint({"runs", "behind"})
 
 
 def test_a_second_agent_on_a_host_does_not_end_the_failure_of_the_first():

@@ -30,7 +30,8 @@ class Machines:
         if agent is not None and not agent.gone:
             row = self.excused_if_drained(rollout, row)
         elif self._has_ended(row):
-            row = _without_failure(rollout, row)._replace(has_command=False)
+            runs = 0 if row.is_down else row.runs
+            row = _without_failure(rollout, row)._replace(runs=runs, has_command=False)
         elif not row.runs or not rollout.is_limited:
             row = _without_failure(rollout, row)
         if agent is None or not self._members.may_select(row.name, agent):

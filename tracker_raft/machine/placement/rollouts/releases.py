@@ -63,6 +63,8 @@ class ReleaseRow(NamedTuple):
     """It only waits for servers whose agents may restart until then."""
     lacks_proof: bool = False
     """It only waits for a server, and none is live or restarting."""
+    was_complete: bool = False
+    """It had completed before it was undone."""
 
     @property
     def is_given_up(self) -> bool:
@@ -72,6 +74,7 @@ class ReleaseRow(NamedTuple):
         """Return the row as the reply to ``releases`` has it."""
         more = {"time_ms": self.time_ms, "by": self.by, "back": self.is_back}
         more |= {"proven": self.is_proven, "host": self.host, "message": self.message}
+        more["was_complete"] = self.was_complete
         always = {"number": self.number, "version": self.version, "state": self.state}
         return always | {key: value for key, value in more.items() if value}
 
@@ -174,7 +177,9 @@ def _undone_since(history: History, back: ReleaseRow) -> History:
     goals = (one.number for one in ways_back(history) if one.likeness == back.likeness)
     goal = next(goals, back.number)
     return tuple(
-        one._replace(state=UNDONE) if one.number > goal and one.state == COMPLETE else one
+        one._replace(state=UNDONE, was_complete=True)
+        if one.number > goal and one.state == COMPLETE
+        else one
         for one in history
     )
 
