@@ -199,8 +199,8 @@ def _wait(job: Push, pushed: Pushed, as_json: bool, *, undoes: bool) -> None:
         echo(interrupted(job.moved), err=True)
         if undoes and not undone:
             for name in job.moved:
-                undo = "rollout", name, "--undo", "--version", str(pushed.record.version)
-                advice = f"If it halts, run {quoted_command(*undo)}"
+                words = "rollout", name, "--undo", "--version", str(pushed.record.version)
+                advice = f"If it halts, run {quoted_command(*words)}"
                 echo(f"{name} will not be undone automatically. {advice}", err=True)
         raise
     finally:
