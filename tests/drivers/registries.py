@@ -323,7 +323,7 @@ class Handler(BaseHTTPRequestHandler):
         elif not registry.answer_first(self, request):
             getattr(self, f"_{request.site}")(registry, request)
 
-    do_HEAD = do_POST = do_PUT = do_PATCH = do_DELETE = do_GET  # noqa: N815
+    do_HEAD = do_POST = do_PUT = do_PATCH = do_DELETE = do_GET
 
     def reply(
         self, status: int, headers: Mapping[str, object] | None = None, body: bytes = b""
@@ -356,7 +356,8 @@ class Handler(BaseHTTPRequestHandler):
         elif "authorization" in request.headers:
             user = _user_of(request)
         if user is None:
-            return self.refuse(401, "UNAUTHORIZED")
+            self.refuse(401, "UNAUTHORIZED")
+            return
         scopes = " ".join(request.query.get("scope", ()))
         token = registry.token(user, *re.findall(r"repository:(\S+):\S*pull", scopes))
         self._json(200, {"token": token, "access_token": token, "expires_in": registry.expires_in})
@@ -364,7 +365,8 @@ class Handler(BaseHTTPRequestHandler):
     def _storage(self, registry: Registry, request: Request) -> None:
         blob = registry.signed.get(request.query.get("signature", [""])[0])
         if blob is None or request.method != "GET" or "authorization" in request.headers:
-            return self.reply(403)
+            self.reply(403)
+            return
         self._blob(registry, *blob)
 
     def _registry(self, registry: Registry, request: Request) -> None:
@@ -398,7 +400,8 @@ class Handler(BaseHTTPRequestHandler):
         accepted = ",".join(self.headers.get_all("Accept", ()))
         # Like docker-registry, it hides a manifest whose type the client has not named.
         if image is None or image.media_type not in accepted:
-            return self.refuse(404, "MANIFEST_UNKNOWN")
+            self.refuse(404, "MANIFEST_UNKNOWN")
+            return
         if self.command == "GET":
             with registry.lock:
                 registry.sent[image.digest] += len(image.manifest)
@@ -427,7 +430,8 @@ class Handler(BaseHTTPRequestHandler):
         if registry.ranges and wanted:
             start, end, status = int(wanted[1]), min(int(wanted[2] or end) + 1, end), 206
             if start >= end:
-                return self.reply(416, {"Content-Range": f"bytes */{len(data)}"})
+                self.reply(416, {"Content-Range": f"bytes */{len(data)}"})
+                return
             headers["Content-Range"] = f"bytes {start}-{end - 1}/{len(data)}"
         self.reply(status, {**headers, "Content-Length": end - start})
         if self.command == "GET":
