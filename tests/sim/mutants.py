@@ -68,7 +68,11 @@ MUTANTS: dict[str, Mutant] = {
         members.second_change, Rule.TWO_OPEN_CHANGES, members=True, seed=17
     ),
     "members change at the commit only (S14)": Mutant(
-        members.old_members_decide, Rule.COMMITTED_BY_FEW, members=True, seed=4
+        members.old_members_decide,
+        Rule.COMMITTED_BY_FEW,
+        also=(Rule.NO_PROGRESS, Rule.LEADS_WITHOUT_VOTE),
+        members=True,
+        seed=9,
     ),
     "a snapshot without its members (S14)": Mutant(
         members.snapshot_without_members, Rule.OTHER_MEMBERS, members=True, seed=117

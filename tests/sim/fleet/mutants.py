@@ -149,8 +149,8 @@ def any_other_run_is_a_clone(real, heartbeat, run):
     return real(heartbeat, 2**62 if 0 < run < heartbeat._run else run)
 
 
-def forgets_damage(real, space, known):
-    return dataclasses.replace(real(space, known), damaged=False)
+def forgets_damage(real, *arguments):
+    return dataclasses.replace(real(*arguments), damaged=False)
 
 
 def only_lacking_hosts_fail(real, choice, demand, peer):
