@@ -80,6 +80,9 @@ META_SINCE: Final = 7
 RELEASES_SINCE: Final = 7
 """From this version on the trackers record releases, and only servers prove a version."""
 
+IMAGES_SINCE: Final = 7
+"""From this version on images can be placed, and a join line can be a reader of a namespace."""
+
 MEMBERS: Final = "members"
 """An entry with the cluster's configuration (:mod:`tracker_raft.raft.membership.configuration`),
 which is not an operation."""

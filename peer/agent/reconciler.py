@@ -57,7 +57,7 @@ from peer.transfer.download.downloader import NoSource
 from tracker_raft.errors import LocalError, NotFound, P2PError
 from tracker_raft.protocol.commands import AgentReport, FileRecord
 from tracker_raft.protocol.failure_phrases import NO_PEER
-from tracker_raft.protocol.placed_repos import mark_of
+from tracker_raft.protocol.placed_repos import mark_of, no_mirror_for
 from tracker_raft.support.structs import dataclass
 
 LOOK_S: Final = 2.0
@@ -66,7 +66,6 @@ PROGRESS_S: Final = 1.0
 """The loop reads the progress of running tasks at this interval."""
 SOURCELESS_S: Final = 10.0
 """A lagging host gives up a superseded version whose fetch has had no peer for this long."""
-NO_MIRROR: Final = "this agent has no mirror; start it with --hf"
 NO_SOURCE: Final = f"{NO_PEER} serves this version; the agent fetches others first and retries"
 
 _log = logging.getLogger(__name__)
@@ -408,7 +407,7 @@ class Reconciler:
                 reports += origins.reports()
                 complete += origins.complete()
         if assigned is not None and parts.repos is None:
-            reports += (failure_report(mark_of(name), NO_MIRROR) for name in assigned.repos)
+            reports += (failure_report(mark_of(one), no_mirror_for(one)) for one in assigned.repos)
         awaited = {one.record.content for one in (assigned.duties if assigned else ())}
         parts.serving.prefer(awaited)
         parts.copies.offer(decided.ready, complete, awaited)

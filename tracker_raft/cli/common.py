@@ -32,6 +32,7 @@ from tracker_raft.errors import (
     Removed,
 )
 from tracker_raft.protocol.commands import NAME_BYTES_MAX, check_text
+from tracker_raft.protocol.placed_repos import placed_prefix
 from tracker_raft.protocol.plain_words import reworded
 from tracker_raft.protocol.revocation import is_revocation
 from tracker_raft.support.output.escape import shown
@@ -206,7 +207,7 @@ def check_no_path(text: str) -> None:
 
 def prefix_argument(ctx: click.Context, param: click.Parameter, value: str) -> str:
     """Check an argument PREFIX. Raises :class:`click.UsageError` if no name can start with it."""
-    value = as_text(value)
+    value = placed_prefix(as_text(value))
     try:
         check_text("PREFIX", value, NAME_BYTES_MAX)
     except BadRequest as error:

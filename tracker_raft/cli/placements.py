@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import suppress
 from dataclasses import asdict, replace
 from functools import partial
 from typing import Any, TypeVar
@@ -22,14 +21,7 @@ from tracker_raft.client.colon_names import reference_meant
 from tracker_raft.errors import BadRequest, NotFound, Unsupported
 from tracker_raft.protocol.agents import HOST_LABEL, LABELS_MAX, AgentState, join_labels
 from tracker_raft.protocol.commands import split_reference
-from tracker_raft.protocol.placed_repos import (
-    BOUND_TO,
-    SCHEME,
-    from_browser,
-    is_repo,
-    repo_name,
-    repo_url,
-)
+from tracker_raft.protocol.placed_repos import is_repo, placed_name, repo_url
 from tracker_raft.protocol.placements import COPIES_MAX, TTL_MAX_MS, TTL_MIN_MS
 from tracker_raft.protocol.turns import parse_at_once
 from tracker_raft.settings import Settings
@@ -63,8 +55,8 @@ class Copies(click.ParamType):  # type: ignore[type-arg]  # no generic before cl
 def checked_reference(ctx: click.Context, param: click.Parameter, value: str) -> str:
     """The callback of a name that is given as for a placement."""
     try:
-        if (url := from_browser(as_text(value))).startswith(SCHEME):
-            return repo_name(url)
+        if (name := placed_name(as_text(value))) != as_text(value):
+            return name
         check_no_path(value)
         split_reference(as_text(value))
     except BadRequest as error:
@@ -116,7 +108,9 @@ def on_option(help: str) -> Callable[[_Function], _Function]:
     name or tag does not exist yet, the command warns, and hosts fetch it once it is pushed.
 
     hf://[datasets/]ORG/NAME[@REVISION][/PATH] places a repository of the Hugging Face Hub in the
-    mirror of each host ('agent --hf').
+    mirror of each host ('agent --hf'). oci://REGISTRY/REPO[:TAG|@DIGEST] places a container image
+    ('agent --oci'). After you move its tag, place it again: 'rollout --wait' then waits for the new
+    image.
 
     \b
     Examples:
@@ -125,6 +119,7 @@ def on_option(help: str) -> Callable[[_Function], _Function]:
       p2p-cluster place models/a --copies 3
       p2p-cluster place tools --on host=worker-7
       p2p-cluster place hf://org/model
+      p2p-cluster place oci://ghcr.io/org/server:1.4
     """,
 )
 @reference_argument
@@ -202,11 +197,10 @@ def _place(
         )
     settings = cluster_meant(trackers)
     with TrackerClient(settings=settings) as client:
-        if is_repo(name):
-            client.bind_origin(name, BOUND_TO)
         before = _placements_of(client, name)
         count = copies if isinstance(copies, int) else None
-        ask = partial(_place_now_or_ahead, settings, partial(client.place, name, on, count, ttl_s))
+        put = partial(client.place, repo_url(name), on, count, ttl_s)
+        ask = partial(_place_now_or_ahead, settings, put)
         done = ask(at_once=at_once) if ttl_s is None else _preheat(ask, name, at_once)
         has_labels = done.at_once and client.identity is not None
         older = older_hosts(client.agents(), done.on) if has_labels else []
@@ -345,10 +339,7 @@ def _hosts(count: int) -> str:
 def unplace(name: str, on: str, trackers: str | None) -> None:
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         unnamed = [] if on else _placements_of(client, name)
-        client.unplace(name, on)
-        if is_repo(name) and all(one.name != name for one in client.placements(name)):
-            with suppress(NotFound):
-                client.unbind_origin(name)
+        client.unplace(repo_url(name), on)
         left = _placements_of(client, name) if on else []
     echo(f"{repo_url(name)} is not placed{f' on {on}' if on else ''} any more")
     if any(one.on for one in unnamed):

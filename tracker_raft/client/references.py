@@ -6,6 +6,7 @@ from typing import Protocol, TypeAlias
 
 from tracker_raft.errors import BadArgument, BadRequest
 from tracker_raft.protocol.commands import FileRecord, split_reference
+from tracker_raft.protocol.placed_repos import placed_name
 
 
 class HasRecord(Protocol):
@@ -37,6 +38,11 @@ def reference_of(given: Reference) -> str:
     if hasattr(given, "__fspath__"):  # a name may be built as a path
         return str(given.__fspath__())
     return record_of(given).versioned
+
+
+def placed_reference(given: Reference) -> str:
+    """Return the reference as placements have it. It may also be an ``hf://`` or ``oci://`` URL."""
+    return placed_name(reference_of(given))
 
 
 def name_of(given: Reference) -> str:

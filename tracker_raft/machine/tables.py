@@ -55,6 +55,7 @@ class Tables:
         self.placements = PlacementTable(limits, digest, *sources, self.access.is_revoked)
         self.origins = OriginTable(limits, digest)
         self.placements.is_bound = self.origins.__contains__
+        self.placements.bound_to = self.origins.url_of
         self.pushes = PushTable(self.registry, self.placements.copies)
         self.parts: tuple[StatePart, ...] = (
             self.changes,  # first: they are written soon, and later ones then need not be tracked

@@ -43,8 +43,8 @@ The other operations are grouped by subject. Read them when you need them:
 The rest are formats and phrases that both sides must agree on:
 
 * :mod:`.hashed_files` and :mod:`.placed_repos` derive the names of files that are bound by hash,
-  and of repositories of the Hugging Face Hub. :mod:`.wide_tags` handles the tags that older
-  releases cannot read.
+  and of placed repositories and images. :mod:`.image_names` has the grammar of images.
+  :mod:`.wide_tags` handles the tags that older releases cannot read.
 * :mod:`.plain_words` names each operation for error messages. :mod:`.revocation` recognises the
   refusal of a revoked certificate, and :mod:`.failure_phrases` the reasons why an agent failed.
 * :mod:`.log_view` shows entries to people, and :mod:`.backup_format` defines the file of a backup.

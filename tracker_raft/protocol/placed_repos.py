@@ -1,8 +1,12 @@
-"""The names under which repositories of the Hugging Face Hub are placed. Pure.
+"""The names under which repositories of the Hugging Face Hub, and images, are placed. Pure.
 
 ``place hf://org/model`` binds such a name to a URL that no peer can open, and places it. So it is
 assigned without ever being published, and the mirror of each agent fetches its files
-(:mod:`peer.gateways.hub.preheat`).
+(:mod:`peer.gateways.pull_through.preheat`).
+
+Each ``place`` of an image begins a new *round*, whose random number is part of that URL. The
+trackers assign the image under a name that contains the round, and count only reports about that
+name. So no host is ready before it has asked the registry again.
 """
 
 from __future__ import annotations
@@ -13,12 +17,20 @@ from typing import Final
 from urllib.parse import quote, unquote
 
 from tracker_raft.errors import BadRequest
+from tracker_raft.protocol import image_names
 from tracker_raft.protocol.fields import check_name
 from tracker_raft.protocol.hashed_files import MIRROR_NAMESPACE
 
 SCHEME: Final = "hf://"
 PREFIX: Final = f"{MIRROR_NAMESPACE}/repos/"
 BOUND_TO: Final = "mirror://hub"
+IMAGES: Final = "oci-mirror/images/"
+"""Publishers can still place images once the namespace of the layers is closed."""
+NO_HUB_MIRROR: Final = "this agent has no mirror; start it with --hf"
+NO_IMAGE_MIRROR: Final = "this agent has no mirror for images; start it with --oci"
+TOO_OLD: Final = "this agent is too old for images; upgrade it to 0.6.0, and start it with --oci"
+_ROUNDS: Final = f"{PREFIX}:"
+"""An agent before release 0.6.0 takes such a name for a malformed repository, and fails at once."""
 _REPO: Final = re.compile(r"\w[\w.-]*(?:/\w[\w.-]*){0,2}(?:@[^/@]+)?(?:/.+)?", re.ASCII)
 _PAGE: Final = re.compile(
     r"https://(?:huggingface|hf)\.co/((?:datasets/|spaces/)?+[\w.-]+(?:/[\w.-]+)??)"
@@ -44,13 +56,66 @@ def repo_name(url: str) -> str:
     return check_name(PREFIX + quote(rest))
 
 
+def placed_name(text: str) -> str:
+    """The name for the URL of a repository or an image; any other text as it is. Raises
+    :class:`BadRequest`."""
+    if text.startswith((image_names.SCHEME, "docker://")):
+        url = image_names.image_url(text)
+        return check_name(IMAGES + quote(url.removeprefix(image_names.SCHEME)))
+    if text.startswith("oci+http://"):
+        raise BadRequest("write oci:// here; oci+http:// belongs in the agents' setting 'origins'")
+    return repo_name(url) if (url := from_browser(text)).startswith(SCHEME) else text
+
+
+def placed_prefix(text: str) -> str:
+    """The start of the names whose URLs start with ``text``; any other text as it is."""
+    for scheme, prefix in ((SCHEME, PREFIX), (image_names.SCHEME, IMAGES)):
+        if text.startswith(scheme):
+            return prefix + quote(text.removeprefix(scheme))
+    return text
+
+
 def is_repo(name: str) -> bool:
-    return name.startswith(PREFIX)
+    """Whether a mirror fetches it: a repository of the Hub, or an image."""
+    return name.startswith((PREFIX, IMAGES))
+
+
+def is_image(name: str) -> bool:
+    return name.startswith((IMAGES, _ROUNDS))
 
 
 def repo_url(name: str) -> str:
     """The URL of such a name; any other name as it is."""
+    if is_image(name):
+        return image_names.SCHEME + unquote(without_round(name).removeprefix(IMAGES))
     return SCHEME + unquote(name.removeprefix(PREFIX)) if is_repo(name) else name
+
+
+def round_url(number: int) -> str:
+    """The URL to which an image's name is bound in one round."""
+    return f"mirror://image/{number:016x}"
+
+
+def in_round(name: str, bound_to: str) -> str:
+    """The name under which agents get an image that is bound to this URL, which may be empty."""
+    return f"{_ROUNDS}{bound_to.rpartition('/')[2][:16]}/{name.removeprefix(IMAGES)}"
+
+
+def without_round(name: str) -> str:
+    """The placed name for an assigned one."""
+    if not name.startswith(_ROUNDS):
+        return name
+    return IMAGES + name.removeprefix(_ROUNDS).partition("/")[2]
+
+
+def no_mirror_for(name: str) -> str:
+    """The report of an agent that lacks the mirror for a name."""
+    return NO_IMAGE_MIRROR if is_image(name) else NO_HUB_MIRROR
+
+
+def image_failure(message: str) -> str:
+    """An agent's report on an image, with the true reason if the agent knows no images."""
+    return TOO_OLD if message == NO_HUB_MIRROR or message.startswith(f"{SCHEME}:") else message
 
 
 def mark_of(name: str) -> bytes:

@@ -29,7 +29,7 @@ from tracker_raft.protocol.operation import (
     read,
     write,
 )
-from tracker_raft.protocol.placed_repos import is_repo, repo_url
+from tracker_raft.protocol.placed_repos import PREFIX, repo_url
 from tracker_raft.protocol.roles import PUBLISHER, READER
 from tracker_raft.protocol.turns import AT_ONCE_MAX
 
@@ -93,7 +93,7 @@ class AddPlacement(Operation):
         check_int("at_once", self.at_once, 0, AT_ONCE_MAX)
         if check_int("at_once_percent", self.at_once_percent, 0, 100) and self.at_once:
             raise BadRequest("at_once and at_once_percent are both given, expected one of them")
-        if self.is_paced and is_repo(self.name):
+        if self.is_paced and self.name.startswith(PREFIX):
             raise BadRequest(
                 f"{repo_url(self.name)!r} has no versions that hosts switch to; place it without "
                 f"a limit on the hosts at once"

@@ -78,6 +78,8 @@ def name_commands_of(value: object) -> tuple[NameCommand, ...]:
 def _name_command(name: str, table: object) -> NameCommand:
     if str(name).startswith("hf://"):
         raise BadRequest("a repository of the Hub never switches; give a published name")
+    if str(name).startswith("oci://"):
+        raise BadRequest("an image never switches; give a published name")
     split_reference(name)
     if "*" in name:
         raise BadRequest("patterns are not supported; give each name, or on_switch for all")

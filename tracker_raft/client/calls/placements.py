@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -10,7 +12,7 @@ from tracker_raft.client.calls.decode import count_of, lease_of, milliseconds, r
 from tracker_raft.client.calls.omitted import OMITTED, narrowing
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.calls.turns import failure_of, release_of, turn_of
-from tracker_raft.client.references import Reference, reference_of
+from tracker_raft.client.references import Reference, placed_reference, reference_of
 from tracker_raft.client.results import (
     AgentRecord,
     Assignment,
@@ -23,10 +25,18 @@ from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.requester import Requester
 from tracker_raft.config import ClientConfig
-from tracker_raft.errors import BadRequest, NotFound, UnknownOperation, Unsupported
+from tracker_raft.errors import BadRequest, Conflict, NotFound, UnknownOperation, Unsupported
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.agents import check_labels, join_labels, parse_labels
 from tracker_raft.protocol.commands import AgentReport, AgentState, FileRecord, RolloutState
+from tracker_raft.protocol.placed_repos import (
+    BOUND_TO,
+    is_image,
+    is_repo,
+    placed_prefix,
+    repo_url,
+    round_url,
+)
 from tracker_raft.protocol.turns import SwitchState, parse_at_once, turns_too_early
 from tracker_raft.protocol.wide_tags import explaining_older_trackers
 from tracker_raft.support import deprecated
@@ -41,7 +51,7 @@ from tracker_raft.support.arguments import (
 )
 from tracker_raft.support.shown import Shown
 from tracker_raft.support.values import labels_of
-from tracker_raft.versions import ROLLOUTS_SINCE, SOFTWARE_SINCE
+from tracker_raft.versions import IMAGES_SINCE, ROLLOUTS_SINCE, SOFTWARE_SINCE
 
 PAGE = 500
 SILENCE_S = 5.0
@@ -59,6 +69,7 @@ class PlacementCalls(Shown, shows=""):
     config: ClientConfig
     call: Callable[..., Reply]
     _requester: Requester
+    _deadline: Callable[[Duration | None], Deadline]
 
     def place(
         self,
@@ -77,7 +88,9 @@ class PlacementCalls(Shown, shows=""):
         The placement replaces an earlier one with the same reference and labels.
 
         Args:
-            name: ``NAME``, ``NAME@TAG``, ``NAME@vN`` or a record.
+            name: ``NAME``, ``NAME@TAG``, ``NAME@vN`` or a record. An ``hf://`` or ``oci://`` URL
+                places a repository or an image in the agents' mirrors. Each call for an image makes
+                the hosts ask for its tag again.
             on: Labels that the agents must have, as ``{"gpu": "h200"}`` or ``"gpu=h200,zone=a"``.
                 Omit it for all agents.
             copies: How many of the matching agents keep it. None means all.
@@ -97,7 +110,8 @@ class PlacementCalls(Shown, shows=""):
             NotFound: The reference does not exist, and ``ahead`` is not set.
             Conflict: The call would give a permanent placement an end, or remove the ``at_once``
                 limit of a halted rollout.
-            Unsupported: ``ahead`` and ``at_once`` need cluster version 5, and ``fetch_only`` 6.
+            Unsupported: ``ahead`` and ``at_once`` need cluster version 5, ``fetch_only`` 6, and
+                an image 7.
             BadRequest: An argument is invalid.
             Unavailable: No tracker answered, or the cluster has no leader.
             OutcomeUnknown: The reply was lost, so the change may have happened.
@@ -105,7 +119,9 @@ class PlacementCalls(Shown, shows=""):
         Example:
             >>> placed = client.place("models/a@stable", on={"gpu": "h200"}, ttl_s="7d")
         """
-        name = reference_of(name)
+        given, name = reference_of(name), placed_reference(name)
+        if at_once is not None and is_image(name):
+            raise BadRequest(f"hosts do not switch to an image; place {given} without at_once")
         ttl_ms = 0 if ttl_s is None else milliseconds("ttl_s", ttl_s)
         if copies == 0:
             raise BadRequest("copies is 0, expected 1 or more, or None for all agents")
@@ -118,6 +134,10 @@ class PlacementCalls(Shown, shows=""):
         operation = make(name, selector, copies or 0, ttl_ms, ahead, *pace)
         if operation.is_paced:
             self._require_turns(deadline_s)
+        if name != given or is_image(name):
+            deadline = self._deadline(deadline_s)
+            self._bind_to_mirrors(name, deadline)
+            deadline_s = deadline.rest()
         try:
             with explaining_older_trackers(operation):
                 reply = self.call(operation, deadline_s=deadline_s)
@@ -133,6 +153,25 @@ class PlacementCalls(Shown, shows=""):
             reply,
             lambda body: _placement({**body["placement"], "hosts": body["hosts"]}),
         )
+
+    def _bind_to_mirrors(self, name: str, deadline: Deadline) -> None:
+        if not is_image(name):
+            self.call(commands.BindOrigin(name, BOUND_TO), deadline_s=deadline.rest())
+            return
+        try:  # the trackers keep metadata from the same cluster version on
+            told = self.call(commands.NextVersions(()), deadline_s=deadline.rest()).body
+        except UnknownOperation:
+            told = {}
+        if told.get("meta") is not True:
+            raise Unsupported(
+                f"placing an image needs release {SOFTWARE_SINCE[IMAGES_SINCE]} or later on all "
+                f"trackers, and cluster version {IMAGES_SINCE}; nothing was done"
+            )
+        with suppress(NotFound):
+            self.call(commands.UnbindOrigin(name), deadline_s=deadline.rest())
+        with suppress(Conflict):  # another caller has just begun a round, which serves as well
+            url = round_url(secrets.randbits(64))
+            self.call(commands.BindOrigin(name, url), deadline_s=deadline.rest())
 
     def _require_turns(self, deadline_s: Duration | None) -> None:
         """An older tracker would ignore ``at_once``, and all hosts would switch at once."""
@@ -165,13 +204,20 @@ class PlacementCalls(Shown, shows=""):
         Example:
             >>> client.unplace("models/a@stable", on={"gpu": "h200"})
         """
-        name = reference_of(name)
+        given, name = reference_of(name), placed_reference(name)
         if on == "" and on is not OMITTED:
             placed = self.placements(name.partition("@")[0], deadline_s=deadline_s)
             if not any(one.name == name and one.on for one in placed):
                 on = OMITTED
         selector = ordered_selector(narrowing("on", on, f"to end all placements of {name!r}"))
-        self.call(commands.EndPlacement(name, selector), deadline_s=deadline_s)
+        try:
+            self.call(commands.EndPlacement(name, selector), deadline_s=deadline_s)
+        except NotFound as error:
+            raise _with_url(error, name) from None
+        left = self.placements(name, deadline_s=deadline_s)
+        if (name != given or is_image(name)) and all(one.name != name for one in left):
+            with suppress(NotFound):
+                self.call(commands.UnbindOrigin(name), deadline_s=deadline_s)
 
     def placements(
         self, prefix: str = "", *, deadline_s: Duration | None = None
@@ -192,7 +238,7 @@ class PlacementCalls(Shown, shows=""):
         Example:
             >>> placed = [one.name for one in client.placements("models/")]
         """
-        call = partial(self.call, deadline_s=deadline_s)
+        call, prefix = partial(self.call, deadline_s=deadline_s), placed_prefix(prefix)
         make = partial(commands.ReadPlacements, prefix.partition("@")[0], limit=PAGE)
         for _, page in pages(call, make, "placements", _placement, _key_of):
             yield from (one for one in page if one.name.startswith(prefix))
@@ -236,14 +282,17 @@ class PlacementCalls(Shown, shows=""):
         Example:
             >>> print(client.rollout("models/a@stable").is_complete)
         """
-        name = reference_of(name)
+        name = placed_reference(name)
         call = partial(self.call, deadline_s=deadline_s)
         make = partial(commands.ReadRollout, name, limit=PAGE)
         hosts: list[RolloutHost] = []
         found = Rollout(name, None, ())
-        for reply, page in pages(call, make, "hosts", rollout_host, _peer_of):
-            hosts += page
-            found = read_reply(make(), reply, partial(rollout_of, name, tuple(hosts)))
+        try:
+            for reply, page in pages(call, make, "hosts", rollout_host, _peer_of):
+                hosts += page
+                found = read_reply(make(), reply, partial(rollout_of, name, tuple(hosts)))
+        except NotFound as error:
+            raise _with_url(error, name) from None
         return found
 
     def report_agent(
@@ -319,6 +368,11 @@ class PlacementCalls(Shown, shows=""):
 def ordered_selector(on: str) -> str:
     """A selector as people write it, in the order of its keys."""
     return join_labels(labels_of(on))
+
+
+def _with_url(error: NotFound, name: str) -> NotFound:
+    """The trackers know a repository or an image only by its placed name."""
+    return NotFound(error.message.replace(name, repo_url(name))) if is_repo(name) else error
 
 
 def _key_of(placement: Placement) -> tuple[str, str]:

@@ -8,7 +8,7 @@ from typing import Any
 from tracker_raft.client.calls.decode import LevelOrWord
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.calls.turns import release_of
-from tracker_raft.client.references import Reference, reference_of
+from tracker_raft.client.references import Reference, placed_reference
 from tracker_raft.client.results import Release
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
@@ -54,7 +54,7 @@ class ReleaseCalls(Shown, shows=""):
             >>> for reference, releases in client.releases("models/a").items():
             ...     print(reference, [(one.version, one.state) for one in releases])
         """
-        name = reference_of(name)
+        name = placed_reference(name)
         bare = split_reference(name)[0]
         found = self._read_releases({"name": bare}, level, deadline_s)
         return {one: releases for one, releases in found.items() if name in (bare, one)}

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.calls.decode import count_of, read_reply
-from tracker_raft.client.references import Reference, reference_of
+from tracker_raft.client.references import Reference, placed_reference
 from tracker_raft.client.results import PeerPage, Published, Rollout, Tagged, Undone
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.undo import check_meant, check_movable, is_good, no_way_back
@@ -68,7 +68,7 @@ class SteeringCalls(Shown, shows=""):
         Example:
             >>> agents = client.skip_host("models/a@stable", "gpu3")
         """
-        name = reference_of(name)
+        name = placed_reference(name)
         operation = commands.SkipHost(name, host)
         try:
             reply = self.call(operation, deadline_s=deadline_s)
@@ -115,7 +115,7 @@ class SteeringCalls(Shown, shows=""):
         Example:
             >>> undone = client.undo_rollout("models/a@stable")
         """
-        name = reference_of(name)
+        name = placed_reference(name)
         check_movable(name)
         if version is not None:
             check_int("version", version, 1, VERSION_MAX)

@@ -8,7 +8,7 @@ from typing import Any
 
 from tracker_raft.client.calls.decode import count_of, read_reply
 from tracker_raft.client.calls.pages import pages
-from tracker_raft.client.references import Reference, reference_of
+from tracker_raft.client.references import Reference, placed_reference
 from tracker_raft.client.results import Release, Switches, SwitchFailure, Turn
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.errors import UnknownOperation
@@ -111,7 +111,7 @@ class TurnCalls(Shown, shows=""):
         Example:
             >>> hosts = client.retry_rollout("models/a@stable")
         """
-        name = reference_of(name)
+        name = placed_reference(name)
         operation = commands.RetryRollout(name)
         try:
             reply = self.call(operation, deadline_s=deadline_s)

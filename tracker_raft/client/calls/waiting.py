@@ -10,7 +10,7 @@ from typing import Any, Final
 from tracker_raft.client.calls.decode import read_reply
 from tracker_raft.client.calls.placements import PlacementCalls
 from tracker_raft.client.calls.turns import release_of
-from tracker_raft.client.references import Reference, reference_of
+from tracker_raft.client.references import Reference, placed_reference
 from tracker_raft.client.results import Release, Rollout
 from tracker_raft.client.rollout_wait import RolloutFailed, Wait, WaitFailure
 from tracker_raft.client.transport.deadline import Clock, Deadline
@@ -73,7 +73,7 @@ class WaitingCalls(PlacementCalls, shows=""):
         Example:
             >>> rollout = client.wait_for_rollout("models/a@stable", deadline_s="30m")
         """
-        name = reference_of(name)
+        name = placed_reference(name)
         if version is not None:
             check_int("version", version, 1, VERSION_MAX)
         limit = None if deadline_s is None else Deadline(in_seconds(deadline_s), self._clock)

@@ -456,6 +456,10 @@ class OriginTable(StatePart):
         """The names whose files have this draft."""
         return (*self._drafts.get(draft, ()),)
 
+    def url_of(self, name: str) -> str:
+        """Empty if the name is not bound to a URL."""
+        return bound.origin.url if (bound := self._bound.get(name)) is not None else ""
+
     def __contains__(self, name: str) -> bool:
         return name in self._bound
 

@@ -53,7 +53,7 @@ from tracker_raft.protocol.commands import FileRecord, split_reference
 from tracker_raft.protocol.copies import Drain, RegisterAgent, ReportCopies, ready_mark
 from tracker_raft.protocol.fields import is_wide_tag
 from tracker_raft.protocol.namespaces import namespace_of
-from tracker_raft.protocol.placed_repos import is_repo, mark_of
+from tracker_raft.protocol.placed_repos import IMAGES, in_round, is_repo, mark_of
 from tracker_raft.protocol.placements import (
     COPIES_MAX,
     AddPlacement,
@@ -101,6 +101,7 @@ class PlacementTable(TimedPart):
         self.is_bound: Callable[[str], bool] = lambda name: False
         """Whether a name that is not published is bound to an origin. It may then be placed, and is
         assigned without a record."""
+        self.bound_to: Callable[[str], str] = lambda name: ""
         self.shows_pending = False
         """Whether the cluster is at version 5."""
         self._limits = limits
@@ -462,7 +463,8 @@ class PlacementTable(TimedPart):
         before = {name: self._files.pop(name, None) for name in names}
         for key in touched:
             self._assignments.pop(key[0], None)
-            if _signed(before[key[0]]) != _signed(self._file(key[0])) or key[0] in unknown:
+            may_differ = key[0] in unknown or key[0].startswith(IMAGES)  # in its round
+            if _signed(before[key[0]]) != _signed(self._file(key[0])) or may_differ:
                 self._moved[key] = None
 
     def _who_may_have(self, name: str) -> MayHave | None:
@@ -487,7 +489,7 @@ class PlacementTable(TimedPart):
         for name in placed:
             if (assignment := self._assignment(name)) is not None:
                 found.append(assignment)
-            elif self.is_bound(name):
+            elif self._is_fetched_unpublished(name):
                 found.append({"name": name})
         if (holder := self.copies.holders.get(peer)) is None:
             versions = [(one["name"], *_version_of(one.get("file"))) for one in found]
@@ -503,6 +505,8 @@ class PlacementTable(TimedPart):
         fitted = _fitted([*found, *kept])
         found, kept = fitted[: len(found)], fitted[len(found) :]
         self._add_fallbacks(found, peer, beside=[held, kept])
+        for one in found:
+            one["name"] = self._assigned_as(one["name"])
         if failed:
             left = ASSIGNMENTS_BYTES_MAX - len(msgpack.packb([found, held, kept]))
             sizes = accumulate(len(msgpack.packb(one)) for one in failed)
@@ -514,6 +518,14 @@ class PlacementTable(TimedPart):
         if found and self.rollouts.current.keeps_releases:
             reply["releases"] = True
         return {"revision": _revision(reply), **reply, "copies": holder.revision}
+
+    def _is_fetched_unpublished(self, name: str) -> bool:
+        """An image stays assigned between two rounds, while it is not bound."""
+        return self.is_bound(name) or name.startswith(IMAGES)
+
+    def _assigned_as(self, name: str) -> str:
+        is_image = name.startswith(IMAGES) and self._file(name) is None
+        return in_round(name, self.bound_to(name)) if is_image else name
 
     def _with_turn(self, assignment: dict[str, Any], peer: str) -> dict[str, Any]:
         """A copy of an assignment, with what the rollout of its reference asks of this agent."""
@@ -584,7 +596,8 @@ class PlacementTable(TimedPart):
                 left -= self._cost(row[:2])
             hosts = min(possible[alike], row.copies or COPIES_MAX)
             rows.append({**self._shown(row, now_ms), "hosts": hosts})
-            if self.shows_pending and self._file(row.name) is None and not self.is_bound(row.name):
+            is_pending = self._file(row.name) is None and not self._is_fetched_unpublished(row.name)
+            if self.shows_pending and is_pending:
                 rows[-1]["pending"] = True
         return {"placements": rows, "more": len(found) > len(rows)}
 
@@ -643,18 +656,20 @@ class PlacementTable(TimedPart):
         peers.update(dict.fromkeys(self._silent_in_turn(row.name)))
         file, unassigned = self._file(row.name), max(0, row.copies - len(chosen))
         record = None if file is None else FileRecord.from_wire(file)
-        is_bound, mark = file is None and self.is_bound(row.name), ready_mark(row.name, record)
-        content = mark_of(row.name) if is_bound or is_repo(row.name) else _version_of(file)[1]
+        is_bound = file is None and self._is_fetched_unpublished(row.name)
+        name = self._assigned_as(row.name)
+        content = mark_of(name) if is_bound or is_repo(row.name) else _version_of(file)[1]
         return DueVersion(
             file,
             is_bound,
             peers,
             unassigned,
             content,
-            mark,
+            ready_mark(name, record),
             older_mark=self._older_mark(row.name, record),
-            fetched_mark=ready_mark(row.name, record, fetch_only=True),
+            fetched_mark=ready_mark(name, record, fetch_only=True),
             hosts=self.rollouts.replies.hosts(row.name, now_ms),
+            is_image=name != row.name,
         )
 
     def _gone_from(self, row: PlacementRow) -> Iterable[str]:

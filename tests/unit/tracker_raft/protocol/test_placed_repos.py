@@ -1,9 +1,12 @@
-"""Repositories of the Hub, as people type them."""
+"""Repositories of the Hub and images, as people type them."""
 
 import pytest
 
 from peer.transfer.origin.hub import HubPath
-from tracker_raft.protocol.placed_repos import from_browser, repo_name, repo_url
+from tracker_raft.errors import BadRequest
+from tracker_raft.protocol.placed_repos import from_browser, placed_name, repo_name, repo_url
+
+DIGEST = "sha256:" + "ab" * 32
 
 
 @pytest.mark.parametrize(
@@ -40,3 +43,37 @@ def test_other_text_stays(text):
 def test_a_path_selects_in_either_spelling(path):
     at = HubPath.parse(repo_url(repo_name(f"hf://org/model/{path}")))
     assert [one for one in ("a b", "a b/c", "a bc", "a") if at.has(one)] == ["a b", "a b/c"]
+
+
+@pytest.mark.parametrize(
+    ("typed", "url"),
+    [
+        ("oci://docker.io/nginx", "docker.io/library/nginx:latest"),
+        ("oci://Index.Docker.io/library/nginx:1/", "docker.io/library/nginx:1"),
+        ("docker://nginx:1.27", "docker.io/library/nginx:1.27"),
+        ("docker://org/app", "docker.io/org/app:latest"),
+        ("docker://localhost:5000/app:v3", "localhost:5000/app:v3"),
+        (f"oci://ghcr.io/org/app:1@{DIGEST}", f"ghcr.io/org/app@{DIGEST}"),
+    ],
+)
+def test_an_image_has_one_name(typed, url):
+    assert repo_url(placed_name(typed)) == f"oci://{url}"
+    assert placed_name(f"oci://{url}") == placed_name(typed)
+
+
+@pytest.mark.parametrize(
+    ("typed", "cure"),
+    [
+        ("oci://redis:7", "such as oci://docker.io/redis:7"),
+        ("oci://ghcr.io", "oci://REGISTRY/REPO"),
+        ("oci://bucket@space/a", "publish NAME --origin"),
+        ("oci://ann:secret@ghcr.io/a", "its own login"),
+        ("oci://ghcr.io/Org/a", "lower-case"),
+        ("oci://ghcr.io/a@stable", "A tag follows ':'"),
+        ("oci+http://host/a", "setting 'origins'"),
+    ],
+)
+def test_a_wrong_image_gets_its_cure(typed, cure):
+    with pytest.raises(BadRequest, match=cure) as refused:
+        placed_name(typed)
+    assert "secret" not in str(refused.value)

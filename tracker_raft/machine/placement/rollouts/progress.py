@@ -12,6 +12,7 @@ from tracker_raft.machine.placement.copies.conditions import Failures
 from tracker_raft.machine.placement.copies.fetching import progress_of
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
 from tracker_raft.protocol.agents import parse_labels
+from tracker_raft.protocol.placed_repos import image_failure
 from tracker_raft.protocol.placements import RolloutState
 from tracker_raft.protocol.turns import SwitchState
 
@@ -56,6 +57,7 @@ class DueVersion(NamedTuple):
     fetched_mark: bytes
     """What an agent reports that only had to fetch it."""
     hosts: Callable[[str], HostView]
+    is_image: bool = False
 
 
 class AgentProgress:
@@ -97,6 +99,8 @@ class AgentProgress:
         assert agent is not None  # the caller took it from this table
         has = self._has(agent, due, view)
         row = progress_of(agent, due.content, has, self._swarm, self._failures) | dict(view.more)
+        if due.is_image:
+            row["message"] = image_failure(row["message"])
         if has and due.file is not None and not view.only_fetches:
             row["runs"] = due.file["version"]
         return row if view.switch is None else _with_switch(row, view, due)
