@@ -3,6 +3,7 @@
 * :mod:`host`: :class:`~peer.gateways.host.HostAgent`, the agent with its gateways; read it first.
 * :mod:`access`: who may read through any of them.
 * :mod:`http`: the agent's own HTTP interface.
+* :mod:`pull_through`: the core of the mirrors.
 * :mod:`hub`: a mirror of the Hugging Face Hub.
 * :mod:`s3`: a read-only S3 bucket.
 * :mod:`fsspec`: ``p2p://`` for fsspec.

@@ -112,13 +112,18 @@ class HostAgent:
             if mirror is not None:
                 # Imported here: it loads urllib3, which other agents may never need.
                 from peer.gateways.hub.mirror import Mirror
+                from peer.gateways.pull_through.core import PullThrough
 
+                pulling = ends.enter_context(scope.child())
+                pull_through = PullThrough(
+                    pulling, fetcher=fetcher, store=store, serving=core.serving, on_event=on_event
+                )
                 self.mirror = Mirror(
                     mirror,
-                    scope,
+                    pulling,
                     peer=peer,
                     store=store,
-                    serving=core.serving,
+                    core=pull_through,
                     fetches=core.fetches,
                     files=reader,
                     responder=interface.responder,

@@ -32,10 +32,10 @@ LIMITS = {
     "peer.transfer.download.neighbours": {"ANSWER_S": LIMIT_S},
     # Less than the others: a look-up with no more time than this counts as hurried.
     "peer.fetching.resolver": {"PATIENCE_S": LIMIT_S / 2, "OUTAGE_PATIENCE_S": LIMIT_S / 4},
-    "peer.gateways.hub.bodies": {"FIRST_S": LIMIT_S, "LEAD_S": LIMIT_S},
-    "peer.gateways.hub.fetch": {"TRACKERS_S": LIMIT_S, "SILENT_S": LIMIT_S},
+    "peer.gateways.pull_through.bodies": {"FIRST_S": LIMIT_S, "LEAD_S": LIMIT_S},
+    "peer.gateways.pull_through.fetch": {"TRACKERS_S": LIMIT_S, "SILENT_S": LIMIT_S},
     "peer.gateways.hub.names": {"TRACKERS_S": LIMIT_S},
-    "peer.gateways.hub.upstream": {"PATIENCE_S": LIMIT_S, "FIRST_S": LIMIT_S},
+    "peer.gateways.pull_through.questions": {"PATIENCE_S": LIMIT_S, "FIRST_S": LIMIT_S},
     "peer.transfer.origin.work": dict.fromkeys(
         ("ALONE_S", "LOST_S", "LOST_ALONE_S", "RESET_S", "JOIN_S"), LIMIT_S
     ),

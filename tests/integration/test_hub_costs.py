@@ -11,8 +11,9 @@ from urllib3.connection import HTTPConnection
 from waiting import LIMIT_S, wait_until
 
 from peer import Peer
-from peer.gateways.hub import bodies, opening, upstream
+from peer.gateways.hub import upstream
 from peer.gateways.hub.cache import link_snapshot
+from peer.gateways.pull_through import bodies, opening, questions
 from peer.tasks import Cancel, interrupted_by
 from peer.transfer.origin.files import Interrupted
 from peer.transfer.origin.hub import HubPath, ask_json
@@ -46,8 +47,8 @@ def fall_silent(world, monkeypatch):
     go = threading.Event()
     world.ends.callback(go.set)
     world.hub.before = lambda path: go.wait(2 * LIMIT_S)
-    monkeypatch.setattr(upstream, "PATIENCE_S", 0.01)
-    monkeypatch.setattr(upstream, "BRIEF_S", 0.01)
+    monkeypatch.setattr(questions, "PATIENCE_S", 0.01)
+    monkeypatch.setattr(questions, "BRIEF_S", 0.01)
 
 
 def fetched_as_origin(world, monkeypatch, url):

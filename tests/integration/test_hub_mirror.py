@@ -16,9 +16,11 @@ from waiting import bytes_at, wait_until
 from peer import Peer
 from peer.content.manifest import FileEntry, Kind, Manifest, content_id
 from peer.gateways import access
-from peer.gateways.hub import bodies, fetch, opening, upstream
-from peer.gateways.hub.fetch import draft_for
+from peer.gateways.hub import upstream
 from peer.gateways.hub.mirror import HUB, upstream_for
+from peer.gateways.pull_through import bodies, fetch, opening, questions
+from peer.gateways.pull_through.blob import Key
+from peer.gateways.pull_through.fetch import draft_for
 from peer.transfer.origin import work
 from peer.transfer.origin.lingering import ServedDraft
 from tracker_raft.config import MIB, Address
@@ -40,7 +42,7 @@ def world(tmp_path, monkeypatch):
 
 
 def offers(host, data=WEIGHTS):
-    draft = content_id(draft_for(hashlib.sha256(data).digest(), len(data)).encode())
+    draft = content_id(draft_for(Key("", hashlib.sha256(data).digest(), len(data))).encode())
     return isinstance(host.peer.sources.service.contents.get(draft), ServedDraft)
 
 
@@ -215,7 +217,7 @@ def test_a_lying_reader_poisons_nobody_not_even_who_resumes(world, tmp_path, mon
     (tmp_path / "lie").write_bytes(lie)
     liar = world.ends.enter_context(Peer(client=world.trackers, agent=False))
     service, shared = liar.sources.service, liar.share(tmp_path / "lie", "lie")
-    whole, encoded = service.contents[shared.content], draft_for(DIGEST, len(lie)).encode()
+    whole, encoded = service.contents[shared.content], draft_for(Key("", DIGEST, len(lie))).encode()
     service.serve_content(ServedDraft(encoded, whole, service.contents.get))
     name, hashes = world.trackers.bind_hash(DIGEST, len(lie)), whole.manifest.files[0].hashes
     while claim := world.trackers.claim_part(name, liar.id, draft=content_id(encoded)):
@@ -295,7 +297,7 @@ def test_a_silent_hub_is_not_waited_for(world, monkeypatch):
     host, go = world.host(), threading.Event()
     world.ends.callback(go.set)
     host.read("config.json")
-    monkeypatch.setattr(upstream, "PATIENCE_S", 0.01)
+    monkeypatch.setattr(questions, "PATIENCE_S", 0.01)
 
     class Silent(dict):
         def get(self, name):

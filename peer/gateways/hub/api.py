@@ -7,7 +7,6 @@ and then carry a warning.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import replace
@@ -15,14 +14,11 @@ from functools import partial
 from typing import Final
 
 from peer.gateways.access import Access
-from peer.gateways.http.responses import OpenedFile, Responder, Unread, held_back, refusal
+from peer.gateways.http.responses import OpenedFile, Responder, held_back, refusal
 from peer.gateways.hub import xet
 from peer.gateways.hub.derived import derived
-from peer.gateways.hub.fetch import FileFetch
-from peer.gateways.hub.files import HubFiles
 from peer.gateways.hub.listing import HubFile, HubRefusal, Repo, Revision, Tree
 from peer.gateways.hub.names import name_of
-from peer.gateways.hub.opening import Opener
 from peer.gateways.hub.own_api import OwnApi
 from peer.gateways.hub.queries import BODY_BYTES_MAX, Query, query_of
 from peer.gateways.hub.replies import (
@@ -51,13 +47,14 @@ from peer.gateways.hub.routes import (
     route_of,
 )
 from peer.gateways.hub.upstream import VIA, Hub, is_small
-from tracker_raft.errors import BadRequest, P2PError, Unavailable
-from tracker_raft.support.http.messages import Request, Response, part_of, said
+from peer.gateways.pull_through.core import PullThrough
+from peer.gateways.pull_through.fetch import FileFetch
+from tracker_raft.errors import P2PError, Unavailable
+from tracker_raft.support.http.messages import Request, Response, said
 from tracker_raft.support.http.port import DATA
 
 LIMITS: Final = replace(DATA, body_bytes_max=BODY_BYTES_MAX)
 """Of the mirror's port."""
-_RESUMES: Final = re.compile(r"bytes=0*[1-9][0-9]*-")
 
 
 class HubApi:
@@ -66,16 +63,16 @@ class HubApi:
     def __init__(
         self,
         hub: Hub,
-        hub_files: HubFiles,
+        core: PullThrough,
         own_api: OwnApi,
         responder: Responder,
         access: Access,
         *,
         own: str,
     ) -> None:
-        self._hub, self._hub_files, self._own_api = hub, hub_files, own_api
+        self._hub, self._files, self._own_api = hub, core.files, own_api
         self._responder, self._access, self._own = responder, access, own
-        self._opener = Opener(hub, hub_files)
+        self._opener = core.opener
         self._xet = xet.XetService(hub, self._opener, responder)
 
     def answer(self, request: Request) -> Response:
@@ -188,20 +185,14 @@ class HubApi:
         return any(row.get("lfs") for row in self._hub.tree(revision).rows([file.path]))
 
     def _open(self, request: Request, revision: Revision, file: HubFile) -> tuple[OpenedFile, bool]:
-        resumes = _RESUMES.fullmatch(request.range.strip()) is not None
-        if request.headers.get("if-range", tag_of(file)) != tag_of(file):
-            return self._opener.open(revision, file, 0, file.size, resumes=False)
-        try:
-            start, end = part_of(request.range, file.size) or (0, file.size)
-        except BadRequest:
-            return Unread(file.size), False  # 416
-        return self._opener.open(revision, file, start, end, resumes=resumes)
+        blob = self._hub.blob(revision, file)
+        return self._opener.for_request(request, blob, tag_of(file))
 
     def _store(self, revision: Revision, file: HubFile) -> Response:
         if not file.size:
             return as_stored(file, "")
         with ExitStack() as ends:
-            found = self._hub_files.obtain(revision, file, ends)
+            found = self._files.obtain(self._hub.blob(revision, file), ends)
             if isinstance(found, FileFetch):
                 found = ends.enter_context(found.store.hold(found.stored.result()))
             return as_stored(file, found.sources[0].path)

@@ -14,7 +14,7 @@ from typing import Final
 from peer.content.manifest import FileEntry
 from peer.content.pieces import HASH_BYTES
 from peer.gateways.http.responses import PART_BYTES, OpenedFile
-from peer.gateways.hub.answers import Answers
+from peer.gateways.pull_through.answers import Answers
 from peer.reading.reader import Reader
 from tracker_raft.config import MIB
 from tracker_raft.errors import P2PError

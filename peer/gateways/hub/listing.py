@@ -9,7 +9,7 @@ from dataclasses import field
 from typing import Any, Final
 from urllib.parse import quote
 
-from tracker_raft.errors import P2PError
+from peer.gateways.pull_through.blob import Refusal
 from tracker_raft.support.structs import dataclass
 
 COMMIT: Final = re.compile("[0-9a-f]{40}(?:[0-9a-f]{24})?")
@@ -21,16 +21,15 @@ Row = Mapping[str, Any]
 """A file or folder in the reply to ``tree``."""
 
 
-class HubRefusal(P2PError):
+class HubRefusal(Refusal):
     """An error reply in the Hub's terms. ``reason``: its ``X-Error-Code``, or empty.
     ``hub_text``: the ``X-Error-Message`` that the Hub sent, or empty."""
 
     def __init__(
         self, message: str, status: int, reason: str = "", commit: str = "", hub_text: str = ""
     ) -> None:
-        super().__init__(message)
-        self.status, self.reason, self.commit = status, reason, commit
-        self.hub_text = hub_text
+        super().__init__(message, status)
+        self.reason, self.commit, self.hub_text = reason, commit, hub_text
 
     @property
     def hides_repo(self) -> bool:

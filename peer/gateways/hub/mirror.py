@@ -1,16 +1,8 @@
-"""The mirror of one agent: its composition root.
-
-Below the store it has::
-
-    hub/answers/    what the Hub has said
-    hub/sent/       what was sent unchecked
-    hub/private/    a second store, for private and gated repositories
-"""
+"""The mirror of one agent: its composition root."""
 
 from __future__ import annotations
 
 import socket
-import stat
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from functools import partial
@@ -18,24 +10,21 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from peer.agent.fetches import Fetches
-from peer.agent.serving import StoreServing
 from peer.agent.wakeups import Wakeups
-from peer.files.destination import explained
 from peer.files.scan import Scanned
 from peer.gateways.access import Access
 from peer.gateways.http.responses import Responder
-from peer.gateways.hub.answers import Answers
 from peer.gateways.hub.api import LIMITS, HubApi
 from peer.gateways.hub.digests import Digests
-from peer.gateways.hub.files import HubFiles
 from peer.gateways.hub.names import OwnNames
 from peer.gateways.hub.options import MirrorOptions
 from peer.gateways.hub.own_api import OwnApi
 from peer.gateways.hub.preheat import Preheat
 from peer.gateways.hub.upstream import Hub
+from peer.gateways.pull_through.core import PullThrough
 from peer.node import Peer
 from peer.reading.reader import Reader
-from peer.store import ContentStore, Upkeep
+from peer.store import ContentStore
 from peer.support.http_thread import HttpThread
 from peer.tasks import Scope
 from peer.transfer.origin.credentials import hub_endpoint
@@ -48,7 +37,8 @@ _WILDCARDS: Final = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # compared with, not 
 
 
 class Mirror:
-    """Listens until :meth:`close`. Raises :class:`BadRequest`, and
+    """Listens until :meth:`close`, which also closes ``scope``, that of ``core``. Raises
+    :class:`BadRequest`, and
     :class:`~tracker_raft.errors.LocalError`."""
 
     def __init__(
@@ -58,7 +48,7 @@ class Mirror:
         *,
         peer: Peer,
         store: ContentStore,
-        serving: StoreServing,
+        core: PullThrough,
         fetches: Fetches,
         files: Reader,
         responder: Responder,
@@ -68,37 +58,18 @@ class Mirror:
         bind, opened = options.bind, options.names
         hosts = socket.gethostname().lower(), bind.host.lower()
         self.upstream = upstream_for(hub_endpoint(), bind, hosts)
-        top, disk = store.directory / "hub", store.disk
-        with explained(f"create {top}"):
-            for directory in (top, top / "answers", top / "sent"):
-                disk.make_directories(directory, sync=False)
-            if stat.S_IMODE(disk.stat(top, follow=True).st_mode) & 0o077:
-                disk.chmod(top, 0o700)  # also if the store is readable by others
         with ExitStack() as ends:
-            scope = ends.enter_context(scope.child())
-            private = ContentStore(top / "private", limit_bytes=store.limit_bytes, disk=disk)
-            Upkeep(private, scope)
-            answers = Answers(top / "answers", disk)
+            answers = core.answers
             hub = Hub(self.upstream, answers, peer.id, scope)
             ends.callback(hub.close)
             ends.callback(scope.close)  # all parts at once: they wait for each other
-            hub_files = HubFiles(
-                hub,
-                peer,
-                scope,
-                serving=serving,
-                public=store,
-                private=private,
-                sent=top / "sent",
-                on_event=on_event,
-            )
-            self.preheat = Preheat(hub, hub_files, peer, scope, on_event, wakeups=wakeups)
-            private.watch_removals(self.preheat.removed)
+            self.preheat = Preheat(hub, core.files, peer, scope, on_event, wakeups=wakeups)
+            core.private.watch_removals(self.preheat.removed)
             names = OwnNames(peer, files, answers)
             store_whole = partial(_store_whole, store, fetches)
             api = HubApi(
                 hub,
-                hub_files,
+                core,
                 OwnApi(names, Digests(files, answers), store_whole, responder),
                 responder,
                 Access(hosts, opened, is_loopback(bind.host)),

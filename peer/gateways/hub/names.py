@@ -13,9 +13,9 @@ from typing import Final
 
 from peer.content.tree import FileTree
 from peer.fetching.resolver import Resolved
-from peer.gateways.hub.answers import Answers
 from peer.gateways.hub.digests import OwnFile
 from peer.gateways.hub.listing import COMMIT, HubRefusal, Repo, Revision, Tree
+from peer.gateways.pull_through.answers import Answers
 from peer.node import Peer
 from peer.reading.reader import Reader
 from peer.store.files import file_keys

@@ -13,10 +13,11 @@ from typing import Final
 
 from peer.agent.placed_jobs import OnProgress, PlacedJobs
 from peer.agent.wakeups import Wakeups
-from peer.gateways.hub.fetch import FileFetch
-from peer.gateways.hub.files import HubFiles
-from peer.gateways.hub.listing import HubFile, HubRefusal, Repo, Revision
+from peer.gateways.hub.listing import HubFile, HubRefusal, Repo
 from peer.gateways.hub.upstream import Hub
+from peer.gateways.pull_through.blob import Blob
+from peer.gateways.pull_through.fetch import FileFetch
+from peer.gateways.pull_through.files import BlobFiles
 from peer.node import Peer
 from peer.tasks import Cancel, Scope, wait_for
 from peer.transfer.download.downloader import Cancelled
@@ -45,7 +46,7 @@ class Preheat:
     def __init__(
         self,
         hub: Hub,
-        files: HubFiles,
+        files: BlobFiles,
         peer: Peer,
         scope: Scope,
         on_event: Callable[[str], object],
@@ -93,9 +94,9 @@ class Preheat:
 
     def _attempt(self, name: str, cancel: Cancel, on_progress: OnProgress) -> None:
         try:
-            revision, files = self._list(repo_url(name))
-            contents = self._fetch(name, revision, files, cancel, on_progress)
-            if not all(map(self._files.store_of(revision).make_durable, contents)):
+            blobs = self._list(repo_url(name))
+            contents = self._fetch(name, blobs, cancel, on_progress)
+            if blobs and not all(map(self._files.store_of(blobs[0]).make_durable, contents)):
                 raise LocalError(
                     "the store has no room for all of its files at once; raise the agent's --limit"
                 )
@@ -107,7 +108,7 @@ class Preheat:
             if name in self._contents:
                 self._contents[name] = contents
 
-    def _list(self, url: str) -> tuple[Revision, list[HubFile]]:
+    def _list(self, url: str) -> list[Blob]:
         """The files that are not empty."""
         at = HubPath.parse(url)
         # As for any origin: a publisher must not spend a token that its owner has not listed.
@@ -130,13 +131,12 @@ class Preheat:
             raise HubRefusal(f"{error.message.rstrip('.')}. {hint}", error.status) from None
         if not files:
             raise revision.lacks(at.path)
-        return revision, [file for file in files if file.size]
+        return [self._hub.blob(revision, file) for file in files if file.size]
 
     def _fetch(
         self,
         name: str,
-        revision: Revision,
-        files: list[HubFile],
+        files: list[Blob],
         cancel: Cancel,
         on_progress: OnProgress,
     ) -> set[bytes]:
@@ -149,11 +149,11 @@ class Preheat:
                     raise Cancelled("it is no longer placed here")
                 while waiting and len(running) < AT_ONCE_MAX:
                     file, ends = waiting.pop(), all_ends.enter_context(ExitStack())
-                    found = self._files.obtain(revision, file, ends)
+                    found = self._files.obtain(file, ends)
                     if isinstance(found, FileFetch) and found not in running:
                         running[found] = ends
                         continue
-                    contents.update(self._files.contents_of(revision, file))
+                    contents.update(self._files.contents_of(file))
                     done += file.size
                     ends.close()
                 if running:
@@ -161,7 +161,7 @@ class Preheat:
                     wait_for([one.stored for one in running], cancel, PROGRESS_S)
                 for fetch in [one for one in running if one.stored.done()]:
                     contents.add(fetch.stored.result())
-                    done += fetch.file.size
+                    done += fetch.blob.size
                     running.pop(fetch).close()
                 self._protect(name, contents)
         return contents

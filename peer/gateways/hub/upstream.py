@@ -12,17 +12,14 @@ Rules
 
 from __future__ import annotations
 
-import logging
 import math
 import re
 import threading
-from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 from urllib.parse import quote, urljoin, urlsplit
 
-from peer.gateways.hub.answers import Answers
 from peer.gateways.hub.listing import (
     BAD_TOKEN,
     COMMIT,
@@ -34,30 +31,22 @@ from peer.gateways.hub.listing import (
     commit_named_in,
     is_restricted,
 )
-from peer.tasks import Cancel, Job, Jobs, Scope, interrupted_by, result_of, wait_for
+from peer.gateways.pull_through.answers import Answers
+from peer.gateways.pull_through.blob import Blob
+from peer.gateways.pull_through.questions import Questions, Recent
+from peer.tasks import Scope
 from peer.transfer.origin.address import KeptAddress
-from peer.transfer.origin.files import WAIT_MAX_S, OriginError, OriginFile, OriginRefused
+from peer.transfer.origin.files import OriginError, OriginRefused
 from peer.transfer.origin.http import HttpOrigin
 from peer.transfer.origin.hub import PAGES_MAX, ask_json
 from peer.transfer.origin.session import REDIRECTS_MAX, Session, is_same_server
 from tracker_raft.errors import P2PError, Unavailable
+from tracker_raft.support.structs import dataclass
 
-PATIENCE_S: Final = 3.0
-"""For a silent Hub."""
-FIRST_S: Final = 8.0
-"""For a commit, list or hash that this host has never seen: there is nothing to serve instead, and
-the Hub may only be slow. Clients give up after 10 s."""
-SILENT_S: Final = 15.0
-"""After a silence, known answers are used for this long without a question."""
-BRIEF_S: Final = 1.0
-"""For other answers during that time."""
 BRANCH_S: Final = 5.0
 """The commit of a branch or tag is asked for again after this time."""
 COMMIT_S: Final = 60.0
 """A commit never changes, but who may see it does. It is asked for again after this time."""
-ASKING_S: Final = 120.0
-"""A question goes on for this long without a caller, so that its answer is kept for the next."""
-QUESTIONS_MAX: Final = 1024
 TREES_MAX: Final = 32
 """Trees in memory."""
 REVISIONS_MAX: Final = 256
@@ -76,37 +65,6 @@ _CAUSES: Final = {
     "RevisionNotFound": "the repository has no such revision",
 }
 
-_log = logging.getLogger(__name__)
-
-
-class _Question(Job[Any]):
-    def __init__(self, ask: Callable[[], Any]) -> None:
-        super().__init__()
-        self._ask = ask
-
-    def run(self) -> Any:
-        with interrupted_by(self.cancel):
-            return self._ask()
-
-
-class _Recent:
-    """The newest values, each for some time and for one ``Authorization`` header. Any thread."""
-
-    def __init__(self, count_max: int, now_s: Callable[[], float]) -> None:
-        self._count_max, self._now_s, self._lock = count_max, now_s, threading.Lock()
-        self._values: dict[tuple[str, str], tuple[float, Any]] = {}
-
-    def recall(self, key: str, authorization: str) -> Any:
-        until_s, value = self._values.get((key, authorization), (0.0, None))
-        return value if self._now_s() < until_s else None
-
-    def keep(self, key: str, authorization: str, value: Any, for_s: float) -> None:
-        with self._lock:
-            self._values.pop((key, authorization), None)
-            self._values[key, authorization] = self._now_s() + for_s, value
-            if len(self._values) > self._count_max:
-                del self._values[next(iter(self._values))]
-
 
 class Hub:
     """The Hub at ``endpoint``, until :meth:`close`. Any thread. ``own``: the id of this mirror.
@@ -119,17 +77,10 @@ class Hub:
         self._answers, self._own = answers, own
         self._session = Session(guarded=False)
         self._lock = threading.Lock()
-        self._scope = scope
-        self._questions = Jobs[tuple[str, str], _Question](
-            self._scope, "hub-ask", limit=QUESTIONS_MAX, what="questions to the Hub"
-        )
-        self._trees = _Recent(TREES_MAX, scope.now_s)
-        self._revisions = _Recent(REVISIONS_MAX, scope.now_s)
-        self._of_files = _Recent(FILES_MAX, scope.now_s)
-        self._silent_until_s = self._limited_until_s = 0.0
-        self._answered_s: dict[tuple[str, str], float] = {}
-        """When each running question with pages got its last one."""
-        self._is_failing = False
+        self.questions = Questions("the Hub", endpoint, answers, scope, refusal_of)
+        self._trees = Recent(TREES_MAX, scope.now_s)
+        self._revisions = Recent(REVISIONS_MAX, scope.now_s)
+        self._of_files = Recent(FILES_MAX, scope.now_s)
 
     def close(self) -> None:
         """After the scope has closed."""
@@ -163,7 +114,7 @@ class Hub:
         hidden = f"hidden {repo.api}"  # then nothing that is known of any revision counts
         is_hidden = self._answers.recall(hidden, authorization)
         if is_hidden or (found := self._revisions.recall(key(revision), authorization)) is None:
-            info, closed = self._answer(key(revision), authorization, ask, fresh=is_hidden)
+            info, closed = self.questions.answer(key(revision), authorization, ask, fresh=is_hidden)
             found = Revision(repo, info["sha"], info, closed, authorization)
             self._revisions.keep(key(revision), authorization, found, BRANCH_S)
             self._revisions.keep(key(found.commit), authorization, found, COMMIT_S)
@@ -184,7 +135,7 @@ class Hub:
                         f"HF_ENDPOINT right?"
                     )
                 rows += page
-                self._answered_s[key, revision.authorization] = self._scope.now_s()
+                self.questions.got_page(key, revision.authorization)
                 if not query:
                     self._answers.keep(key, rows, scope)
                     return rows
@@ -201,7 +152,9 @@ class Hub:
                     f"the Hub is down, and the files of {revision.repo} are unknown; try again "
                     f"later"
                 )
-            tree = Tree(self._answer(key, revision.authorization, pages) if rows is None else rows)
+            tree = Tree(
+                self.questions.answer(key, revision.authorization, pages) if rows is None else rows
+            )
             if is_small(revision) or not ask:
                 self._trees.keep(key, scope, tree, COMMIT_S)
         assert isinstance(tree, Tree)
@@ -223,7 +176,7 @@ class Hub:
             with suppress(Unavailable):
                 return _file_in(self.tree(revision, ask=False), revision, path)
         try:
-            answer = self._answer(key, authorization, partial(self._head, revision, path))
+            answer = self.questions.answer(key, authorization, partial(self._head, revision, path))
         except HubRefusal as error:
             self._of_files.keep(key, authorization, None, 0)
             if error.reason != "EntryNotFound":
@@ -260,7 +213,9 @@ class Hub:
             return reply
 
         has_moved = commit not in fitting if fitting else False
-        reply, query = self._answer(key, authorization, ask, fresh=has_moved, is_urgent=True)
+        reply, query = self.questions.answer(
+            key, authorization, ask, fresh=has_moved, is_urgent=True
+        )
         return reply, query
 
     def _known_commit(self, repo: Repo, revision: str, authorization: str) -> str:
@@ -268,9 +223,22 @@ class Hub:
         known = self._answers.recall(_revision_key(repo, revision), authorization)
         return "" if known is None else str(known[0]["sha"])
 
-    def origin(self, revision: Revision, file: HubFile) -> HttpOrigin:
+    def blob(self, revision: Revision, file: HubFile) -> Blob:
+        """Return the file as the core fetches it for this caller."""
+        return Blob(
+            f"hf://{revision.repo}",
+            file.digest,
+            file.size,
+            _Caller(self, revision),
+            path=file.path,
+            is_private=revision.is_restricted,
+            may_be_git_id=2 * len(file.digest) == len(revision.commit),
+            passes_ranges=True,
+        )
+
+    def origin(self, revision: Revision, path: str) -> HttpOrigin:
         """Shares the connections of this object: do not close it."""
-        url = self.endpoint + revision.target(file.path)
+        url = self.endpoint + revision.target(path)
         return HttpOrigin(url, self._session, self._headers(revision.authorization), is_listed=True)
 
     def address(self, revision: Revision, path: str) -> KeptAddress:
@@ -281,100 +249,7 @@ class Hub:
             self._of_files.keep(*key, address, math.inf)
         return address
 
-    def read(self, revision: Revision, file: HubFile, start: int, end: int) -> Iterator[bytes]:
-        """Unchecked bytes. Raises what :meth:`HttpOrigin.read` raises."""
-        wanted = OriginFile("", file.size, "", address=self.address(revision, file.path))
-        return self.origin(revision, file).read(wanted, start, end)
-
-    def read_soon(self, revision: Revision, file: HubFile, start: int, end: int) -> Iterator[bytes]:
-        """As :meth:`read`, but the first chunk raises :class:`Unavailable` if the Hub is silent."""
-        chunks, late = self.read(revision, file, start, end), Cancel(self._scope.cancel)
-
-        def begin() -> bytes:
-            with interrupted_by(late):
-                return next(chunks, b"")
-
-        first = self._scope.spawn("hub-range", begin, abandon=True)
-        if not wait_for([first], late, BRIEF_S if self.is_silent() else PATIENCE_S):
-            late.set()
-            raise self._fell_silent()
-        if chunk := first.result():
-            try:
-                yield chunk
-                yield from chunks
-            finally:
-                if hasattr(chunks, "close"):
-                    chunks.close()
-
     # -- one question -----------------------------------------------------------------------------
-
-    def _answer(
-        self,
-        key: str,
-        authorization: str,
-        ask: Callable[[], Any],
-        *,
-        fresh: bool = False,
-        is_urgent: bool = False,
-    ) -> Any:
-        """``ask`` keeps its answer under ``key``. It runs once for all who ask meanwhile.
-        ``is_urgent``: the caller may have another way, so a slow Hub gets no more time."""
-        known = None if fresh else self._answers.recall(key, authorization)
-        now_s, cancel = self._scope.now_s, self._scope.cancel
-        if known is not None and (self.is_silent() or now_s() < self._limited_until_s):
-            return known
-        if self.is_silent():
-            patience_s = BRIEF_S if is_urgent else PATIENCE_S
-        else:
-            patience_s = FIRST_S if known is None and not is_urgent else PATIENCE_S
-        make = partial(_Question, partial(self._ask, key, authorization, ask))
-        try:
-            with self._questions.joined((key, authorization), make, linger_s=ASKING_S) as question:
-                left_s = patience_s
-                while not wait_for([question.done], cancel, left_s):
-                    page_s = self._answered_s.get((key, authorization), -math.inf)
-                    left_s = page_s + patience_s - now_s()
-                    if left_s <= 0 or known is not None or cancel.is_set():
-                        raise self._fell_silent()
-                return result_of(question.done, cancel)
-        except Unavailable:
-            if known is None:
-                raise
-        return known
-
-    def _ask(self, key: str, authorization: str, ask: Callable[[], Any]) -> Any:
-        try:
-            answer = ask()
-        except P2PError as error:
-            refusal = refusal_of(error)
-            if isinstance(refusal, HubRefusal):
-                self._answers.forget(key, authorization)
-                if refusal.status != 401:  # that may be just a wrong token
-                    self._answers.forget(key)
-            else:
-                until_s = self._scope.now_s() + min(error.retry_after_s or 0, WAIT_MAX_S)
-                self._limited_until_s = max(self._limited_until_s, until_s)
-                self._failed(error.message)
-            raise refusal from None
-        finally:
-            self._answered_s.pop((key, authorization), None)
-        self._is_failing = False
-        return answer
-
-    def is_silent(self) -> bool:
-        """Whether the Hub has just let a caller wait too long."""
-        return self._scope.now_s() < self._silent_until_s
-
-    def _fell_silent(self) -> Unavailable:
-        if not self.is_silent():
-            self._silent_until_s = self._scope.now_s() + SILENT_S
-        self._failed("it does not answer in time")
-        return Unavailable(f"{self.endpoint} does not answer in time; try again later")
-
-    def _failed(self, why: str) -> None:
-        if not self._is_failing and not self._scope.cancel.is_set():
-            _log.warning("the Hub fails, so known revisions are served: %s", why)
-        self._is_failing = True
 
     def _headers(self, authorization: str) -> dict[str, str]:
         """They follow no redirect to another server."""
@@ -412,6 +287,27 @@ class Hub:
             f"{self.endpoint} redirects more than {REDIRECTS_MAX} times. Is the agent's "
             f"HF_ENDPOINT right?"
         )
+
+
+@dataclass(frozen=True, slots=True)
+class _Caller:
+    """The :class:`~peer.gateways.pull_through.blob.Upstream` for the caller of ``revision``."""
+
+    hub: Hub
+    revision: Revision
+    name: str = "the Hub"
+
+    def origin(self, blob: Blob) -> HttpOrigin:
+        return self.hub.origin(self.revision, blob.path)
+
+    def address(self, blob: Blob) -> KeptAddress:
+        return self.hub.address(self.revision, blob.path)
+
+    def is_silent(self) -> bool:
+        return self.hub.questions.is_silent()
+
+    def refusal(self, error: P2PError) -> P2PError:
+        return refusal_of(error)
 
 
 def is_small(revision: Revision) -> bool:

@@ -20,9 +20,9 @@ from typing import Any, Final
 
 from peer.gateways.http.responses import OpenedFile, Responder
 from peer.gateways.hub.listing import HubFile, HubRefusal, Revision
-from peer.gateways.hub.opening import Opener
 from peer.gateways.hub.replies import as_json, own_address
 from peer.gateways.hub.upstream import Hub
+from peer.gateways.pull_through.opening import Opener
 from tracker_raft.config import MIB
 from tracker_raft.errors import BadRequest
 from tracker_raft.support.http.messages import Part, Request, Response, part_of
@@ -107,7 +107,7 @@ class XetService:
         size = _packed_bytes(end - start)
         if not start < end <= file.size or part_of(request.range, size) not in (None, (0, size)):
             raise HubRefusal(f"the mirror sends only whole xorbs; {CURE}", 416)
-        body, _ = self._opener.open(revision, file, start, end, resumes=False)
+        body, _ = self._opener.open(self._hub.blob(revision, file), start, end, resumes=False)
         tag = f'"{_xorb_hash(file, start, end)}"'
         return self._responder.file(request, _Xorb(body, start, end), tag=tag)
 

@@ -151,13 +151,16 @@ class OriginReader:
         ]
         return SimpleNamespace(below=lambda path, recursive: rows)
 
-    def store_of(self, revision):
+    def blob(self, revision, file):
+        return file
+
+    def store_of(self, blob):
         return self._host.store
 
-    def contents_of(self, revision, file):
+    def contents_of(self, file):
         return [file.digest]
 
-    def obtain(self, revision, file, ends):
+    def obtain(self, file, ends):
         store, version = self._host.store, self._fleet.contents[file.digest]
         if (stored := store.find(version.content)) is not None:
             return stored

@@ -1,4 +1,4 @@
-"""The bodies of responses with a file of the Hub: stored, still arriving, or passed through."""
+"""The bodies of responses with a blob: stored, still arriving, or passed through."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ from typing import Final, NoReturn
 from peer.files.destination import explained
 from peer.files.scan import Scanned
 from peer.gateways.http.responses import OpenedFile
-from peer.gateways.hub.fetch import FileFetch
-from peer.gateways.hub.sent import SentPart
-from peer.gateways.hub.upstream import refusal_of
+from peer.gateways.pull_through.blob import Blob
+from peer.gateways.pull_through.fetch import FileFetch
+from peer.gateways.pull_through.sent import SentPart
 from peer.reading.file import VerifiedFile
 from peer.reading.sources import StoredSource
 from peer.store import ContentStore
 from peer.store.checked_file import DamagedFile, PublishedFile
 from peer.tasks import Cancel, interrupted_by, wait_for
-from peer.transfer.origin.files import OriginError
+from peer.transfer.origin.files import OriginError, OriginFile
 from tracker_raft.errors import Damaged, LocalError, P2PError, Unavailable
 from tracker_raft.support.http.messages import Part
 
@@ -29,11 +29,11 @@ DRIP_S: Final = 3.0
 """Clients give up after 10 s without a byte. So a response holds a reserve back, and sends one byte
 of it after this time."""
 FIRST_S: Final = 2.0
-"""If no piece arrives within this time, the reserve is read at the Hub."""
+"""If no piece arrives within this time, the reserve is read upstream."""
 LEAD_S: Final = 2.0
-"""The headers wait this long for that, to report a Hub that is down."""
+"""The headers wait this long for that, to report an upstream that is down."""
 ANSWER_S: Final = 4.0
-"""And so much longer if the Hub has not even begun to reply, unless it is known to be silent."""
+"""And so much longer if it has not even begun to reply, unless it is known to be silent."""
 LOOK_S: Final = 0.1
 """Between two looks for a piece. The end of the fetch wakes at once."""
 
@@ -57,25 +57,31 @@ def stored_file(
     return VerifiedFile(StoredSource(fd, file, replace, on_close))
 
 
+def read_upstream(blob: Blob, start: int, end: int) -> Iterator[bytes]:
+    """Return unchecked bytes, with one request. Raises what an origin raises."""
+    wanted = OriginFile("", blob.size, "", address=blob.upstream.address(blob))
+    return blob.upstream.origin(blob).read(wanted, start, end)
+
+
 class ArrivingBody(OpenedFile):
     """The bytes from ``start`` to ``end`` of a running fetch, in order. The last one waits until
-    the file has the Hub's hash, and all that was sent is known to be part of it.
+    the file has its hash, and all that was sent is known to be part of it.
 
-    ``at_hub`` reads a range there. ``resumes``: the caller has earlier bytes from another response.
+    ``blob`` is the caller's own. ``resumes``: it has earlier bytes from another response.
     The constructor waits a little, and raises if nothing is going to arrive.
     """
 
     def __init__(
         self,
         fetch: FileFetch,
+        blob: Blob,
         start: int,
         end: int,
-        at_hub: Callable[[int, int], Iterator[bytes]],
         ends: ExitStack,
         *,
         resumes: bool,
     ) -> None:
-        self.size = fetch.file.size
+        self.size = blob.size
         self._fetch, self._ends, self._resumes = fetch, ends, resumes
         self._next, self._end = start, end
         """What is still to be taken from the fetch."""
@@ -91,26 +97,27 @@ class ArrivingBody(OpenedFile):
 
             def read_lead() -> bytes:
                 with interrupted_by(self._left):
-                    return b"".join(at_hub(start, lead_end))
+                    return b"".join(read_upstream(blob, start, lead_end))
 
-            self._lead = lead = fetch.scope.spawn("hub-lead", read_lead)
+            self._lead = lead = fetch.scope.spawn("mirror-lead", read_lead)
             wait_for([lead], self._left, LEAD_S)
 
             def is_ignored() -> bool:
                 return not (lead.done() or fetch.has_company or fetch.address.replies > replies)
 
-            if is_ignored() and not fetch.hub.is_silent():
+            if is_ignored() and not blob.upstream.is_silent():
                 wait_for([lead, fetch.stored], self._left, ANSWER_S)
             if is_ignored() and not self._begins_within(0):
                 self._left.set()
                 raise Unavailable(
-                    f"the Hub does not answer, and no peer has {fetch.title}; try again later"
+                    f"{blob.upstream.name} does not answer, and no peer has {blob.title}; try "
+                    f"again later"
                 )
             error = lead.exception() if lead.done() else None
             if isinstance(error, P2PError) and not fetch.has_company and not self._begins_within(0):
-                raise refusal_of(error)
+                raise blob.upstream.refusal(error)
         if fetch.stored.done() and isinstance(error := fetch.stored.exception(), P2PError):
-            raise refusal_of(error)
+            raise blob.upstream.refusal(error)
 
     def _begins_within(self, seconds: float) -> bool:
         until_s = self._fetch.scope.now_s() + seconds
@@ -175,8 +182,8 @@ class ArrivingBody(OpenedFile):
 
 
 class PassedBody(OpenedFile):
-    """A range as the Hub sends it. The constructor waits for the first bytes, and raises what the
-    Hub's reply raises."""
+    """A range as the upstream sends it. The constructor waits for the first bytes, and raises what
+    its reply raises."""
 
     def __init__(self, size: int, chunks: Iterator[bytes]) -> None:
         self.size, self._chunks, self._lock = size, chunks, threading.Lock()
@@ -185,7 +192,7 @@ class PassedBody(OpenedFile):
     def _more(self) -> bytes:
         with suppress(StopIteration):
             return next(self._chunks)
-        raise OriginError("the Hub's reply ended early")
+        raise OriginError("the upstream's reply ended early")
 
     def read(self, position: int, count: int) -> Part:
         with self._lock:

@@ -1,7 +1,7 @@
-"""One file of the Hub on its way into a store.
+"""One blob on its way into a store.
 
-A public file is read *together*: it is bound by its hash, and fetched like any origin
-(:mod:`peer.transfer.origin`). If that fails for any reason but the Hub's refusal, the rest is read
+One that hosts exchange is read *together*: it is bound by its hash, and fetched like any origin
+(:mod:`peer.transfer.origin`). If that fails for any reason but a refusal, the rest is read
 *alone*. So trackers that are down, and peers that lie, cost bytes and time but no download.
 """
 
@@ -21,26 +21,23 @@ from typing import Final
 from peer.agent.drafts import adopt_draft, drop_draft
 from peer.content.manifest import FileEntry, Manifest, content_id
 from peer.content.ranges import Ranges
+from peer.fetching.fetcher import Fetcher
 from peer.files.destination import explained, part_path
 from peer.files.scan import Scanned
 from peer.files.touches import Touches, has_coarse_time
 from peer.files.verification import count_damaged
-from peer.gateways.hub.listing import HubFile, Revision
-from peer.gateways.hub.sent import SentParts
-from peer.gateways.hub.upstream import Hub
-from peer.node import Peer, fetcher_of
+from peer.gateways.pull_through.blob import Blob, Key
+from peer.gateways.pull_through.sent import SentParts
 from peer.progress import Progress
 from peer.store import ContentStore
 from peer.tasks import Job, Scope, interrupted_by
 from peer.trackers import Trackers
 from peer.transfer.download.downloader import Cancelled, Download, DownloadOptions
 from peer.transfer.download.request import FetchRequest
-from peer.transfer.origin.address import KeptAddress
 from peer.transfer.origin.checking import new_hashes
 from peer.transfer.origin.draft import draft_of
 from peer.transfer.origin.files import OriginChanged, OriginFile, OriginRefused, read_all
 from peer.transfer.origin.given import GivenOrigin
-from peer.transfer.origin.http import HttpOrigin
 from tracker_raft.client import OriginState
 from tracker_raft.errors import Conflict, LocalError, P2PError, Unavailable
 from tracker_raft.protocol.commands import Level
@@ -51,18 +48,18 @@ LINGER_S: Final = 60.0
 TRACKERS_S: Final = 5.0
 """Enough for an election."""
 SILENT_S: Final = 30.0
-"""Reading together ends after this time without a reader at the Hub or a byte from a peer. Not
+"""Reading together ends after this time without a reader upstream or a byte from a peer. Not
 sooner: a fleet that reads alone needs the uplink once for each host."""
 STALL_S: Final = 120.0
 """And after this time without a piece, whatever the others claim to do."""
 CONNECTIONS: Final = 4
-"""To the Hub, for one file on one host. Each holds a piece in memory."""
+"""To the upstream, for one file on one host. Each holds a piece in memory."""
 
 _log = logging.getLogger(__name__)
 
 
-def draft_for(digest: bytes, size: int) -> Manifest:
-    return draft_of([OriginFile("", size, version_of(digest))])
+def draft_for(key: Key) -> Manifest:
+    return draft_of([OriginFile("", key.size, version_of(key.bound_as))])
 
 
 class _FileOrigin:
@@ -70,16 +67,17 @@ class _FileOrigin:
 
     has_ranges = True
 
-    def __init__(self, http: HttpOrigin, address: KeptAddress, file: HubFile) -> None:
-        self._http, self._lock = http, threading.Lock()
+    def __init__(self, blob: Blob) -> None:
+        self._origin, self._lock = blob.upstream.origin(blob), threading.Lock()
         self.bytes_read = 0
-        self.file = OriginFile("", file.size, version_of(file.digest), address=address)
+        self.address = blob.upstream.address(blob)
+        self.file = OriginFile("", blob.size, version_of(blob.key.bound_as), address=self.address)
 
     def describe(self) -> Sequence[OriginFile]:
         return [self.file]
 
     def read(self, file: OriginFile, start: int, end: int) -> Iterator[bytes]:
-        for chunk in self._http.read(replace(file, version=""), start, end):
+        for chunk in self._origin.read(replace(file, version=""), start, end):
             with self._lock:
                 self.bytes_read += len(chunk)
             yield chunk
@@ -94,9 +92,7 @@ class FileFetch(Job[None]):
 
     def __init__(
         self,
-        hub: Hub,
-        revision: Revision,
-        file: HubFile,
+        blob: Blob,
         *,
         store: ContentStore,
         sent: SentParts,
@@ -104,21 +100,21 @@ class FileFetch(Job[None]):
         work: Callable[[FileFetch], None],
     ) -> None:
         super().__init__()
-        self.revision, self.file, self.store, self.sent = revision, file, store, sent
+        self.blob, self.store, self.sent = blob, store, sent
         self.scope, self._work = scope, work
-        self.title = f"hf://{revision.repo}/{file.path}"
+        self.title = blob.title
         self.stored: Future[bytes] = Future()
         """The id of its content in the store."""
         self.done.add_done_callback(lambda done: self.fail(done.exception()))
         self.has_company = False
         """Whether other peers had pieces when it began."""
         self.bytes_done = 0
-        self._draft = draft_for(file.digest, file.size)
+        self._draft = draft_for(blob.key)
         self._encoded = self._draft.encode()
         self.draft = content_id(self._encoded)
         self.piece_bytes = self._draft.piece_bytes
-        self.hub, self.address = hub, hub.address(revision, file.path)
-        self._origin = _FileOrigin(hub.origin(revision, file), self.address, file)
+        self._origin = _FileOrigin(blob)
+        self.address = self._origin.address
         self._arriving: tuple[Path, Callable[[int], bool]] | None = None
         """Where the pieces arrive, and whether one is there."""
         self._download: Download | None = None
@@ -127,7 +123,7 @@ class FileFetch(Job[None]):
     # -- for those who wait for it ----------------------------------------------------------------
 
     @property
-    def bytes_from_hub(self) -> int:
+    def bytes_read(self) -> int:
         return self._origin.bytes_read
 
     def piece(self, number: int) -> bytes | None:
@@ -135,7 +131,7 @@ class FileFetch(Job[None]):
         if (arriving := self._arriving) is None or not arriving[1](number):
             return None
         offset = number * self.piece_bytes
-        length = min(self.piece_bytes, self.file.size - offset)
+        length = min(self.piece_bytes, self.blob.size - offset)
         with suppress(OSError), arriving[0].open("rb", buffering=0) as file:
             data = os.pread(file.fileno(), length, offset)
             return data if len(data) == length else None
@@ -158,15 +154,15 @@ class FileFetch(Job[None]):
 
     def bind(self, trackers: Trackers) -> OriginState:
         """Raises what trackers raise."""
-        name = trackers.bind_hash(self.file.digest, self.file.size, deadline_s=TRACKERS_S)
+        name = trackers.bind_hash(self.blob.key.bound_as, self.blob.size, deadline_s=TRACKERS_S)
         update = trackers.origin(name, level=Level.SESSION, deadline_s=TRACKERS_S)
         if update.origin.draft != self.draft:
             raise Conflict(f"{name} is bound to another file")
         self.has_company = update.peers > 0
         return replace(update.origin, url=self.title, readers=CONNECTIONS)
 
-    def read(self, name: str, together: tuple[Peer, OriginState] | None) -> Scanned:
-        """Read, check and store it under ``name``. Afterwards call :meth:`clear`, in any case."""
+    def read(self, together: tuple[Fetcher, OriginState] | None) -> Scanned:
+        """Read, check and store it. Afterwards call :meth:`clear`, in any case."""
         self.store.room_for(self.draft, self._draft)
         place, read, kept = self.store.incoming(self.draft), None, Ranges()
         partial = part_path(place, self.draft)
@@ -187,7 +183,7 @@ class FileFetch(Job[None]):
                 with suppress(OriginChanged):  # a piece from a peer may be wrong
                     read = self._alone(place, kept) if kept else None
                 read = read or self._alone(place, Ranges())
-        return adopt_draft(self.store, self.draft, place, read, name)
+        return adopt_draft(self.store, self.draft, place, read, self.blob.name)
 
     def clear(self, *, resumable: bool) -> None:
         """``resumable``: what was read together stays until its space is needed."""
@@ -197,7 +193,7 @@ class FileFetch(Job[None]):
         else:
             drop_draft(self.store, self.draft)
 
-    def _together(self, peer: Peer, state: OriginState, place: Path) -> Manifest:
+    def _together(self, fetcher: Fetcher, state: OriginState, place: Path) -> Manifest:
         moved_s = self.scope.now_s()
 
         def progress(moment: Progress) -> None:
@@ -222,18 +218,18 @@ class FileFetch(Job[None]):
             progress=progress,
             on_start=began,
         )
-        given = GivenOrigin(self._origin, state, self._encoded, self.file.digest, self.scope)
-        if (read := fetcher_of(peer).read_origin(request, lambda _: place, given)) is None:
+        given = GivenOrigin(self._origin, state, self._encoded, self.blob.digest, self.scope)
+        if (read := fetcher.read_origin(request, lambda _: place, given)) is None:
             raise Conflict("the trackers have forgotten it")
         return read.manifest
 
     def _alone(self, place: Path, kept: Ranges) -> Manifest:
         """``kept``: pieces that ``place`` has. Raises :class:`OriginChanged` for a wrong hash, and
         :class:`LocalError` if something else has changed the file."""
-        size, hashes = self.file.size, bytearray()
-        wholes = new_hashes(len(self.file.digest), size)
-        if len(self.file.digest) == 32 and len(self.revision.commit) == 40:
-            del wholes[1:]  # no blob of this repository has such an id
+        size, hashes = self.blob.size, bytearray()
+        wholes = new_hashes(len(self.blob.digest), size)
+        if not self.blob.may_be_git_id:
+            del wholes[1:]
         self.bytes_done = 0
         self._arriving = place, lambda number: number * self.piece_bytes < self.bytes_done
         with explained(f"write {place}"), ExitStack() as ends:
@@ -244,7 +240,7 @@ class FileFetch(Job[None]):
             ends.callback(touches.end_watch)
             touches.opened(0, file.fileno())
             touches.note(0, os.fstat(file.fileno()))
-            arriving = self._from_hub(kept.gaps(0, self._draft.pieces.count))
+            arriving = self._from_upstream(kept.gaps(0, self._draft.pieces.count))
             ends.callback(arriving.close)
             for number in range(self._draft.pieces.count):
                 self.pause()
@@ -257,12 +253,12 @@ class FileFetch(Job[None]):
                     whole.update(data)
                 hashes += hashlib.sha256(data).digest()
                 self.bytes_done += len(data)
-        if all(whole.digest() != self.file.digest for whole in wholes):
+        if all(whole.digest() != self.blob.digest for whole in wholes):
             self._arriving = None
             raise OriginChanged(
-                f"the Hub sent bytes with the hash {wholes[0].hexdigest()}, and lists "
-                f"{self.file.digest.hex()}; nothing was kept. Try again, and check the agent's "
-                f"HF_ENDPOINT and proxy"
+                f"{self.blob.upstream.name} sent bytes with the hash {wholes[0].hexdigest()}, and "
+                f"lists {self.blob.digest.hex()}; nothing was kept. Try again, and check the "
+                f"agent's upstream and proxy"
             )
         read = replace(self._draft, files=(FileEntry("", size, False, bytes(hashes)),))
         with explained(f"read {place}"):
@@ -275,11 +271,11 @@ class FileFetch(Job[None]):
                 raise LocalError(f"{place} was changed while it was written; ask for it again")
         return read
 
-    def _from_hub(self, runs: Iterable[tuple[int, int]]) -> Generator[bytes, None, None]:
+    def _from_upstream(self, runs: Iterable[tuple[int, int]]) -> Generator[bytes, None, None]:
         """The pieces of each (first, end), with one request for each run."""
         size, origin = self.piece_bytes, self._origin
         for first, end in runs:
-            data, stop = bytearray(), min(end * size, self.file.size)
+            data, stop = bytearray(), min(end * size, self.blob.size)
             for chunk in read_all(origin, origin.file, first * size, stop, self.pause):
                 data += chunk
                 while len(data) >= size:

@@ -1,4 +1,4 @@
-"""Records the bytes of a file that were sent before the Hub's hash could be checked.
+"""Records the bytes of a file that were sent before its hash could be checked.
 
 A response with wrong bytes breaks off. But clients then resume where it ended, also days later, and
 check no hash themselves. So the record stays on disk until the file proves it right, and while it

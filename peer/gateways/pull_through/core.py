@@ -1,0 +1,56 @@
+"""The parts that all mirrors of one agent share.
+
+They live below the store, in a directory that has the name of the first mirror::
+
+    hub/answers/    what upstreams have said
+    hub/sent/       what was sent unchecked
+    hub/private/    a second store, for the blobs that hosts do not exchange
+"""
+
+from __future__ import annotations
+
+import stat
+from collections.abc import Callable
+
+from peer.agent.serving import StoreServing
+from peer.fetching.fetcher import Fetcher
+from peer.files.destination import explained
+from peer.gateways.pull_through.answers import Answers
+from peer.gateways.pull_through.files import BlobFiles
+from peer.gateways.pull_through.opening import Opener
+from peer.store import ContentStore, Upkeep
+from peer.tasks import Scope
+
+
+class PullThrough:
+    """The core of an agent's mirrors works until ``scope`` closes. The constructor raises
+    :class:`~tracker_raft.errors.LocalError`."""
+
+    def __init__(
+        self,
+        scope: Scope,
+        *,
+        fetcher: Fetcher,
+        store: ContentStore,
+        serving: StoreServing,
+        on_event: Callable[[str], object],
+    ) -> None:
+        top, disk = store.directory / "hub", store.disk
+        with explained(f"create {top}"):
+            for directory in (top, top / "answers", top / "sent"):
+                disk.make_directories(directory, sync=False)
+            if stat.S_IMODE(disk.stat(top, follow=True).st_mode) & 0o077:
+                disk.chmod(top, 0o700)  # also if the store is readable by others
+        self.private = ContentStore(top / "private", limit_bytes=store.limit_bytes, disk=disk)
+        Upkeep(self.private, scope)
+        self.answers = Answers(top / "answers", disk)
+        self.files = BlobFiles(
+            fetcher,
+            scope,
+            serving=serving,
+            public=store,
+            private=self.private,
+            sent=top / "sent",
+            on_event=on_event,
+        )
+        self.opener = Opener(self.files, scope)

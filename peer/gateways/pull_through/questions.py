@@ -1,0 +1,161 @@
+"""Asks an upstream once for all callers, with bounded patience, and bridges its outages.
+
+The last answer is used when the upstream fails or is slow, and forgotten when it refuses.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+import threading
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Final
+
+from peer.gateways.pull_through.answers import Answers
+from peer.gateways.pull_through.blob import Refusal
+from peer.tasks import Job, Jobs, Scope, interrupted_by, result_of, wait_for
+from peer.transfer.origin.files import WAIT_MAX_S
+from tracker_raft.errors import P2PError, Unavailable
+
+PATIENCE_S: Final = 3.0
+"""For a silent upstream."""
+FIRST_S: Final = 8.0
+"""For an answer that this host has never had: there is nothing to serve instead, and the
+upstream may only be slow. Clients give up after 10 s."""
+SILENT_S: Final = 15.0
+"""After a silence, known answers are used for this long without a question."""
+BRIEF_S: Final = 1.0
+"""For other answers during that time."""
+ASKING_S: Final = 120.0
+"""A question goes on for this long without a caller, so that its answer is kept for the next."""
+QUESTIONS_MAX: Final = 1024
+
+_log = logging.getLogger(__name__)
+
+
+class _Question(Job[Any]):
+    def __init__(self, ask: Callable[[], Any]) -> None:
+        super().__init__()
+        self._ask = ask
+
+    def run(self) -> Any:
+        with interrupted_by(self.cancel):
+            return self._ask()
+
+
+class Recent:
+    """The newest values, each for some time and for one ``Authorization`` header. Any thread."""
+
+    def __init__(self, count_max: int, now_s: Callable[[], float]) -> None:
+        self._count_max, self._now_s, self._lock = count_max, now_s, threading.Lock()
+        self._values: dict[tuple[str, str], tuple[float, Any]] = {}
+
+    def recall(self, key: str, authorization: str) -> Any:
+        until_s, value = self._values.get((key, authorization), (0.0, None))
+        return value if self._now_s() < until_s else None
+
+    def keep(self, key: str, authorization: str, value: Any, for_s: float) -> None:
+        with self._lock:
+            self._values.pop((key, authorization), None)
+            self._values[key, authorization] = self._now_s() + for_s, value
+            if len(self._values) > self._count_max:
+                del self._values[next(iter(self._values))]
+
+
+class Questions:
+    """The questions to one upstream run until ``scope`` closes. Any thread.
+
+    Messages call it ``name`` ("the Hub") or ``endpoint``. ``refusal`` turns the error of a question
+    into a :class:`Refusal`, or into :class:`Unavailable` for an outage.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        endpoint: str,
+        answers: Answers,
+        scope: Scope,
+        refusal: Callable[[P2PError], P2PError],
+    ) -> None:
+        self._name, self._endpoint, self._refusal = name, endpoint, refusal
+        self._answers, self._scope = answers, scope
+        self._questions = Jobs[tuple[str, str], _Question](
+            scope, "mirror-ask", limit=QUESTIONS_MAX, what=f"questions to {name}"
+        )
+        self._silent_until_s = self._limited_until_s = 0.0
+        self._answered_s: dict[tuple[str, str], float] = {}
+        """When each running question with pages got its last one."""
+        self._is_failing = False
+
+    def answer(
+        self,
+        key: str,
+        authorization: str,
+        ask: Callable[[], Any],
+        *,
+        fresh: bool = False,
+        is_urgent: bool = False,
+    ) -> Any:
+        """``ask`` keeps its answer under ``key``. It runs once for all who ask meanwhile.
+        ``is_urgent``: the caller may have another way, so a slow upstream gets no more time."""
+        known = None if fresh else self._answers.recall(key, authorization)
+        now_s, cancel = self._scope.now_s, self._scope.cancel
+        if known is not None and (self.is_silent() or now_s() < self._limited_until_s):
+            return known
+        if self.is_silent():
+            patience_s = BRIEF_S if is_urgent else PATIENCE_S
+        else:
+            patience_s = FIRST_S if known is None and not is_urgent else PATIENCE_S
+        make = partial(_Question, partial(self._ask, key, authorization, ask))
+        try:
+            with self._questions.joined((key, authorization), make, linger_s=ASKING_S) as question:
+                left_s = patience_s
+                while not wait_for([question.done], cancel, left_s):
+                    page_s = self._answered_s.get((key, authorization), -math.inf)
+                    left_s = page_s + patience_s - now_s()
+                    if left_s <= 0 or known is not None or cancel.is_set():
+                        raise self._fell_silent()
+                return result_of(question.done, cancel)
+        except Unavailable:
+            if known is None:
+                raise
+        return known
+
+    def got_page(self, key: str, authorization: str) -> None:
+        """Tell the callers of a running question that it makes progress, so that they wait on."""
+        self._answered_s[key, authorization] = self._scope.now_s()
+
+    def _ask(self, key: str, authorization: str, ask: Callable[[], Any]) -> Any:
+        try:
+            answer = ask()
+        except P2PError as error:
+            refusal = self._refusal(error)
+            if isinstance(refusal, Refusal):
+                self._answers.forget(key, authorization)
+                if refusal.status != 401:  # that may be just a wrong token
+                    self._answers.forget(key)
+            else:
+                until_s = self._scope.now_s() + min(error.retry_after_s or 0, WAIT_MAX_S)
+                self._limited_until_s = max(self._limited_until_s, until_s)
+                self._failed(error.message)
+            raise refusal from None
+        finally:
+            self._answered_s.pop((key, authorization), None)
+        self._is_failing = False
+        return answer
+
+    def is_silent(self) -> bool:
+        """Whether the upstream has just let a caller wait too long."""
+        return self._scope.now_s() < self._silent_until_s
+
+    def _fell_silent(self) -> Unavailable:
+        if not self.is_silent():
+            self._silent_until_s = self._scope.now_s() + SILENT_S
+        self._failed("it does not answer in time")
+        return Unavailable(f"{self._endpoint} does not answer in time; try again later")
+
+    def _failed(self, why: str) -> None:
+        if not self._is_failing and not self._scope.cancel.is_set():
+            _log.warning("%s fails, so known answers are served: %s", self._name, why)
+        self._is_failing = True
