@@ -234,6 +234,7 @@ class Hub:
             is_private=revision.is_restricted,
             may_be_git_id=2 * len(file.digest) == len(revision.commit),
             passes_ranges=True,
+            failed_s=0,  # its clients give up by themselves
         )
 
     def origin(self, revision: Revision, path: str) -> HttpOrigin:

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple, Protocol
 from urllib.parse import quote
 
 from peer.transfer.origin.address import KeptAddress
-from peer.transfer.origin.files import Origin
+from peer.transfer.origin.files import Origin, OriginChanged
 from tracker_raft.errors import P2PError
 from tracker_raft.support.structs import dataclass
 
@@ -26,7 +26,7 @@ class Refusal(P2PError):
         self.status = status
 
 
-class WrongBytes(P2PError):
+class WrongBytes(OriginChanged):
     """A repository has sent bytes that do not have the blob's hash. A mirror answers 502."""
 
 
@@ -92,6 +92,9 @@ class Blob:
     """Otherwise only the plain hash counts."""
     passes_ranges: bool = False
     """Whether small ranges of a large file may go to the caller unchecked."""
+    failed_s: float = 15.0
+    """After its repository has sent wrong bytes, callers get :class:`WrongBytes` for this long.
+    Otherwise containerd resumes for ever, and each time causes a download."""
 
     @property
     def key(self) -> Key:

@@ -12,7 +12,7 @@ from typing import Final, NoReturn
 from peer.files.destination import explained
 from peer.files.scan import Scanned
 from peer.gateways.http.responses import OpenedFile
-from peer.gateways.pull_through.blob import Blob
+from peer.gateways.pull_through.blob import Blob, WrongBytes
 from peer.gateways.pull_through.fetch import FileFetch
 from peer.gateways.pull_through.sent import SentPart
 from peer.reading.file import VerifiedFile
@@ -34,7 +34,7 @@ LEAD_S: Final = 2.0
 """The headers wait this long for that, to report an upstream that is down."""
 ANSWER_S: Final = 4.0
 """And so much longer if it has not even begun to reply, unless it is known to be silent."""
-LOOK_S: Final = 0.1
+LOOK_S: Final = 0.02
 """Between two looks for a piece. The end of the fetch wakes at once."""
 
 
@@ -81,7 +81,7 @@ class ArrivingBody(OpenedFile):
         *,
         resumes: bool,
     ) -> None:
-        self.size = blob.size
+        self.size, self._repository = blob.size, blob.repository
         self._fetch, self._ends, self._resumes = fetch, ends, resumes
         self._next, self._end = start, end
         """What is still to be taken from the fetch."""
@@ -117,7 +117,7 @@ class ArrivingBody(OpenedFile):
             if isinstance(error, P2PError) and not fetch.has_company and not self._begins_within(0):
                 raise blob.upstream.refusal(error)
         if fetch.stored.done() and isinstance(error := fetch.stored.exception(), P2PError):
-            raise blob.upstream.refusal(error)
+            raise error if isinstance(error, WrongBytes) else blob.upstream.refusal(error)
 
     def _begins_within(self, seconds: float) -> bool:
         until_s = self._fetch.scope.now_s() + seconds
@@ -151,7 +151,8 @@ class ArrivingBody(OpenedFile):
             return False
         fetch, lead = self._fetch, self._lead
         number, inside = divmod(self._next, fetch.piece_bytes)
-        data = fetch.piece(number)
+        # Unchecked bytes of another repository could spoil this caller's download.
+        data = fetch.piece(number) if fetch.blob.repository == self._repository else None
         if data is None and lead is not None and lead.done() and lead.exception() is None:
             data, inside = lead.result(), 0
         if not data or (part := fetch.sent.add(self._next - inside, data)) is None:

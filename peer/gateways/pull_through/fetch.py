@@ -26,7 +26,7 @@ from peer.files.destination import explained, part_path
 from peer.files.scan import Scanned
 from peer.files.touches import Touches, has_coarse_time
 from peer.files.verification import count_damaged
-from peer.gateways.pull_through.blob import Blob, Key
+from peer.gateways.pull_through.blob import Blob, Key, WrongBytes
 from peer.gateways.pull_through.sent import SentParts
 from peer.progress import Progress
 from peer.store import ContentStore
@@ -109,6 +109,8 @@ class FileFetch(Job[None]):
         self.has_company = False
         """Whether other peers had pieces when it began."""
         self.bytes_done = 0
+        self.callers: dict[object, Blob] = {}
+        """The blob of each caller that waits, which may take the place of :attr:`blob`."""
         self._draft = draft_for(blob.key)
         self._encoded = self._draft.encode()
         self.draft = content_id(self._encoded)
@@ -151,6 +153,11 @@ class FileFetch(Job[None]):
         """Raises :class:`Cancelled`."""
         if self.cancel.wait(seconds):
             raise Cancelled(f"{self.title} is no longer wanted")
+
+    def turn_to(self, blob: Blob) -> None:
+        """Use the upstream of another caller from now on. Call it after :meth:`clear`."""
+        self._origin, self._download = _FileOrigin(blob), None
+        self.blob, self.title, self.address = blob, blob.title, self._origin.address
 
     def bind(self, trackers: Trackers) -> OriginState:
         """Raises what trackers raise."""
@@ -218,13 +225,16 @@ class FileFetch(Job[None]):
             progress=progress,
             on_start=began,
         )
-        given = GivenOrigin(self._origin, state, self._encoded, self.blob.digest, self.scope)
+        blob = self.blob
+        given = GivenOrigin(
+            self._origin, state, self._encoded, blob.digest, self.scope, blob.may_be_git_id
+        )
         if (read := fetcher.read_origin(request, lambda _: place, given)) is None:
             raise Conflict("the trackers have forgotten it")
         return read.manifest
 
     def _alone(self, place: Path, kept: Ranges) -> Manifest:
-        """``kept``: pieces that ``place`` has. Raises :class:`OriginChanged` for a wrong hash, and
+        """``kept``: pieces that ``place`` has. Raises :class:`WrongBytes` for a wrong hash, and
         :class:`LocalError` if something else has changed the file."""
         size, hashes = self.blob.size, bytearray()
         wholes = new_hashes(len(self.blob.digest), size)
@@ -255,7 +265,7 @@ class FileFetch(Job[None]):
                 self.bytes_done += len(data)
         if all(whole.digest() != self.blob.digest for whole in wholes):
             self._arriving = None
-            raise OriginChanged(
+            raise WrongBytes(
                 f"{self.blob.upstream.name} sent bytes with the hash {wholes[0].hexdigest()}, and "
                 f"lists {self.blob.digest.hex()}; nothing was kept. Try again, and check the "
                 f"agent's upstream and proxy"

@@ -18,12 +18,14 @@ from peer.agent.serving import StoreServing
 from peer.content.manifest import content_id
 from peer.fetching.fetcher import Fetcher
 from peer.files.scan import Scanned
-from peer.gateways.pull_through.blob import Blob, Key, key_named
+from peer.gateways.pull_through.blob import Blob, Key, WrongBytes, key_named
 from peer.gateways.pull_through.fetch import LINGER_S, FileFetch, draft_for
+from peer.gateways.pull_through.questions import Recent
 from peer.gateways.pull_through.sent import SentParts
 from peer.store import ContentStore
 from peer.tasks import Jobs, Scope, Slots, wait_for
 from peer.transfer.download.downloader import Cancelled
+from peer.transfer.origin.files import OriginError, OriginRefused
 from peer.transfer.origin.lingering import Lingering, ServedDraft
 from tracker_raft.client import OriginState
 from tracker_raft.config import MIB
@@ -71,6 +73,8 @@ class BlobFiles:
         )
         self._places = Slots(SMALL_MAX), Slots(LARGE_MAX)
         self._alone_until_s = 0.0
+        self._failed = Recent(WAITING_MAX, scope.now_s)
+        """Why each blob has failed, by repository and digest."""
         for store in (public, private):
             for one in store.contents():
                 for name in one.names:
@@ -113,7 +117,7 @@ class BlobFiles:
 
     def obtain(self, blob: Blob, ends: ExitStack) -> Scanned | FileFetch:
         """The stored file as by :meth:`hold`, else its fetch, which is wanted until ``ends``
-        closes. The file is not empty. Raises :class:`Busy`."""
+        closes. The file is not empty. Raises :class:`Busy` and :class:`WrongBytes`."""
         key = blob.key
         while True:
             known = self._stored.get(key)
@@ -123,10 +127,14 @@ class BlobFiles:
                 if self._stored.get(key) != known:
                     continue  # it has just arrived
                 self._stored.pop(key, None)
+                if why := self._failed.recall(blob.repository, blob.digest.hex()):
+                    raise WrongBytes(why)
                 before = self._fetches.get(key)
                 fetch = self._fetches.join(key, partial(self._new_fetch, blob))
                 if not fetch.stored.done() or fetch is not before:
                     ends.callback(self._fetches.leave, fetch, linger_s=LINGER_S)
+                    fetch.callers[caller := object()] = blob
+                    ends.callback(fetch.callers.pop, caller, None)
                     return fetch
             self._fetches.leave(fetch)
             wait_for([fetch.done], self._scope.cancel)  # it has had its result, and is tidying up
@@ -155,11 +163,40 @@ class BlobFiles:
             fetch.fail(error)
         finally:
             try:
-                served = self._service.contents.get(fetch.draft)
-                if fetch.blob.is_exchanged and not isinstance(served, ServedDraft):
-                    self._service.withdraw(fetch.draft)  # the place where it arrived goes
+                self._withdraw(fetch)
             finally:
                 fetch.clear(resumable=is_unwanted)
+
+    def _withdraw(self, fetch: FileFetch) -> None:
+        """Stop serving the place where the blob arrived, because that goes."""
+        served = self._service.contents.get(fetch.draft)
+        if fetch.blob.is_exchanged and not isinstance(served, ServedDraft):
+            self._service.withdraw(fetch.draft)
+
+    def _read(self, fetch: FileFetch) -> Scanned:
+        """Read through one caller's upstream after the other, so that one's token or repository
+        does not fail the rest. Only the first reads together: peers may have its wrong pieces."""
+        together = self._bind(fetch) if fetch.blob.is_exchanged else None
+        tried: list[Blob] = []
+        while True:
+            try:
+                return fetch.read(together)
+            except OriginError as error:
+                fetch.pause()
+                tried.append(blob := fetch.blob)
+                with self._lock:  # a caller that joins now is either seen, or starts anew
+                    if isinstance(error, WrongBytes):
+                        digest = blob.digest.hex()
+                        self._failed.keep(blob.repository, digest, error.message, blob.failed_s)
+                    callers = fetch.callers.copy().values()
+                    other = next((one for one in callers if _differs(one, tried, error)), None)
+                    if other is None:
+                        fetch.fail(error)
+                        raise
+            self._withdraw(fetch)
+            fetch.clear(resumable=False)
+            fetch.turn_to(other)
+            together = None
 
     def _fetch(self, fetch: FileFetch) -> None:
         blob = fetch.blob
@@ -168,7 +205,7 @@ class BlobFiles:
             raise Cancelled(f"{fetch.title} is no longer wanted")
         try:
             began_s = self._scope.now_s()
-            stored = fetch.read(self._bind(fetch) if blob.is_exchanged else None)
+            stored = self._read(fetch)
         finally:
             places.release()
         content = content_id(stored.manifest.encode())
@@ -195,6 +232,13 @@ class BlobFiles:
             if not isinstance(error, Refused):
                 self._alone_until_s = self._scope.now_s() + OUTAGE_S
             return None
+
+
+def _differs(blob: Blob, tried: list[Blob], error: OriginError) -> bool:
+    """Whether ``blob`` may work after ``error``. Other credentials help only against a refusal."""
+    if isinstance(error, OriginRefused):
+        return all((blob, blob.upstream) != (one, one.upstream) for one in tried)
+    return all(blob.repository != one.repository for one in tried)
 
 
 def _encoded_draft(key: Key) -> bytes:

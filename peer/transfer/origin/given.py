@@ -22,3 +22,5 @@ class GivenOrigin:
     """The SHA-256 of the file, or the id of its git blob."""
     scope: Scope
     """For the report of a wrong hash. It waits for a lease to end, and the caller does not."""
+    may_be_git_id: bool = True
+    """False: only the plain SHA-256 counts."""

@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import Future, wait
 from contextlib import closing, suppress
 from functools import partial
+from itertools import islice
 from typing import Final
 
 from peer.content.manifest import Manifest, content_id
@@ -53,6 +54,8 @@ AHEAD_MAX: Final = 15
 """Parts that a reader claims beyond the next one, to save requests."""
 POLL_S: Final = 0.2
 """Between two questions for new hashes."""
+SOON_S: Final = 0.005
+"""The first such pause for a mirror's file, which may be small. Later ones grow with its age."""
 DESCRIBE_S: Final = 2.0
 """A peer that gets the draft from nobody for this long makes it itself."""
 LOST_S: Final = 6.0
@@ -114,13 +117,18 @@ class OriginWork:
         """Those of them to read again."""
         self._files: Mapping[str, OriginFile] | None = None
         self._trouble: OriginError | None = None
-        self._alive_at_s = self._asked_at_s = self._scope.now_s()
+        self._alive_at_s = self._asked_at_s = self._began_s = self._scope.now_s()
         self._download: PieceTaker
 
     def start(self, download: PieceTaker) -> None:
         """``download``: that of the draft, which is about to run."""
         self._download = download
-        self._scope.every("origin-follow", self._step, first_s=POLL_S)
+        self._scope.every("origin-follow", self._step, first_s=self._pause_s())
+
+    def _pause_s(self) -> float:
+        if self._given is None:
+            return POLL_S
+        return min(SOON_S + (self._scope.now_s() - self._began_s) / 2, POLL_S)
 
     def close(self) -> None:
         """Stop reading. What was read is reported first."""
@@ -159,7 +167,8 @@ class OriginWork:
     def check(self, store: Store) -> None:
         """Compare the files with the hashes that the publisher or the origin has given."""
         if (given := self._given) is not None:
-            if given.digest not in digests_of(store, 0, len(given.digest)):
+            found = digests_of(store, 0, len(given.digest))
+            if given.digest not in islice(found, None if given.may_be_git_id else 1):
                 error = OriginChanged("its bytes do not have the hash that its origin lists")
                 self.close()
                 given.scope.spawn("origin-reset", partial(self._reset, error, only_complete=True))
@@ -179,7 +188,7 @@ class OriginWork:
 
     def _step(self, _now_s: float) -> float | None:
         try:
-            return POLL_S if self._follow() else None
+            return self._pause_s() if self._follow() else None
         except P2PError as error:
             if not self._scope.cancel.is_set():  # else it was interrupted
                 self._download.fail(error)
