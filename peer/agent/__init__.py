@@ -56,6 +56,7 @@ A host reports:
 * :mod:`reports` fits both kinds of report into their size limits. It is pure.
 * :mod:`stalls` reports the duties that wait for a hanging disk.
 * :mod:`signers` sets the label that says which signers this host accepts.
+* :mod:`shared_layers` warns while other readers can fetch the layers of ``--oci-share``.
 
 The process:
 

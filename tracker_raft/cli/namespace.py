@@ -8,6 +8,7 @@ from typing import Any, TypeVar
 
 import click
 
+from tracker_raft.admin.shared_layers import close_mirror
 from tracker_raft.cli import publishers
 from tracker_raft.cli.common import APP, emit_json, json_option
 from tracker_raft.cli.host_keys import ID_CHARS
@@ -278,6 +279,20 @@ def close(name: str, trackers: str | None) -> None:
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         client.close_namespace(name)
     echo(f"only members and operators see names in {name!r}")
+
+
+@namespace.command("close-mirror", short_help="Keep shared private layers among agents.")
+@click.option(
+    "--line", "lines", multiple=True, metavar="ID", help="Also admit this join line. Repeatable."
+)
+@trackers_option
+def close_mirror_command(lines: Sequence[str], trackers: str | None) -> None:
+    """Keep the layers of 'agent --oci-share' from the cluster's other readers. The command closes
+    the namespace 'hf-mirror'. It admits the running agents, and each open join line that only they
+    have used. You need the operator role, and can repeat the command."""
+    with TrackerClient(settings=cluster_meant(trackers)) as client:
+        for change in close_mirror(client, lines):
+            echo(change)
 
 
 @namespace.command("open", short_help="Show the names to all users.")

@@ -65,6 +65,7 @@ from tracker_raft.protocol.quotas import UNLIMITED
 from tracker_raft.versions import (
     CONVERGES_SINCE,
     COPIES_SINCE,
+    IMAGES_SINCE,
     KEYS_RENEWABLE_SINCE,
     META_SINCE,
     NEWEST,
@@ -288,6 +289,9 @@ class TrackerMachine:
             self.placements.know_hosts(self.time_ms)
         if version >= RELEASES_SINCE:
             self.placements.rollouts.current.keep_releases()
+        if version >= IMAGES_SINCE:
+            self._tables.namespaces.line_of = self._tables.access.line_of
+            self._tables.access.on_other_line = self._tables.namespaces.line_changed
         self._tables.access.keeps_long = version >= KEYS_RENEWABLE_SINCE
 
     def on_changes(self, changed: Callable[[], None] | None) -> None:
@@ -379,6 +383,8 @@ class TrackerMachine:
         """Whether ``actor`` may have the pieces of ``content``: it sees one of its names, or all
         names there are. A content that lost its last name may have been in a closed namespace."""
         sees = self.namespaces.view(actor)
+        if sees is not None and (hashed := self._tables.origins.hashed_name_of(content)):
+            return sees(hashed)  # anybody can compute this id, and give it another name
         if sees is None or self._registry.is_seen(content, sees):
             return True
         if self._registry.staged_with(content):  # as if it were published

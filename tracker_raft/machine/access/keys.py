@@ -119,6 +119,7 @@ class AccessTable(StatePart):
         """The cluster version keeps ended keys for :data:`RENEWABLE_MS`."""
         self.has_role: Callable[[str], bool] = lambda key: False
         """Whether a namespace has a role for this key."""
+        self.on_other_line: Callable[[str, str], None] = lambda before, after: None
 
     # -- tokens -----------------------------------------------------------------------------------
 
@@ -160,12 +161,19 @@ class AccessTable(StatePart):
         new = Key(wanted.key, token.role, name, token.token, now_ms, False, token.maker)
         reply = self._admit(new, now_ms)
         self._put_token(token._replace(uses=token.uses - 1))
+        if known is not None:
+            self.on_other_line(known.token.hex(), token.token.hex())
         return reply
 
     def end_tokens(self) -> None:
         """End all tokens."""
         for token in [*self._tokens]:
             self._drop_token(token)
+
+    def line_of(self, key: str) -> str:
+        """The id of the token of the last join of ``key``; empty: none."""
+        known = self._keys.get(key)
+        return "" if known is None else known.token.hex()
 
     def has_joined(self, key: str, token: bytes) -> bool:
         """Whether the last join of ``key`` was with ``token``."""

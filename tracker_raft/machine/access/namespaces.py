@@ -6,6 +6,7 @@ Rules
 * Only those with a role see the names of a closed namespace. To all others they do not exist.
 * A namespace always has an owner. An operator of the cluster may do what an owner may.
 * Roles belong to keys, because anybody can join with any name.
+* From cluster version 7 on, a key also sees a namespace in which its join line has a role.
 * Only an operator can create a namespace that has names, or more than ``namespaces_per_owner_max``
   for one owner. So nobody takes the names of others, or all that is free.
 * Without an actor everything is allowed: the cluster has no identity.
@@ -82,6 +83,8 @@ class NamespaceTable(StatePart):
         """Number of closed ones."""
         self.generation = 0
         """Rises with each change."""
+        self.line_of: Callable[[str], str] = lambda key: ""
+        """The id of the join line that a key used; empty: none, or lines have no roles yet."""
 
     def __len__(self) -> int:
         return len(self._spaces)
@@ -118,15 +121,23 @@ class NamespaceTable(StatePart):
         if not self._closed or actor is None:
             return True
         space = self._spaces.get(namespace_of(name))
-        return space is None or not space.closed or rules(actor) or actor.key in space.roles
+        return space is None or not space.closed or self._is_admitted(space.roles, actor)
+
+    def _is_admitted(self, roles: Mapping[str, str], actor: Actor | None) -> bool:
+        if actor is None or actor.is_operator:
+            return True
+        return actor.key in roles or self.line_of(actor.key) in roles
+
+    def line_changed(self, before: str, after: str) -> None:
+        """A known key has joined again with another line."""
+        self.generation += self.has_role(before) or self.has_role(after)
 
     def readers(self, name: str) -> Callable[[Actor | None], bool] | None:
         """:meth:`sees` for one name and many actors; None: all may know of it."""
         space = self._spaces.get(namespace_of(name)) if self._closed else None
         if space is None or not space.closed:
             return None
-        roles = space.roles
-        return lambda actor: actor is None or actor.key in roles or actor.is_operator
+        return partial(self._is_admitted, space.roles)
 
     def view(self, actor: Actor | None) -> View | None:
         """:meth:`sees` for one actor; None: it sees all names."""

@@ -34,6 +34,8 @@ def peers(op: ops.Peers, tables: Tables, call: Call) -> Reply:
 
 def _is_hidden(tables: Tables, content: bytes, sees: View) -> bool:
     """Whether ``content`` has names, and none that is seen."""
+    if hashed := tables.origins.hashed_name_of(content):
+        return not sees(hashed)
     if tables.registry.staged_with(content):
         return not (
             tables.registry.staged_with(content, sees) or tables.registry.is_seen(content, sees)

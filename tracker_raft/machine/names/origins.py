@@ -456,6 +456,10 @@ class OriginTable(StatePart):
         """The names whose files have this draft."""
         return (*self._drafts.get(draft, ()),)
 
+    def hashed_name_of(self, draft: bytes) -> str:
+        """The name of the hashed binding that has this draft; empty: there is none."""
+        return next((one for one in self.names_of(draft) if not self.url_of(one)), "")
+
     def url_of(self, name: str) -> str:
         """Empty if the name is not bound to a URL."""
         return bound.origin.url if (bound := self._bound.get(name)) is not None else ""
