@@ -40,6 +40,7 @@ from tracker_raft.support.switch_settings import command_of, name_commands_of, t
 
 if TYPE_CHECKING:
     from peer.gateways.hub.mirror import Mirror
+    from peer.gateways.pull_through.preheat import Preheat
 
 _log = logging.getLogger(__name__)
 
@@ -61,6 +62,7 @@ class HostAgent:
 
     mirror: Mirror | None = None
     s3: S3Gateway | None = None
+    _preheat: Preheat | None = None
 
     def __init__(
         self,
@@ -113,6 +115,7 @@ class HostAgent:
                 # Imported here: it loads urllib3, which other agents may never need.
                 from peer.gateways.hub.mirror import Mirror
                 from peer.gateways.pull_through.core import PullThrough
+                from peer.gateways.pull_through.preheat import Preheat
 
                 pulling = ends.enter_context(scope.child())
                 pull_through = PullThrough(
@@ -127,15 +130,19 @@ class HostAgent:
                     fetches=core.fetches,
                     files=reader,
                     responder=interface.responder,
-                    wakeups=core.wakeups,
                     on_event=on_event,
                 )
                 ends.callback(self.mirror.close)
+                hub = self.mirror.placed
+                self._preheat = Preheat(
+                    pull_through.files, pulling, on_event, wakeups=core.wakeups, hub=hub
+                )
+                pull_through.private.watch_removals(self._preheat.removed)
             if s3 is not None:
                 self.s3 = S3Gateway(s3, scope, reader, peer.trackers, interface.responder)
                 ends.callback(self.s3.close)
             store.watch_removals(self._removed)
-            agent.start(bound=bound, repos=None if self.mirror is None else self.mirror.preheat)
+            agent.start(bound=bound, repos=self._preheat)
             ends.callback(HttpThread(scope, listener, interface.answer, limits=DATA).close)
             peer.add_pages(interface.answer_web)
             self._ends = ends.pop_all()
@@ -147,8 +154,8 @@ class HostAgent:
     def _removed(self, content: bytes) -> None:
         """The store is locked, so nothing here uses it."""
         self._reader.removed(content)
-        if self.mirror is not None:
-            self.mirror.preheat.removed(content)
+        if self._preheat is not None:
+            self._preheat.removed(content)
 
     def close(self) -> None:
         """Stop fetching, tell the trackers, and end every thread. What has arrived is kept.

@@ -10,7 +10,6 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from peer.agent.fetches import Fetches
-from peer.agent.wakeups import Wakeups
 from peer.files.scan import Scanned
 from peer.gateways.access import Access
 from peer.gateways.http.responses import Responder
@@ -19,7 +18,7 @@ from peer.gateways.hub.digests import Digests
 from peer.gateways.hub.names import OwnNames
 from peer.gateways.hub.options import MirrorOptions
 from peer.gateways.hub.own_api import OwnApi
-from peer.gateways.hub.preheat import Preheat
+from peer.gateways.hub.preheat import placed_repositories
 from peer.gateways.hub.upstream import Hub
 from peer.gateways.pull_through.core import PullThrough
 from peer.node import Peer
@@ -52,7 +51,6 @@ class Mirror:
         fetches: Fetches,
         files: Reader,
         responder: Responder,
-        wakeups: Wakeups,
         on_event: Callable[[str], object],
     ) -> None:
         bind, opened = options.bind, options.names
@@ -63,8 +61,7 @@ class Mirror:
             hub = Hub(self.upstream, answers, peer.id, scope)
             ends.callback(hub.close)
             ends.callback(scope.close)  # all parts at once: they wait for each other
-            self.preheat = Preheat(hub, core.files, peer, scope, on_event, wakeups=wakeups)
-            core.private.watch_removals(self.preheat.removed)
+            self.placed = placed_repositories(hub, peer)
             names = OwnNames(peer, files, answers)
             store_whole = partial(_store_whole, store, fetches)
             api = HubApi(

@@ -9,4 +9,6 @@ A mirror speaks one protocol and decides who may read what. It hands each file t
   :mod:`sent`: what was streamed before it could be checked.
 * :mod:`questions`: asks an upstream once for all callers; :mod:`answers`: keeps what it said, for
   when it is down.
+
+:mod:`preheat` keeps what is placed on this host, for both mirrors.
 """

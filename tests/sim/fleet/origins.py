@@ -17,7 +17,8 @@ from peer.agent.drafts import adopt_draft, drop_draft
 from peer.content.manifest import content_id
 from peer.files.destination import explained
 from peer.files.store import Store
-from peer.gateways.hub.preheat import Preheat
+from peer.gateways.hub.preheat import placed_repositories
+from peer.gateways.pull_through.preheat import Preheat
 from peer.progress import Fetched
 from peer.tasks import waiting
 from peer.transfer.download.downloader import Cancelled
@@ -64,7 +65,8 @@ class OriginReader:
         self._host, self._fleet, self.trackers = host, host.fleet, host.client
         self._cancel = scope.cancel
         self.bound = bound.BoundNames(host.store, self, scope, wakeups=wakeups)
-        self.repos = Preheat(self, self, self, scope, on_event=lambda line: None, wakeups=wakeups)
+        hub = placed_repositories(self, self)
+        self.repos = Preheat(self, scope, lambda line: None, wakeups=wakeups, hub=hub)
 
     def _pause(self, cancel):
         """Each request to an origin takes a moment."""

@@ -1,0 +1,170 @@
+"""Keeps the repositories and images that are placed on this host (``hf://``, ``oci://``).
+
+Such a placement has a name that is never published (:mod:`tracker_raft.protocol.placed_repos`).
+Each agent asks upstream itself, and holds the files in its store, where callers find them.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Collection
+from contextlib import ExitStack
+from functools import partial
+from typing import Final, NamedTuple
+
+from peer.agent.placed_jobs import OnProgress, PlacedJobs
+from peer.agent.reports import failure_report
+from peer.agent.wakeups import Wakeups
+from peer.gateways.pull_through.blob import Blob
+from peer.gateways.pull_through.fetch import FileFetch
+from peer.gateways.pull_through.files import BlobFiles
+from peer.tasks import Cancel, Scope, wait_for
+from peer.transfer.download.downloader import Cancelled
+from tracker_raft.errors import LocalError, P2PError
+from tracker_raft.protocol.agents import AgentReport
+from tracker_raft.protocol.placed_repos import (
+    is_image,
+    mark_of,
+    no_mirror_for,
+    repo_url,
+    without_round,
+)
+
+REPOS_MAX: Final = 8
+"""Repositories that are fetched at a time."""
+AT_ONCE_MAX: Final = 8
+"""Files of one repository."""
+PROGRESS_S: Final = 0.5
+"""Between two looks at how far the files are."""
+
+
+class Source(NamedTuple):
+    """A source is the part of a mirror that says what a placed URL consists of."""
+
+    blobs: Callable[[str, bool], list[Blob]]
+    """Gets the URL, and whether no attempt of this round has succeeded yet: a kept answer about a
+    tag does not count then. Returns the blobs that are not empty."""
+    follow_s: float
+    """The pause before it is asked again."""
+
+
+class Preheat:
+    """The :class:`~peer.agent.interfaces.Origins` for repositories and images, until ``scope``
+    closes; what is here then stays protected. A source is None without its mirror. Any thread."""
+
+    def __init__(
+        self,
+        files: BlobFiles,
+        scope: Scope,
+        on_event: Callable[[str], object],
+        *,
+        wakeups: Wakeups,
+        hub: Source | None = None,
+        images: Source | None = None,
+    ) -> None:
+        self._wakeups, self._files, self._on_event = wakeups, files, on_event
+        self._lock = threading.Lock()
+        self._assigned: Collection[str] = ()
+        self._succeeded: set[str] = set()
+        self._contents: dict[str, set[bytes]] = {}
+        """By placed name, so that an image stays protected from one round to the next."""
+        self._jobs = {
+            for_images: PlacedJobs(
+                scope,
+                "image-preheat" if for_images else "hub-preheat",
+                partial(self._attempt, source),
+                at_once=REPOS_MAX,
+                again_s=source.follow_s,
+                on_change=wakeups.reconciler.set,
+            )
+            for for_images, source in ((False, hub), (True, images))
+            if source is not None
+        }
+
+    def assign(self, names: Collection[str]) -> None:
+        """Keep these, and no others any more."""
+        with self._lock:
+            self._assigned = names
+            self._succeeded.intersection_update(names)
+            placed = map(without_round, names)
+            self._contents = {name: self._contents.get(name, set()) for name in placed}
+        for for_images, jobs in self._jobs.items():
+            jobs.assign([name for name in names if is_image(name) == for_images])
+
+    def reports(self) -> list[AgentReport]:
+        unserved = (name for name in self._assigned if is_image(name) not in self._jobs)
+        found = [failure_report(mark_of(name), no_mirror_for(name)) for name in unserved]
+        return found + [one for jobs in self._jobs.values() for one in jobs.reports()]
+
+    def complete(self) -> list[str]:
+        """The names of which all files are here."""
+        return [name for jobs in self._jobs.values() for name in jobs.done()]
+
+    def contents(self) -> set[bytes]:
+        """Those that must not be evicted."""
+        with self._lock:
+            return set[bytes]().union(*self._contents.values())
+
+    def removed(self, content: bytes) -> None:
+        """A content is no longer in its store, which is locked."""
+        with self._lock:
+            names = [o for o in self._assigned if content in self._contents[without_round(o)]]
+        for name in names:
+            self._jobs[is_image(name)].lost(name)
+
+    def _attempt(self, source: Source, name: str, cancel: Cancel, on_progress: OnProgress) -> None:
+        try:
+            blobs = source.blobs(repo_url(name), name not in self._succeeded)
+            contents = self._fetch(without_round(name), blobs, cancel, on_progress)
+            if blobs and not all(map(self._files.store_of(blobs[0]).make_durable, contents)):
+                raise LocalError(
+                    "the store has no room for all of its files at once; raise the agent's --limit"
+                )
+        except P2PError as error:
+            if not cancel.is_set():
+                self._on_event(f"{repo_url(name)}: {error}")
+            raise
+        with self._lock:
+            if name in self._assigned:
+                self._contents[without_round(name)] = contents
+                self._succeeded.add(name)
+
+    def _fetch(
+        self,
+        name: str,
+        files: list[Blob],
+        cancel: Cancel,
+        on_progress: OnProgress,
+    ) -> set[bytes]:
+        """Their contents. Those of the commit before stay until these are all here."""
+        contents, running = set[bytes](), dict[FileFetch, ExitStack]()
+        total, done, waiting = sum(file.size for file in files), 0, files[::-1]
+        with ExitStack() as all_ends:
+            while waiting or running:
+                if cancel.is_set():
+                    raise Cancelled("it is no longer placed here")
+                while waiting and len(running) < AT_ONCE_MAX:
+                    file, ends = waiting.pop(), all_ends.enter_context(ExitStack())
+                    found = self._files.obtain(file, ends)
+                    if isinstance(found, FileFetch) and found not in running:
+                        running[found] = ends
+                        continue
+                    contents.update(self._files.contents_of(file))
+                    done += file.size
+                    ends.close()
+                if running:
+                    on_progress(done + sum(one.bytes_done for one in running), total)
+                    wait_for([one.stored for one in running], cancel, PROGRESS_S)
+                for fetch in [one for one in running if one.stored.done()]:
+                    contents.add(fetch.stored.result())
+                    done += fetch.blob.size
+                    running.pop(fetch).close()
+                self._protect(name, contents)
+        return contents
+
+    def _protect(self, name: str, contents: set[bytes]) -> None:
+        with self._lock:
+            if name not in self._contents or contents <= self._contents[name]:
+                return
+            self._contents[name] |= contents
+        self._wakeups.reconciler.set()

@@ -1,0 +1,92 @@
+"""Placed images as the trackers count them, and the step that closes the mirrors' namespace."""
+
+import hashlib
+from contextlib import ExitStack
+
+import pytest
+
+from peer.agent.shared_layers import LEFT_OUT, OPEN, sharing_problem
+from tracker_raft import TrackerClient
+from tracker_raft.admin.shared_layers import close_mirror
+from tracker_raft.client.trust.joining import join_cluster
+from tracker_raft.cluster import Cluster
+from tracker_raft.errors import NotFound
+from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.protocol import commands
+from tracker_raft.protocol.hashed_files import hashed_draft
+from tracker_raft.protocol.placed_repos import NO_HUB_MIRROR, TOO_OLD, mark_of, repo_url
+
+pytestmark = pytest.mark.full
+IMAGE = "oci://registry.test/team/app:1"
+
+
+@pytest.fixture
+def world(tmp_path):
+    """An operator's client, and a function that joins with a line."""
+    with ExitStack() as ends:
+        cluster = ends.enter_context(Cluster.up(1, data_dir=tmp_path / "trackers"))
+
+        def joined(name, line):
+            join_cluster(JoinLine.parse(line), tmp_path / name, name)
+            return ends.enter_context(TrackerClient(cluster.endpoints, identity=tmp_path / name))
+
+        yield ends.enter_context(TrackerClient(cluster.endpoints)), joined
+
+
+def agent_of(client, **options):
+    peer = f"agent.{client.identity.principal.key[:16]}"
+    client.report_agent(peer, host=client.identity.principal.name, run=1, **options)
+    return peer
+
+
+def test_placing_an_image_again_waits_for_a_new_answer(world):
+    client, _ = world
+    peer = agent_of(client)
+
+    def get_ready():
+        found = client.assignments(peer)
+        (name,) = (one.name for one in found.assignments)
+        assert repo_url(name) == IMAGE
+        revision = client.held_copies(peer).revision
+        client.report_copies(peer, revision, [], [], 0, commands.ready_mark(name, None))
+
+    for _ in range(2):
+        client.place(IMAGE)
+        assert not client.rollout(IMAGE).is_complete
+        get_ready()
+        assert client.wait_for_rollout(IMAGE, deadline_s=60).is_complete
+    client.place(IMAGE)
+    mark = mark_of(client.assignments(peer).assignments[0].name)
+    failed = commands.AgentReport(mark, "failed", message=NO_HUB_MIRROR)
+    agent_of(client, reports=[failed])
+    assert client.rollout(IMAGE).hosts[0].message == TOO_OLD
+    client.unplace(IMAGE)
+    assert not [*client.origins()]
+    with pytest.raises(NotFound, match=IMAGE):
+        client.rollout(IMAGE)
+
+
+def test_only_agents_get_tickets_for_layers_after_the_step(world):
+    client, joined = world
+    own, mixed = (client.join_line("reader", uses=9) for _ in range(2))
+    first, second, eve = joined("first", own), joined("second", mixed), joined("eve", mixed)
+    agent_of(first), agent_of(second)
+    digest = hashlib.sha256(b"layer").digest()
+    draft, name = hashed_draft(digest, 5).draft, first.bind_hash(digest, 5)
+
+    def has_ticket(one):
+        return "ticket" in one.call(commands.Peers(draft, ticket=True)).body
+
+    assert has_ticket(eve)
+    assert sharing_problem(first) == OPEN
+    assert len([*close_mirror(client)]) == 4
+    assert [*close_mirror(client)] == ["'hf-mirror' was closed already"]
+    for agent in (first, second, joined("late", own)):
+        assert has_ticket(agent)
+        assert sharing_problem(agent) == ""
+    # Another name for the same id opens nothing.
+    client.publish("open/a", content=draft, size=5, manifest_bytes=1, piece_bytes=1 << 19)
+    assert sharing_problem(eve) == LEFT_OUT
+    assert not has_ticket(eve)
+    with pytest.raises(NotFound):
+        eve.origin(name)
