@@ -12,8 +12,8 @@ reading it.
 * :mod:`reading`: reads the parts that this peer has claimed; :mod:`claims`: keeps the claims;
   :mod:`checking`: compares complete files with their SHA-256.
 * :mod:`files`: what every kind of origin offers; :mod:`http`, :mod:`hub`, :mod:`local`, :mod:`s3`,
-  :mod:`others`: the kinds; :mod:`opening`: chooses one, and refuses what this machine does not
-  allow; :mod:`urls`: their spelling.
+  :mod:`oci`, :mod:`others`: the kinds; :mod:`opening`: chooses one, and refuses what this machine
+  does not allow; :mod:`urls`: their spelling.
 * :mod:`session`: HTTP requests; :mod:`connections`: pools, proxies and the address guard;
   :mod:`address`: keeps a signed address; :mod:`waking`: cancels a request;
   :mod:`credentials`: passwords and tokens of this user.

@@ -43,6 +43,10 @@ _PORTS: Final = {"http": 80, "https": 443}
 _BROKEN: Final = (OSError, http.client.HTTPException, urllib3.exceptions.HTTPError)
 
 
+class NotAllowed(OriginError):
+    """A guarded request leads to an address that is not public."""
+
+
 class Session:
     """Pooled connections, until :meth:`close`. Any thread. ``guarded``: to public addresses only,
     also after a redirect."""
@@ -205,7 +209,7 @@ def _failures(url: str) -> Iterator[None]:
     try:
         yield
     except NotPublic:
-        raise OriginError(
+        raise NotAllowed(
             f"{url} leads to an address that is not public, and is not among the allowed origins; "
             f"nothing was read. To allow it: origins = [{url!r}] in p2p.toml, or P2P_ORIGINS"
         ) from None

@@ -1,0 +1,323 @@
+"""The client of OCI registries reads manifests and blobs, and gets the tokens for that.
+
+Others choose the registry, so the rules for origins hold: unless the setting ``origins`` lists a
+repository, its registry, realm and redirects must be at public addresses, and get no login of this
+user. Tokens stay in memory.
+"""
+
+from __future__ import annotations
+
+import re
+import threading
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager
+from typing import Final
+
+from urllib3 import BaseHTTPResponse as Reply
+
+from peer.transfer.origin.address import KeptAddress
+from peer.transfer.origin.files import Interrupted, OriginError, OriginFile, OriginRefused
+from peer.transfer.origin.http import HttpOrigin
+from peer.transfer.origin.oci.challenges import challenges_in, realm_of, token_in, token_query
+from peer.transfer.origin.oci.logins import own_login
+from peer.transfer.origin.oci.manifests import (
+    MANIFEST_BYTES_MAX,
+    MEDIA_TYPES,
+    BadManifest,
+    Descriptor,
+    Manifest,
+)
+from peer.transfer.origin.oci.names import (
+    PLAIN_SCHEME,
+    SCHEME,
+    Image,
+    Repository,
+    check_digest,
+    check_reference,
+    hash_of,
+    is_digest,
+    listed_scheme,
+)
+from peer.transfer.origin.replies import extent_of
+from peer.transfer.origin.session import NotAllowed, Session, chunks_of, is_same_server
+
+TOKENS_MAX: Final = 256
+TOKEN_REPLY_BYTES_MAX: Final = 64 * 1024
+TOKEN_MARGIN_S: Final = 10.0
+"""A token is not used this close to its end."""
+INDEX_DEPTH_MAX: Final = 4
+_ACCEPT: Final = {"Accept": ", ".join((*MEDIA_TYPES, "*/*"))}
+_MEDIA_TYPE: Final = re.compile(r"[\w!#$&^.+-]{1,127}/[\w!#$&^.+-]{1,127}", re.ASCII)
+
+
+class Registries:
+    """All clients share these connections and tokens, until :meth:`close`. Any thread.
+    ``allowed`` is the setting ``origins``."""
+
+    def __init__(self, allowed: Sequence[str]) -> None:
+        self._allowed = tuple(allowed)
+        self._listed, self._guarded = Session(guarded=False), Session(guarded=True)
+        self._tokens = _Tokens()
+
+    def anonymous(self, repository: Repository) -> Client:
+        """A client that reads what everybody may read."""
+        return self._client(repository, self._tokens)
+
+    def as_caller(self, repository: Repository, authorization: str) -> Client:
+        """A client that sends a caller's ``Authorization`` header as it is, and nothing else."""
+        return self._client(repository, None, authorization)
+
+    def as_host(self, repository: Repository) -> Client:
+        """A client with the login of this user, if there is one and the repository is listed."""
+        login = own_login(repository) if listed_scheme(repository, self._allowed) else ""
+        if not login:
+            return self.anonymous(repository)
+        is_token = login.startswith("Bearer ")
+        return self._client(repository, None if is_token else self._tokens, login)
+
+    def close(self) -> None:
+        """Close the idle connections."""
+        self._listed.close()
+        self._guarded.close()
+
+    def _client(self, repository: Repository, tokens: _Tokens | None, login: str = "") -> Client:
+        scheme = listed_scheme(repository, self._allowed)
+        session = self._listed if scheme else self._guarded
+        return Client(repository, scheme or "https", session, tokens, login)
+
+
+class Client:
+    """A client reads one repository with the rights of one party. Any thread.
+
+    With ``tokens`` it answers challenges, and without them it sends ``login`` as it is. Methods
+    raise :class:`Interrupted` if a later attempt may work, and else an :class:`OriginError`:
+    :class:`NotAllowed`, :class:`BadManifest`, or :class:`OriginRefused`, whose headers have the
+    challenge of the registry after a 401.
+    """
+
+    def __init__(
+        self,
+        repository: Repository,
+        scheme: str,
+        session: Session,
+        tokens: _Tokens | None,
+        login: str,
+    ) -> None:
+        self.repository, self.session = repository, session
+        self.url = f"{scheme}://{repository.server}/v2/{repository.name}"
+        self._tokens, self._login = tokens, login
+
+    def head_manifest(self, reference: str) -> Descriptor:
+        """What a tag or a digest names now. Docker Hub counts no pull for this."""
+        url = f"{self.url}/manifests/{check_reference(reference)}"
+        with self.request(url, _ACCEPT, method="HEAD") as reply:
+            digest, size = reply.headers.get("Docker-Content-Digest", ""), _length_of(reply)
+        if not size or not is_digest(digest) or (is_digest(reference) and digest != reference):
+            return self.manifest(reference).descriptor  # old registries omit the headers
+        if size > MANIFEST_BYTES_MAX:
+            raise _too_large(url, MANIFEST_BYTES_MAX, BadManifest)
+        return Descriptor(_media_type_of(reply), digest, size)
+
+    def manifest(self, reference: str) -> Manifest:
+        """The manifest or index, checked against its digest."""
+        url = f"{self.url}/manifests/{check_reference(reference)}"
+        with self.request(url, _ACCEPT) as reply:
+            body = _body_of(url, reply, MANIFEST_BYTES_MAX, BadManifest)
+        found = Manifest(_media_type_of(reply), body)
+        named = reference if is_digest(reference) else reply.headers.get("Docker-Content-Digest")
+        if named and is_digest(named) and named != found.digest:
+            raise BadManifest(
+                f"{url} sends a manifest with the digest {found.digest}, not {named}; not used. "
+                f"Push the image again"
+            )
+        return found
+
+    def resolve(self, reference: str, platform: str) -> Manifest:
+        """The manifest that ``reference`` names, or the one for ``platform`` in its index."""
+        image = Image(self.repository, reference)
+        for _ in range(INDEX_DEPTH_MAX + 1):
+            found = self.manifest(reference)
+            if not found.is_index:
+                return found
+            reference = found.choose(platform).digest
+        raise BadManifest(
+            f"{image.url} nests more than {INDEX_DEPTH_MAX} indexes; not read. Name one of its "
+            f"manifests by its digest"
+        )
+
+    def blob_size(self, digest: str) -> int:
+        """The size of a blob. An answer shows that this party may read it in this repository."""
+        url = f"{self.url}/blobs/{check_digest(digest)}"
+        with self.request(url, method="HEAD", accept=[403, 405]) as reply:
+            if reply.status == 200 and (size := _length_of(reply)):
+                return size
+        # An address that is signed for GET refuses HEAD.
+        with self.request(url, {"Range": "bytes=0-0"}, accept=[416]) as reply:
+            return 0 if reply.status == 416 else extent_of(url, reply.status, reply.headers).size
+
+    def blob(self, digest: str, size: int) -> BlobOrigin:
+        """The origin of a blob. Its reader checks the digest."""
+        return BlobOrigin(self, digest, size)
+
+    def listing(self, path: str) -> tuple[bytes, Mapping[str, str]]:
+        """The body and headers of ``tags/list`` or ``referrers/DIGEST``, with any query."""
+        url = f"{self.url}/{path}"
+        with self.request(url) as reply:
+            return _body_of(url, reply, MANIFEST_BYTES_MAX), reply.headers
+
+    @contextmanager
+    def request(
+        self,
+        url: str,
+        headers: Mapping[str, str] | None = None,
+        *,
+        method: str = "GET",
+        accept: Sequence[int] = (),
+    ) -> Iterator[Reply]:
+        """As :meth:`Session.request`. Only the server of the registry gets credentials."""
+        with self._explained(url):
+            is_own, tokens = is_same_server(self.url, url), self._tokens
+            sent = self._login if tokens is None else tokens.get(self.repository, self._login)
+            for is_last in (False, True):
+                with self.session.request(
+                    url,
+                    headers,
+                    credentials={"Authorization": sent} if sent and is_own else None,
+                    method=method,
+                    accept=[401, *accept],
+                ) as reply:
+                    if reply.status != 401:
+                        yield reply
+                        return
+                if not is_same_server(self.url, reply.url or ""):
+                    raise OriginRefused("", 403)  # its challenge would lead a login elsewhere
+                if is_last or tokens is None:
+                    break
+                if not (sent := self._answer(reply.headers.get("WWW-Authenticate", ""), tokens)):
+                    break
+            raise OriginRefused("", 401, reply.headers)
+
+    def _answer(self, header: str, tokens: _Tokens) -> str:
+        """The ``Authorization`` that meets a challenge; empty: this party has none."""
+        challenges = challenges_in(header)
+        if "bearer" in challenges:
+            answer, life_s = self._token(challenges["bearer"])
+        else:
+            answer, life_s = self._login if "basic" in challenges else "", float("inf")
+        tokens.put(self.repository, self._login, answer, life_s - TOKEN_MARGIN_S)
+        return answer
+
+    def _token(self, challenge: Mapping[str, str]) -> tuple[str, float]:
+        realm = realm_of(challenge, self.repository.registry, is_plain=self.url.startswith("http:"))
+        url = f"{realm}{'&' if '?' in realm else '?'}{token_query(challenge, self.repository.name)}"
+        credentials = {"Authorization": self._login} if self._login else None
+        try:
+            with self.session.request(url, credentials=credentials) as reply:
+                body = _body_of(realm, reply, TOKEN_REPLY_BYTES_MAX)
+        except OriginRefused as error:
+            if not error.status:
+                raise
+            return "", 0  # some realms refuse a token for a private or unknown repository
+        token, life_s = token_in(body, realm)
+        return f"Bearer {token}", life_s
+
+    @contextmanager
+    def _explained(self, url: str) -> Iterator[None]:
+        """Give errors the cures for a registry, in the place of those for a file on the web."""
+        registry = self.repository.registry
+        entry, plain = f"{SCHEME}{registry}/", f"{PLAIN_SCHEME}{registry}/"
+        try:
+            yield
+        except NotAllowed:
+            raise NotAllowed(
+                f"{SCHEME}{self.repository} leads to an address that is not public, and is not "
+                f"among the allowed origins; nothing was read. To allow it: origins = [{entry!r}] "
+                f"in p2p.toml, or P2P_ORIGINS; without TLS, {plain!r}"
+            ) from None
+        except Interrupted as error:
+            if not re.search("WRONG_VERSION_NUMBER|RECORD_LAYER_FAILURE", error.message):
+                raise
+            raise OriginError(
+                f"{registry} does not answer with TLS; nothing was read. If it has none: origins = "
+                f"[{plain!r}] in p2p.toml, or P2P_ORIGINS"
+            ) from None
+        except OriginRefused as error:
+            if not error.status:
+                raise
+            cure = "Check the name of the image"
+            if error.status in (401, 403):
+                cure += f". If it is private, use 'docker login', and list {entry!r} in origins"
+            text = f"{url.partition('?')[0]} answers {error.status}. {cure}"
+            raise OriginRefused(text, error.status, error.headers) from None
+
+
+class BlobOrigin(HttpOrigin):
+    """The origin of one blob. Readers may share it. Each request takes a valid token, or goes to
+    the signed address that an earlier one was sent to."""
+
+    def __init__(self, client: Client, digest: str, size: int) -> None:
+        self.url = f"{client.url}/blobs/{digest}"
+        self.file = OriginFile("", size, "", sha256=hash_of(digest), address=KeptAddress())
+        self._client = client
+        super().__init__(self.url, client.session)
+
+    def describe(self) -> Sequence[OriginFile]:
+        return [self.file]
+
+    def close(self) -> None:
+        """The connections belong to :class:`Registries`."""
+
+    def _get(
+        self, start: int, end: int, address: KeptAddress | None = None
+    ) -> AbstractContextManager[Reply]:
+        def send(url: str) -> AbstractContextManager[Reply]:
+            return self._client.request(url, {"Range": f"bytes={start}-{end - 1}"}, accept=[416])
+
+        return send(self.url) if address is None else address.request(self.url, send)
+
+
+class _Tokens:
+    """The last answers to challenges, by repository and login. Any thread."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._kept: dict[tuple[Repository, str], tuple[str, float]] = {}
+
+    def get(self, repository: Repository, login: str) -> str:
+        with self._lock:
+            answer, end_s = self._kept.get((repository, login), ("", 0.0))
+        return answer if time.monotonic() < end_s else ""
+
+    def put(self, repository: Repository, login: str, answer: str, life_s: float) -> None:
+        with self._lock:
+            self._kept.pop((repository, login), None)
+            self._kept[repository, login] = answer, time.monotonic() + life_s
+            if len(self._kept) > TOKENS_MAX:
+                del self._kept[next(iter(self._kept))]
+
+
+def _length_of(reply: Reply) -> int:
+    """0: the reply does not say."""
+    text = reply.headers.get("Content-Length", "").strip()
+    return int(text) if re.fullmatch("[0-9]{1,18}", text) else 0
+
+
+def _media_type_of(reply: Reply) -> str:
+    text = reply.headers.get("Content-Type", "").partition(";")[0].strip()
+    return text if _MEDIA_TYPE.fullmatch(text) else "application/octet-stream"
+
+
+def _body_of(url: str, reply: Reply, limit: int, kind: type[OriginError] = OriginError) -> bytes:
+    if _length_of(reply) > limit:
+        raise _too_large(url, limit, kind)
+    body = bytearray()
+    for chunk in chunks_of(url, reply):
+        body += chunk
+        if len(body) > limit:
+            raise _too_large(url, limit, kind)
+    return bytes(body)
+
+
+def _too_large(url: str, limit: int, kind: type[OriginError]) -> OriginError:
+    return kind(f"{url} answers with over {limit} bytes; not read. Check that it is a registry")

@@ -1,0 +1,65 @@
+"""The login of this user for a registry comes from where podman, Docker and curl keep it."""
+
+from __future__ import annotations
+
+import base64
+import json
+import logging
+import os
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from peer.transfer.origin.credentials import own_credentials
+from peer.transfer.origin.oci.names import BadName, Repository, checked_prefix
+
+_log = logging.getLogger(__name__)
+
+
+def own_login(repository: Repository) -> str:
+    """The value of an ``Authorization`` header; empty: this user has no login there."""
+    for path in _files():
+        try:
+            if login := _login_in(json.loads(Path(path).read_bytes()), repository):
+                return login
+        except (FileNotFoundError, NotADirectoryError):
+            continue
+        except OSError as error:
+            _log.warning("the logins in %s are not used: %s", path, error.strerror)
+        except (AttributeError, TypeError, ValueError):  # the error may quote the file
+            _log.warning("the logins in %s are not used: the file is malformed", path)
+    return own_credentials(f"https://{repository.server}/").get("Authorization", "")
+
+
+def _files() -> Iterator[str]:
+    """The order is that of podman."""
+    variable, home = os.environ.get, os.path.expanduser("~")  # noqa: PTH111  # no error
+    if path := variable("REGISTRY_AUTH_FILE"):
+        yield path
+    if directory := variable("XDG_RUNTIME_DIR"):
+        yield f"{directory}/containers/auth.json"
+    yield f"{variable('XDG_CONFIG_HOME') or f'{home}/.config'}/containers/auth.json"
+    yield f"{variable('DOCKER_CONFIG') or f'{home}/.docker'}/config.json"
+
+
+def _login_in(settings: Any, repository: Repository) -> str:
+    """The entry with the longest prefix of the repository counts."""
+    found: dict[str, str] = {}
+    for key, entry in (settings.get("auths") or {}).items():
+        try:  # of a URL, only the host counts: Docker Hub is https://index.docker.io/v1/
+            prefix = checked_prefix(re.sub("^https?://([^/]*).*", r"\1", key))
+        except BadName:
+            continue
+        if repository.is_below(prefix) and (login := _header_of(entry)):
+            found[prefix] = login
+    return found[max(found, key=len)] if found else ""
+
+
+def _header_of(entry: Any) -> str:
+    if token := entry.get("registrytoken"):
+        return f"Bearer {token}"
+    pair = base64.b64decode(entry.get("auth") or "")
+    if not pair and entry.get("username"):
+        pair = f"{entry['username']}:{entry.get('password', '')}".encode()
+    return f"Basic {base64.b64encode(pair).decode()}" if pair else ""

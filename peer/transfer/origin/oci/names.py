@@ -1,0 +1,171 @@
+"""The names of images follow the grammar of the OCI distribution specification. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Final, Self
+
+from peer.transfer.origin.files import OriginError
+from tracker_raft.support.structs import dataclass
+
+SCHEME: Final = "oci://"
+PLAIN_SCHEME: Final = "oci+http://"
+"""In the setting ``origins``, it lists a registry that has no TLS."""
+DOCKER_HUB: Final = "docker.io"
+NAME_CHARS_MAX: Final = 255
+_DOCKER_SERVER: Final = "registry-1.docker.io"
+_LABEL: Final = "[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?"
+_REGISTRY: Final = re.compile(
+    rf"(?:{_LABEL}(?:\.{_LABEL})*|\[[0-9a-f:]+\])(?::([1-9][0-9]{{0,4}}))?"
+)
+_COMPONENT: Final = "[a-z0-9]+(?:(?:[.]|__?|-+)[a-z0-9]+)*"
+_PATH: Final = re.compile(f"{_COMPONENT}(?:/{_COMPONENT})*")
+_TAG: Final = re.compile("[A-Za-z0-9_][A-Za-z0-9._-]{0,127}")
+_DIGEST: Final = re.compile("sha256:[0-9a-f]{64}")
+_EXPECTED: Final = {
+    "registry": "HOST or HOST:PORT",
+    "repository": f"at most {NAME_CHARS_MAX} lower-case letters and digits, joined by . _ - or /",
+    "tag": "at most 128 letters, digits and . _ -",
+    "digest": "sha256: and 64 lower-case hexadecimal digits",
+}
+
+
+class BadName(OriginError):
+    """A name is malformed. ``part`` is ``registry``, ``repository``, ``tag`` or ``digest``."""
+
+    def __init__(self, part: str, found: str) -> None:
+        shown = found.rpartition("@")[2][:80]  # what stands before an @ may be a password
+        super().__init__(f"{shown!r} is not a valid {part}: expected {_EXPECTED[part]}")
+        self.part = part
+
+
+@dataclass(frozen=True, slots=True)
+class Repository:
+    """A repository has one spelling, which :meth:`of` finds."""
+
+    registry: str
+    """``HOST`` or ``HOST:PORT``."""
+    name: str
+
+    @classmethod
+    def of(cls, registry: str, name: str) -> Self:
+        """Raises :class:`BadName`."""
+        registry = _checked_registry(registry)
+        _check_path(name)
+        is_official = registry == DOCKER_HUB and "/" not in name
+        return cls(registry, f"library/{name}" if is_official else name)
+
+    def __str__(self) -> str:
+        return f"{self.registry}/{self.name}"
+
+    @property
+    def server(self) -> str:
+        """The host and port that answer for the registry."""
+        return _DOCKER_SERVER if self.registry == DOCKER_HUB else self.registry
+
+    def is_below(self, prefix: str) -> bool:
+        """Whether it begins with the whole components of a :func:`checked_prefix`."""
+        return f"{self}/".startswith(f"{prefix}/")
+
+
+@dataclass(frozen=True, slots=True)
+class Image:
+    """An image or an artifact is a manifest in a repository."""
+
+    repository: Repository
+    reference: str
+    """A tag or a digest."""
+
+    @classmethod
+    def parse(cls, url: str) -> Self:
+        """Read ``oci://REGISTRY/REPO[:TAG][@DIGEST]``. A digest overrides the tag, whose default is
+        ``latest``. Raises :class:`OriginError`."""
+        registry, _, path = url.removeprefix(SCHEME).partition("/")
+        if not url.startswith(SCHEME) or not path:
+            raise OriginError(
+                "expected oci://REGISTRY/REPO:TAG or oci://REGISTRY/REPO@sha256:HEX, such as "
+                "oci://docker.io/library/alpine:3"
+            )
+        path, has_digest, digest = path.partition("@")
+        name, has_tag, tag = path.partition(":")
+        repository = Repository.of(registry, name)
+        if has_tag and not _TAG.fullmatch(tag):
+            raise BadName("tag", tag)
+        return cls(repository, check_digest(digest) if has_digest else tag or "latest")
+
+    @property
+    def url(self) -> str:
+        return f"{SCHEME}{self.repository}{'@' if ':' in self.reference else ':'}{self.reference}"
+
+    def at(self, reference: str) -> Image:
+        """Another manifest of the same repository."""
+        return Image(self.repository, reference)
+
+
+def is_image_url(url: str) -> bool:
+    """Whether ``url`` names a registry. ``oci://BUCKET@NAMESPACE/...`` is Oracle's storage."""
+    return url.startswith(SCHEME) and "@" not in url.removeprefix(SCHEME).partition("/")[0]
+
+
+def is_digest(text: str) -> bool:
+    return bool(_DIGEST.fullmatch(text))
+
+
+def check_digest(text: str) -> str:
+    """Return a SHA-256 digest. Raises :class:`BadName`."""
+    if not is_digest(text):
+        raise BadName("digest", text)
+    return text
+
+
+def check_reference(text: str) -> str:
+    """Return a tag or a digest. Raises :class:`BadName`."""
+    if ":" in text:
+        return check_digest(text)
+    if not _TAG.fullmatch(text):
+        raise BadName("tag", text)
+    return text
+
+
+def hash_of(digest: str) -> bytes:
+    """The 32 bytes of a digest. Raises :class:`BadName`."""
+    return bytes.fromhex(check_digest(digest).removeprefix("sha256:"))
+
+
+def checked_prefix(text: str) -> str:
+    """``HOST[/PATH]`` as repositories spell it, without a last slash. Raises :class:`BadName`."""
+    registry, slash, path = text.removesuffix("/").partition("/")
+    if slash:
+        _check_path(path)
+    return _checked_registry(registry) + slash + path
+
+
+def listed_scheme(repository: Repository, allowed: Sequence[str]) -> str:
+    """``https`` or ``http`` if the setting ``origins`` lists the repository; else empty.
+
+    An entry names a registry, a prefix in it, or an image, which stands for its repository.
+    """
+    for start, scheme in ((PLAIN_SCHEME, "http"), (SCHEME, "https")):
+        for entry in (one.removeprefix(start) for one in allowed if one.startswith(start)):
+            with suppress(OriginError):
+                if Image.parse(SCHEME + entry).repository == repository:
+                    return scheme
+            with suppress(BadName):
+                if repository.is_below(checked_prefix(entry)):
+                    return scheme
+    return ""
+
+
+def _checked_registry(text: str) -> str:
+    registry = text.lower()
+    found = text.isascii() and len(text) <= NAME_CHARS_MAX and _REGISTRY.fullmatch(registry)
+    if not found or int(found[1] or 0) > 65535:
+        raise BadName("registry", text)
+    return DOCKER_HUB if registry in ("index.docker.io", _DOCKER_SERVER) else registry
+
+
+def _check_path(text: str) -> None:
+    if len(text) > NAME_CHARS_MAX or not _PATH.fullmatch(text):
+        raise BadName("repository", text)
