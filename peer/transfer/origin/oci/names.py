@@ -2,34 +2,18 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final, Self
 
 from peer.transfer.origin.files import OriginError
+from tracker_raft.protocol import image_names as grammar
 from tracker_raft.support.structs import dataclass
 
-SCHEME: Final = "oci://"
+SCHEME: Final = grammar.SCHEME
 PLAIN_SCHEME: Final = "oci+http://"
 """In the setting ``origins``, it lists a registry that has no TLS."""
-DOCKER_HUB: Final = "docker.io"
-NAME_CHARS_MAX: Final = 255
-_DOCKER_SERVER: Final = "registry-1.docker.io"
-_LABEL: Final = "[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?"
-_REGISTRY: Final = re.compile(
-    rf"(?:{_LABEL}(?:\.{_LABEL})*|\[[0-9a-f:]+\])(?::([1-9][0-9]{{0,4}}))?"
-)
-_COMPONENT: Final = "[a-z0-9]+(?:(?:[.]|__?|-+)[a-z0-9]+)*"
-_PATH: Final = re.compile(f"{_COMPONENT}(?:/{_COMPONENT})*")
-_TAG: Final = re.compile("[A-Za-z0-9_][A-Za-z0-9._-]{0,127}")
-_DIGEST: Final = re.compile("sha256:[0-9a-f]{64}")
-_EXPECTED: Final = {
-    "registry": "HOST or HOST:PORT",
-    "repository": f"at most {NAME_CHARS_MAX} lower-case letters and digits, joined by . _ - or /",
-    "tag": "at most 128 letters, digits and . _ -",
-    "digest": "sha256: and 64 lower-case hexadecimal digits",
-}
+DOCKER_HUB: Final = grammar.DOCKER_HUB
 
 
 class BadName(OriginError):
@@ -37,7 +21,7 @@ class BadName(OriginError):
 
     def __init__(self, part: str, found: str) -> None:
         shown = found.rpartition("@")[2][:80]  # what stands before an @ may be a password
-        super().__init__(f"{shown!r} is not a valid {part}: expected {_EXPECTED[part]}")
+        super().__init__(f"{shown!r} is not a valid {part}: expected {grammar.EXPECTED[part]}")
         self.part = part
 
 
@@ -54,8 +38,7 @@ class Repository:
         """Raises :class:`BadName`."""
         registry = _checked_registry(registry)
         _check_path(name)
-        is_official = registry == DOCKER_HUB and "/" not in name
-        return cls(registry, f"library/{name}" if is_official else name)
+        return cls(registry, grammar.full_path(registry, name))
 
     def __str__(self) -> str:
         return f"{self.registry}/{self.name}"
@@ -63,7 +46,7 @@ class Repository:
     @property
     def server(self) -> str:
         """The host and port that answer for the registry."""
-        return _DOCKER_SERVER if self.registry == DOCKER_HUB else self.registry
+        return grammar.DOCKER_SERVER if self.registry == DOCKER_HUB else self.registry
 
     def is_below(self, prefix: str) -> bool:
         """Whether it begins with the whole components of a :func:`checked_prefix`."""
@@ -91,7 +74,7 @@ class Image:
         path, has_digest, digest = path.partition("@")
         name, has_tag, tag = path.partition(":")
         repository = Repository.of(registry, name)
-        if has_tag and not _TAG.fullmatch(tag):
+        if has_tag and not grammar.TAG.fullmatch(tag):
             raise BadName("tag", tag)
         return cls(repository, check_digest(digest) if has_digest else tag or "latest")
 
@@ -110,7 +93,7 @@ def is_image_url(url: str) -> bool:
 
 
 def is_digest(text: str) -> bool:
-    return bool(_DIGEST.fullmatch(text))
+    return bool(grammar.DIGEST.fullmatch(text))
 
 
 def check_digest(text: str) -> str:
@@ -124,7 +107,7 @@ def check_reference(text: str) -> str:
     """Return a tag or a digest. Raises :class:`BadName`."""
     if ":" in text:
         return check_digest(text)
-    if not _TAG.fullmatch(text):
+    if not grammar.TAG.fullmatch(text):
         raise BadName("tag", text)
     return text
 
@@ -159,13 +142,11 @@ def listed_scheme(repository: Repository, allowed: Sequence[str]) -> str:
 
 
 def _checked_registry(text: str) -> str:
-    registry = text.lower()
-    found = text.isascii() and len(text) <= NAME_CHARS_MAX and _REGISTRY.fullmatch(registry)
-    if not found or int(found[1] or 0) > 65535:
+    if not (registry := grammar.registry_of(text)):
         raise BadName("registry", text)
-    return DOCKER_HUB if registry in ("index.docker.io", _DOCKER_SERVER) else registry
+    return registry
 
 
 def _check_path(text: str) -> None:
-    if len(text) > NAME_CHARS_MAX or not _PATH.fullmatch(text):
+    if not grammar.is_path(text):
         raise BadName("repository", text)
