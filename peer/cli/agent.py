@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from peer.cli.gateways import s3_meant, s3_options
+from peer.cli.gateways import oci_meant, oci_options, s3_meant, s3_options
 from peer.cli.hub import mirror_meant, mirror_options
 from peer.cli.options import (
     default_store,
@@ -107,6 +107,7 @@ class _Agent(click.Command):
       p2p-cluster agent --stop
       p2p-cluster agent --hf
       p2p-cluster agent --s3
+      p2p-cluster agent --oci
       p2p-cluster agent --on-switch './reload.sh "$P2P_SWITCH_PATH"'
       p2p-cluster agent --store /srv/p2p/store --paths /srv/p2p/paths --readable-by all
       p2p-cluster agent --store /scratch/p2p --limit 2T --label gpu=h200 --label zone=a
@@ -173,6 +174,7 @@ class _Agent(click.Command):
 )
 @mirror_options
 @s3_options
+@oci_options
 @signed_by_option
 @peer_options
 @trackers_option
@@ -237,6 +239,8 @@ def _run(
     hf_names: list[str],
     s3: Address | None,
     s3_names: list[str],
+    oci: Address | None,
+    oci_share: list[str],
     trackers: str | None,
     **settings: Any,
 ) -> None:
@@ -249,6 +253,7 @@ def _run(
 
     meant = cluster_meant(trackers)  # before anything is created
     mirror, gateway = mirror_meant(hf, hf_names), s3_meant(s3, s3_names)
+    images = oci_meant(oci, oci_share)
     store = store or default_store()
     try:
         check_commands(meant.but(on_switch=on_switch), store, paths)
@@ -270,6 +275,7 @@ def _run(
             on_event=lambda line: echo(line, err=True),
             mirror=mirror,
             s3=gateway,
+            oci=images,
             paths=paths,
             readers=readers,
             on_switch=on_switch,
@@ -291,6 +297,9 @@ def _run(
             summary.append(f"s3       s3://{BUCKET}/NAME@TAG/PATH, for programs after:")
             for variable, value in environment(running.s3.endpoint).items():
                 summary.append(f"         export {variable}={quote(value)}")
+        if running.oci is not None:
+            summary.append(f"images   {running.oci.endpoint}, a mirror for containerd and podman")
+            summary += (f"         shares the private layers of {one}/" for one in oci_share)
         try:
             announce(summary, running.agent.core)
             running.wait()

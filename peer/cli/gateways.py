@@ -1,4 +1,4 @@
-"""Options of the agent's gateways: those for S3, and what they share with the mirror's."""
+"""Options of the agent's gateways: those for S3 and images, and what all gateways share."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import Any, TypeVar
 
 import click
 
+from peer.gateways.oci import options as images
 from peer.gateways.s3.options import DEFAULT_BIND, S3Options
 from peer.transfer.announce.service import parse_bind
 from tracker_raft.config import Address
@@ -65,3 +66,43 @@ def s3_meant(s3: Address | None, s3_names: list[str]) -> S3Options | None:
     if s3 is None and s3_names:
         raise click.UsageError("--s3-names needs --s3")
     return None if s3 is None else S3Options(s3, s3_names)
+
+
+def _shared_prefixes(
+    context: click.Context, option: click.Parameter, value: tuple[str, ...]
+) -> list[str]:
+    if not value:
+        return []
+    from peer.transfer.origin.oci.names import SCHEME, BadName, checked_prefix
+
+    try:
+        return [checked_prefix(as_text(one).removeprefix(SCHEME)) for one in value]
+    except BadName as error:
+        raise click.BadParameter(f"{error.message}. An example is ghcr.io/team/") from None
+
+
+def oci_options(function: _Function) -> _Function:
+    """Add ``oci`` and ``oci_share``, for :func:`oci_meant`."""
+    function = click.option(
+        "--oci-share",
+        multiple=True,
+        callback=_shared_prefixes,
+        metavar="HOST/PREFIX",
+        help="Let hosts exchange the private layers below this prefix, such as ghcr.io/team/. The "
+        "registry still checks each caller. Repeatable.",
+    )(function)
+    return click.option(
+        "--oci",
+        is_flag=False,
+        flag_value=str(images.DEFAULT_BIND),
+        callback=gateway_address,
+        metavar="[HOST:PORT]",
+        help=f"Mirror container registries, so that all hosts together download each layer once. "
+        f"Default address: {images.DEFAULT_BIND}.",
+    )(function)
+
+
+def oci_meant(oci: Address | None, oci_share: list[str]) -> images.OciOptions | None:
+    if oci is None and oci_share:
+        raise click.UsageError("--oci-share needs --oci")
+    return None if oci is None else images.OciOptions(oci, oci_share)

@@ -5,6 +5,7 @@
 * :mod:`http`: the agent's own HTTP interface.
 * :mod:`pull_through`: the core of the mirrors.
 * :mod:`hub`: a mirror of the Hugging Face Hub.
+* :mod:`oci`: a mirror of container registries.
 * :mod:`s3`: a read-only S3 bucket.
 * :mod:`fsspec`: ``p2p://`` for fsspec.
 

@@ -27,6 +27,7 @@ from peer.agent.shell_commands import check_commands, shell_commands
 from peer.fetching.reader_backend import ReaderBackend
 from peer.gateways.http.interface import Interface
 from peer.gateways.hub.options import MirrorOptions
+from peer.gateways.oci.options import OciOptions
 from peer.gateways.s3.gateway import S3Gateway
 from peer.gateways.s3.options import S3Options
 from peer.node import Peer, fetcher_of
@@ -40,6 +41,7 @@ from tracker_raft.support.switch_settings import command_of, name_commands_of, t
 
 if TYPE_CHECKING:
     from peer.gateways.hub.mirror import Mirror
+    from peer.gateways.oci.mirror import OciMirror
     from peer.gateways.pull_through.preheat import Preheat
 
 _log = logging.getLogger(__name__)
@@ -53,6 +55,7 @@ class HostAgent:
     ``peer`` they can do so there too. ``labels``: for placements. ``on_event`` gets lines for
     people. ``paths``: the directory of the placed names; None: in the store. ``readers``: who else
     may read it. ``mirror``: also mirror the Hugging Face Hub. ``s3``: also answer S3 clients.
+    ``oci``: also mirror container registries.
 
     ``on_switch`` and ``switch_timeout_s``: the shell command for switches, and its time limit.
     ``switch``: those of single names, as ``{"m@stable": {"command": "./reload", "timeout": 60}}``.
@@ -63,6 +66,7 @@ class HostAgent:
     mirror: Mirror | None = None
     s3: S3Gateway | None = None
     _preheat: Preheat | None = None
+    oci: OciMirror | None = None
 
     def __init__(
         self,
@@ -77,6 +81,7 @@ class HostAgent:
         readers: Readers | None = None,
         mirror: MirrorOptions | None = None,
         s3: S3Options | None = None,
+        oci: OciOptions | None = None,
         on_switch: str | None = None,
         switch_timeout_s: float | None = None,
         switch: Mapping[str, Mapping[str, object]] | None = None,
@@ -111,9 +116,8 @@ class HostAgent:
             ends.callback(bound.close)
             self._reader = reader = Reader(ReaderBackend(fetcher), scope, core.fetches)
             interface = Interface(peer, store, core.fetches, bound, reader, scope)
-            if mirror is not None:
-                # Imported here: it loads urllib3, which other agents may never need.
-                from peer.gateways.hub.mirror import Mirror
+            if mirror is not None or oci is not None:
+                # Imported here: the mirrors load urllib3, which other agents may never need.
                 from peer.gateways.pull_through.core import PullThrough
                 from peer.gateways.pull_through.preheat import Preheat
 
@@ -121,6 +125,9 @@ class HostAgent:
                 pull_through = PullThrough(
                     pulling, fetcher=fetcher, store=store, serving=core.serving, on_event=on_event
                 )
+            if mirror is not None:
+                from peer.gateways.hub.mirror import Mirror
+
                 self.mirror = Mirror(
                     mirror,
                     pulling,
@@ -138,6 +145,17 @@ class HostAgent:
                     pull_through.files, pulling, on_event, wakeups=core.wakeups, hub=hub
                 )
                 pull_through.private.watch_removals(self._preheat.removed)
+            if oci is not None:
+                from peer.gateways.oci.mirror import OciMirror
+
+                self.oci = OciMirror(
+                    oci,
+                    pulling,
+                    core=pull_through,
+                    responder=interface.responder,
+                    origins=settings.origins,
+                )
+                ends.callback(self.oci.close)
             if s3 is not None:
                 self.s3 = S3Gateway(s3, scope, reader, peer.trackers, interface.responder)
                 ends.callback(self.s3.close)

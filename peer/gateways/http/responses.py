@@ -61,6 +61,16 @@ class Unread(OpenedFile):
         self.size = size
 
 
+class HeldBody(OpenedFile):
+    """A body that is in memory."""
+
+    def __init__(self, data: bytes) -> None:
+        self.size, self._data = len(data), data
+
+    def read(self, position: int, count: int) -> Part:
+        return self._data[position : position + count]
+
+
 def held_back(response: Response, found: Resolved | None) -> Response:
     """``response``, with a header if it has the version of this host's link and not the tag's."""
     if found is None or not found.held_back:

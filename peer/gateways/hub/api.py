@@ -14,7 +14,7 @@ from functools import partial
 from typing import Final
 
 from peer.gateways.access import Access
-from peer.gateways.http.responses import OpenedFile, Responder, held_back, refusal
+from peer.gateways.http.responses import HeldBody, OpenedFile, Responder, held_back, refusal
 from peer.gateways.hub import xet
 from peer.gateways.hub.derived import derived
 from peer.gateways.hub.listing import HubFile, HubRefusal, Repo, Revision, Tree
@@ -23,7 +23,6 @@ from peer.gateways.hub.own_api import OwnApi
 from peer.gateways.hub.queries import BODY_BYTES_MAX, Query, query_of
 from peer.gateways.hub.replies import (
     FILE_FIELDS,
-    HeldBody,
     as_error,
     as_file,
     as_json,

@@ -22,7 +22,7 @@ from peer.gateways.hub.listing import (
 )
 from peer.gateways.hub.queries import Query
 from peer.gateways.hub.routes import FILE, KINDS, Route
-from tracker_raft.support.http.messages import JSON, Part, Request, Response, said
+from tracker_raft.support.http.messages import JSON, Request, Response, said
 
 FILE_FIELDS: Final = ("download", "noContentDisposition")
 """The query of a file. Only the first adds that header here."""
@@ -97,14 +97,6 @@ def blob_id(data: bytes, commit: str) -> bytes:
     """In the repository of this commit, whose length tells the hash."""
     algorithm = "sha256" if len(commit) == 64 else "sha1"
     return hashlib.new(algorithm, b"blob %d\0" % len(data) + data, usedforsecurity=False).digest()
-
-
-class HeldBody(OpenedFile):
-    def __init__(self, data: bytes) -> None:
-        self.size, self._data = len(data), data
-
-    def read(self, position: int, count: int) -> Part:
-        return self._data[position : position + count]
 
 
 def as_file(

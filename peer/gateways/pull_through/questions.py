@@ -96,9 +96,11 @@ class Questions:
         *,
         fresh: bool = False,
         is_urgent: bool = False,
+        until_s: float = math.inf,
     ) -> Any:
         """``ask`` keeps its answer under ``key``. It runs once for all who ask meanwhile.
-        ``is_urgent``: the caller may have another way, so a slow upstream gets no more time."""
+        ``is_urgent``: the caller may have another way, so a slow upstream gets no more time.
+        ``until_s``: the caller needs its answer then, on the clock of the scope."""
         known = None if fresh else self._answers.recall(key, authorization)
         now_s, cancel = self._scope.now_s, self._scope.cancel
         if known is not None and (self.is_silent() or now_s() < self._limited_until_s):
@@ -110,7 +112,7 @@ class Questions:
         make = partial(_Question, partial(self._ask, key, authorization, ask))
         try:
             with self._questions.joined((key, authorization), make, linger_s=ASKING_S) as question:
-                left_s = patience_s
+                left_s = max(min(patience_s, until_s - now_s()), 0)
                 while not wait_for([question.done], cancel, left_s):
                     page_s = self._answered_s.get((key, authorization), -math.inf)
                     left_s = page_s + patience_s - now_s()

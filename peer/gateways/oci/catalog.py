@@ -1,0 +1,202 @@
+"""The catalog decides who may read what, and knows the tags and manifests of this host.
+
+Rules
+-----
+* Rights belong to a repository, never to a digest. So every key begins with the repository.
+* What the registry shows to an anonymous client is public. That answer counts for some seconds, and
+  is kept on disk for when the registry fails. A refusal ends it, and a denial suspends all answers
+  about the repository.
+* For anything else, the registry is asked each time, with the caller's own credentials. Neither
+  they nor the answer are kept.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Any, Final
+
+from peer.gateways.oci.replies import Denied
+from peer.gateways.oci.routes import BLOBS, MANIFESTS, Route
+from peer.gateways.oci.upstream import RegistryUpstream, refusal_of
+from peer.gateways.pull_through.answers import Answers
+from peer.gateways.pull_through.blob import Blob, Refusal
+from peer.gateways.pull_through.questions import Questions, Recent
+from peer.tasks import Scope
+from peer.transfer.origin.oci.client import Client, Registries
+from peer.transfer.origin.oci.manifests import BadManifest, Descriptor, Manifest
+from peer.transfer.origin.oci.names import SCHEME, Repository, hash_of
+from tracker_raft.errors import P2PError
+from tracker_raft.support.structs import dataclass
+
+FRESH_S: Final = 5.0
+"""An anonymous answer counts for this long."""
+ANSWER_S: Final = 7.5
+"""All questions of one request share this time, so that its caller has an answer within 8 s."""
+RECENT_MAX: Final = 4096
+"""Anonymous answers in memory."""
+MANIFESTS_MAX: Final = 4
+"""Manifests in memory, which the parallel ranges of a client share."""
+REGISTRIES_MAX: Final = 64
+"""Registries whose outages are remembered."""
+LISTED_MAX: Final = 256
+"""The blobs of one manifest that become known with it. A runtime mounts about 128 layers."""
+
+
+@dataclass(frozen=True, slots=True)
+class Grant:
+    """A grant lets one caller read one manifest or blob, which ``client`` reaches for it."""
+
+    descriptor: Descriptor
+    client: Client
+    authorization: str
+    """That of the caller; empty if the object is public."""
+    until_s: float
+    """When the caller needs its answer."""
+
+
+class Catalog:
+    """Any thread. ``shared``: the checked prefixes whose private layers hosts exchange.
+
+    The methods raise :class:`Refusal`, and :class:`~tracker_raft.errors.Unavailable`.
+    """
+
+    def __init__(
+        self, registries: Registries, answers: Answers, shared: Sequence[str], scope: Scope
+    ) -> None:
+        self._registries, self._answers, self._shared = registries, answers, shared
+        self._scope, self._lock = scope, threading.Lock()
+        self._recent = Recent(RECENT_MAX, scope.now_s)
+        self._manifests = Recent(MANIFESTS_MAX, scope.now_s)
+        self._questions: dict[str, Questions] = {}
+
+    def find(self, route: Route, authorization: str) -> Grant:
+        """Return the grant for a manifest or a blob."""
+        until_s, repository = self._scope.now_s() + ANSWER_S, route.repository
+        client = self._registries.anonymous(repository)
+        try:
+            return Grant(Descriptor(*self._public(client, route, until_s)), client, "", until_s)
+        except Refusal:  # some registries hide a private repository behind a 404
+            if not authorization:
+                raise
+        client = self._registries.as_caller(repository, authorization)
+        row = self._ask(client, route.path, authorization, partial(_head, client, route), until_s)
+        return Grant(Descriptor(*row), client, authorization, until_s)
+
+    def manifest(self, grant: Grant) -> Manifest:
+        """Return the manifest of a grant, with the bytes that the registry sent."""
+        client, digest = grant.client, grant.descriptor.digest
+        key = _key(client.repository, f"bytes/{digest}")
+
+        def fetch() -> Manifest:
+            found = client.manifest(digest)
+            self._answers.keep(key, [found.media_type, found.body.decode("latin-1")])
+            return found
+
+        found: Manifest | None = self._manifests.recall(key, "") or self._kept(key, digest)
+        if found is None:
+            found = self._ask(client, f"bytes/{digest}", grant.authorization, fetch, grant.until_s)
+        assert found is not None
+        self._manifests.keep(key, "", found, FRESH_S)
+        if not grant.authorization:
+            self._note_blobs(client.repository, found)
+        return found
+
+    def blob(self, client: Client, descriptor: Descriptor, *, is_private: bool) -> Blob:
+        """Return a blob as the core takes it. ``client`` has shown that it may read it."""
+        repository = client.repository
+        return Blob(
+            f"{SCHEME}{repository}",
+            hash_of(descriptor.digest),
+            descriptor.size,
+            RegistryUpstream(client, self._questions_to(repository)),
+            is_private=is_private,
+            is_shared=is_private and any(map(repository.is_below, self._shared)),
+        )
+
+    def listing(
+        self, route: Route, query: str, authorization: str
+    ) -> tuple[bytes, Mapping[str, str]]:
+        """Return the body and headers of a list, as the registry gives it to this caller now."""
+        path, until_s = route.path + query, self._scope.now_s() + ANSWER_S
+        if authorization:
+            client = self._registries.as_caller(route.repository, authorization)
+        else:
+            client = self._registries.anonymous(route.repository)
+        body, said = self._ask(client, path, authorization, partial(client.listing, path), until_s)
+        return body, said
+
+    def _public(self, client: Client, route: Route, until_s: float) -> Any:
+        """Return the media type, digest and size that an anonymous client is told."""
+        repository, answers = route.repository, self._answers
+        key, opened = _key(repository, route.path), _key(repository, "open")
+
+        def ask() -> list[Any]:
+            try:
+                row = _head(client, route)
+            except P2PError as error:
+                if isinstance(refusal_of(error), Denied):
+                    answers.forget(opened)
+                raise
+            answers.keep(opened, True)
+            for path in {route.path, f"{route.kind}/{row[1]}"}:  # a tag also vouches for its digest
+                self._note(repository, path, row)
+            return row
+
+        is_open = answers.has(opened)
+        if is_open and (row := self._recent.recall(key, "")):
+            return row
+        questions = self._questions_to(repository)
+        return questions.answer(key, "", ask, fresh=not is_open, until_s=until_s)
+
+    def _ask(
+        self, client: Client, path: str, authorization: str, ask: Callable[[], Any], until_s: float
+    ) -> Any:
+        """Ask a question for which no earlier answer may stand in."""
+        key = _key(client.repository, f"now/{path}")
+        questions = self._questions_to(client.repository)
+        return questions.answer(key, authorization, ask, fresh=True, until_s=until_s)
+
+    def _note(self, repository: Repository, path: str, row: list[Any]) -> None:
+        self._answers.keep(_key(repository, path), row)
+        self._recent.keep(_key(repository, path), "", row, FRESH_S)
+
+    def _note_blobs(self, repository: Repository, manifest: Manifest) -> None:
+        """The blobs of a public manifest are public. That saves a request for each, and lets peers
+        supply them during an outage. Only the registry's own word on the manifest counts."""
+        if not self._recent.recall(_key(repository, f"{MANIFESTS}/{manifest.digest}"), ""):
+            return
+        with suppress(BadManifest):  # the mirror serves formats that it cannot read
+            for one in manifest.blobs()[:LISTED_MAX]:
+                self._note(repository, f"{BLOBS}/{one.digest}", ["", one.digest, one.size])
+
+    def _kept(self, key: str, digest: str) -> Manifest | None:
+        with suppress(AttributeError, TypeError, ValueError):  # unknown, or damaged on the disk
+            media_type, text = self._answers.recall(key)
+            found = Manifest(media_type, text.encode("latin-1"))
+            return found if found.digest == digest else None
+        return None
+
+    def _questions_to(self, repository: Repository) -> Questions:
+        """Each registry has outages of its own."""
+        name = repository.registry
+        with self._lock:
+            found = self._questions.pop(name, None)
+            found = found or Questions(name, name, self._answers, self._scope, refusal_of)
+            self._questions[name] = found
+            if len(self._questions) > REGISTRIES_MAX:
+                del self._questions[next(iter(self._questions))]
+        return found
+
+
+def _key(repository: Repository, path: str) -> str:
+    return f"{SCHEME}{repository} {path}"
+
+
+def _head(client: Client, route: Route) -> list[Any]:
+    if route.kind == BLOBS:
+        return ["", route.reference, client.blob_size(route.reference)]
+    found = client.head_manifest(route.reference)
+    return [found.media_type, found.digest, found.size]

@@ -1,0 +1,78 @@
+"""The mirror of images of one agent is built here."""
+
+from __future__ import annotations
+
+import logging
+import socket
+from collections.abc import Sequence
+from contextlib import ExitStack
+from typing import Final
+
+from peer.gateways.access import Access
+from peer.gateways.http.responses import Responder
+from peer.gateways.oci.api import LIMITS, OciApi
+from peer.gateways.oci.catalog import Catalog
+from peer.gateways.oci.options import OciOptions
+from peer.gateways.pull_through.core import PullThrough
+from peer.support.http_thread import HttpThread
+from peer.tasks import Scope
+from peer.transfer.origin.oci.client import Registries
+from peer.transfer.origin.oci.names import BadName, checked_prefix
+from tracker_raft.config import Address, is_loopback
+from tracker_raft.errors import BadRequest
+from tracker_raft.support.http.messages import host_of
+
+_WILDCARDS: Final = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # compared with, not bound to
+
+_log = logging.getLogger(__name__)
+
+
+class OciMirror:
+    """The mirror listens until :meth:`close`, which also closes ``scope``, that of ``core``.
+    ``origins`` is that setting. Raises :class:`BadRequest` and
+    :class:`~tracker_raft.errors.LocalError`."""
+
+    def __init__(
+        self,
+        options: OciOptions,
+        scope: Scope,
+        *,
+        core: PullThrough,
+        responder: Responder,
+        origins: Sequence[str],
+    ) -> None:
+        bind = self._address = options.bind
+        try:
+            self.shared = [checked_prefix(one) for one in options.shared]
+        except BadName as error:
+            raise BadRequest(f"shared: {error.message}") from None
+        self._hosts = socket.gethostname().lower(), bind.host.lower()
+        with ExitStack() as ends:
+            self.registries = Registries(origins)
+            ends.callback(self.registries.close)
+            ends.callback(scope.close)  # all parts at once: they wait for each other
+            self.catalog = Catalog(self.registries, core.answers, self.shared, scope)
+            access = Access(self._hosts, is_local=is_loopback(bind.host))
+            api = OciApi(self.catalog, core.opener, responder, access, self._is_own)
+            port = HttpThread(scope, bind, responder.handler(api.answer), limits=LIMITS)
+            ends.callback(port.close)
+            self._address = Address(_WILDCARDS.get(bind.host, bind.host), port.address.port)
+            self.endpoint = f"http://{self._address}"
+            """For the settings of container runtimes on this machine."""
+            self._ends = ends.pop_all()
+        if not access.is_local:
+            _log.warning(
+                "the mirror of images listens on %s without TLS, so that network sees the tokens "
+                "and passwords of its callers; let only this host reach the port",
+                port.address,
+            )
+
+    def _is_own(self, registry: str) -> bool:
+        """A loop under another name ends too: each turn takes one component from the path."""
+        host = host_of(registry)
+        is_here = host in self._hosts or is_loopback(host)
+        return is_here and registry.endswith(f":{self._address.port}")
+
+    def close(self) -> None:
+        """Idempotent."""
+        self._ends.close()

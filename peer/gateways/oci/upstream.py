@@ -1,0 +1,52 @@
+"""A registry is the upstream of blobs, and its errors become what the mirror's caller is told."""
+
+from __future__ import annotations
+
+from peer.gateways.oci.replies import Denied
+from peer.gateways.pull_through.blob import Blob, Refusal, WrongBytes
+from peer.gateways.pull_through.questions import Questions
+from peer.transfer.origin.address import KeptAddress
+from peer.transfer.origin.files import Origin, OriginRefused
+from peer.transfer.origin.oci.client import Client
+from peer.transfer.origin.oci.manifests import BadManifest
+from peer.transfer.origin.session import NotAllowed
+from tracker_raft.errors import P2PError, Unavailable
+
+
+class RegistryUpstream:
+    """The :class:`~peer.gateways.pull_through.blob.Upstream` of one blob for one caller."""
+
+    name = "the registry"
+
+    def __init__(self, client: Client, questions: Questions) -> None:
+        self._client, self._questions, self._address = client, questions, KeptAddress()
+
+    def origin(self, blob: Blob) -> Origin:
+        return self._client.blob(f"sha256:{blob.digest.hex()}", blob.size)
+
+    def address(self, blob: Blob) -> KeptAddress:
+        return self._address
+
+    def is_silent(self) -> bool:
+        return self._questions.is_silent()
+
+    def refusal(self, error: P2PError) -> P2PError:
+        return refusal_of(error)
+
+
+def refusal_of(error: P2PError) -> P2PError:
+    """Return a :class:`Refusal` if the registry has said no, else :class:`Unavailable`."""
+    if isinstance(error, (Refusal, WrongBytes)):
+        return error
+    if isinstance(error, NotAllowed):
+        return Refusal(error.message, 403)
+    if isinstance(error, BadManifest):
+        return Refusal(error.message, 502)
+    if not isinstance(error, OriginRefused) or not 400 <= error.status < 500:
+        return Unavailable(error.message, retry_after_s=error.retry_after_s)
+    text = f"the registry answers {error.status}; check the name of the image"
+    if error.status not in (401, 403):
+        return Refusal(text, error.status)
+    denied = Denied(f"{text}, and your credentials for it", error.status)
+    denied.challenge = error.headers.get("WWW-Authenticate", "")
+    return denied
