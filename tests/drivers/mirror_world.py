@@ -24,9 +24,9 @@ from tracker_raft.config import Address, MachineLimits
 class Host:
     """One agent, and a client of its mirror."""
 
-    def __init__(self, directory, trackers, names=(), disk=DISK, **of_peer):
+    def __init__(self, directory, trackers, names=(), disk=DISK, oci=None, **of_peer):
         self.store, self.said = ContentStore(directory, disk=disk), []
-        options = MirrorOptions(Address("127.0.0.1", 0), names)
+        options = {"oci": oci} if oci else {"mirror": MirrorOptions(Address("127.0.0.1", 0), names)}
         with ExitStack() as ends:
             peer_id = ends.enter_context(owned(directory))
             socket = ends.enter_context(socket_directory()) / "agent"
@@ -35,8 +35,8 @@ class Host:
                 Peer(client=trackers, limits=QUICK, peer_id=peer_id, agent=False, **of_peer)
             )
             parts = self.store, self.peer, trackers, listener
-            agent = ends.enter_context(HostAgent(*parts, mirror=options, on_event=self.said.append))
-            self.url = agent.mirror.endpoint
+            agent = ends.enter_context(HostAgent(*parts, **options, on_event=self.said.append))
+            self.url = (agent.oci or agent.mirror).endpoint
             self._pool = ends.enter_context(urllib3.PoolManager(retries=False, timeout=60))
             self.close = ends.pop_all().close
 

@@ -1,0 +1,169 @@
+"""The mirror of images, between a client and a registry on loopback."""
+
+import json
+import random
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+import urllib3
+from image_world import ImageWorld, code_of
+from registries import INDEX, MANIFEST, basic, digest_of
+
+from peer.gateways.oci import catalog
+from peer.gateways.pull_through import questions
+from peer.transfer.origin.oci.manifests import MANIFEST_BYTES_MAX
+
+LAYER = random.Random(1).randbytes(300_000)
+BLOB, TAG = f"blobs/{digest_of(LAYER)}", "manifests/1"
+
+
+@pytest.fixture
+def world(tmp_path, monkeypatch):
+    with ImageWorld(tmp_path, monkeypatch) as world:
+        world.image = world.registry.add_image("team/app", "1", [LAYER])
+        yield world
+
+
+def test_two_hosts_and_both_forms_take_a_layer_once(world):
+    a, b = world.host("a"), world.host("b")
+    assert a.get(BLOB).data == LAYER
+    port_form = world.registry.host.replace(":", "_")
+    for registry in (world.registry.host, port_form):
+        assert b.ask(f"/v2/{registry}/team/app/{BLOB}").data == LAYER
+    assert world.registry.sent[digest_of(LAYER)] < 1.5 * len(LAYER)
+
+
+def test_manifests_stay_unchanged_and_cost_one_get(world):
+    host, image = world.host(), world.image
+    index = world.registry.add_index("team/app", "all", {"linux/amd64": image})
+    for path, one in ((TAG, image), ("manifests/all", index), (f"manifests/{image.digest}", image)):
+        head, reply = host.get(path, method="HEAD"), host.get(path)
+        assert reply.data == one.manifest
+        for said in (head.headers, reply.headers):
+            assert said["Docker-Content-Digest"] == one.digest
+            assert said["Content-Type"] == one.media_type
+            assert said["Content-Length"] == str(len(one.manifest))
+    assert world.registry.sent[image.digest] == len(image.manifest)
+    assert host.get(TAG, Range="bytes=7-").data == image.manifest[7:]
+    assert code_of(host.get(TAG, Accept=INDEX)) == (404, "MANIFEST_UNKNOWN")
+    assert host.get(TAG, Accept=f"{INDEX}, {MANIFEST};q=0.5").status == 200
+
+
+def test_parallel_ranges_and_an_empty_blob(world):
+    host, starts = world.host(), range(0, len(LAYER), 70_000)
+    with ThreadPoolExecutor(len(starts)) as pool:
+        parts = list(pool.map(lambda at: host.get(BLOB, Range=f"bytes={at}-").data, starts))
+    assert parts == [LAYER[at:] for at in starts]
+    assert code_of(host.get(BLOB, Range="bytes=300000-")) == (416, "SIZE_INVALID")
+    reply = host.get(f"blobs/{world.registry.add_blob('team/app', b'')['digest']}")
+    assert (reply.status, reply.data) == (200, b"")
+
+
+def test_a_tag_counts_for_a_while_and_then_moves(world, monkeypatch):
+    host, old = world.host(), world.image
+    monkeypatch.setattr(catalog, "FRESH_S", 600)
+    host.get(TAG)
+    new = world.registry.add_image("team/app", "1", [b"new"])
+    assert host.get(TAG).data == old.manifest
+    monkeypatch.setattr(catalog, "FRESH_S", 0)
+    host.close()
+    assert world.host().get(TAG).data == new.manifest
+
+
+@pytest.mark.parametrize("trouble", ["429", "down", "silent"])
+def test_a_known_public_image_outlasts_an_outage_and_a_restart(world, monkeypatch, trouble):
+    host, registry = world.host(), world.registry
+    host.get(TAG), host.get(BLOB), host.close()
+    if trouble == "silent":
+        monkeypatch.setattr(catalog, "ANSWER_S", 0.05)
+        monkeypatch.setattr(questions, "FIRST_S", 600)
+        registry.answering.clear()
+    registry.status, registry.down = 429 if trouble == "429" else None, trouble == "down"
+    host = world.host()
+    assert code_of(host.get("manifests/2")) == (503, "UNAVAILABLE")
+    assert (host.get(TAG).data, host.get(BLOB).data) == (world.image.manifest, LAYER)
+
+
+def test_a_refusal_ends_what_is_known(world):
+    host, registry = world.host(), world.registry
+    registry.add_image("team/app", "2", [b"two"])
+    host.get(TAG), host.get(BLOB), host.get("manifests/2")
+    del registry.manifests["team/app", "2"]
+    assert code_of(host.get("manifests/2")) == (404, "MANIFEST_UNKNOWN")
+    registry.down = True
+    assert (host.get("manifests/2").status, host.get(TAG).status) == (503, 200)
+    registry.down = False
+    registry.restrict("team/app", "ann")
+    assert host.get(TAG).status == 401
+    registry.down = True
+    assert host.get(BLOB).status == 503  # the denial was about another object
+
+
+@pytest.mark.parametrize("shared", [False, True])
+@pytest.mark.parametrize("auth", ["bearer", "basic"])
+def test_the_registry_decides_about_each_caller(world, caplog, auth, shared):
+    registry = world.registry
+    registry.auth = auth
+    registry.restrict("team/app", "ann")
+    registry.add_image("open/app", "1", [b"open"])
+    host = world.host(shared=[f"{registry.host}/team/"] * shared)
+    ann, bob = (
+        registry.bearer(user, "team/app") if auth == "bearer" else {"Authorization": basic(user)}
+        for user in ("ann", "bob")
+    )
+    assert (host.get(TAG, **ann).data, host.get(BLOB, **ann).data) == (world.image.manifest, LAYER)
+    for path in (TAG, BLOB, f"manifests/{world.image.digest}"):
+        assert host.get(path).headers["WWW-Authenticate"].lower().startswith(auth)
+        assert code_of(host.get(path, **bob)) == (401, "UNAUTHORIZED")
+        assert host.ask(f"/v2/{registry.host}/team/app/{path}").status == 404
+    assert code_of(host.get(BLOB, "open/app")) == (404, "BLOB_UNKNOWN")
+    registry.down = True
+    assert host.get(BLOB, **ann).status == 503
+    host.close()
+    kept = b"".join(one.read_bytes() for one in world.directory.rglob("*") if one.is_file())
+    assert ann["Authorization"].split()[1] not in f"{kept}{caplog.text}{host.said}"
+
+
+def test_a_repository_that_claims_a_shared_layer_does_not_get_it(world):
+    registry = world.registry
+    registry.restrict("team/app", "ann")
+    a, b = (world.host(name, shared=[f"{registry.host}/team"]) for name in "ab")
+    assert a.get(BLOB, **registry.bearer("ann", "team/app")).data == LAYER
+    registry.blobs["open/app", digest_of(LAYER)] = bytes(len(LAYER))
+    for host in (a, b):
+        with pytest.raises(urllib3.exceptions.ProtocolError):
+            assert code_of(host.get(BLOB, "open/app")) == (502, "DIGEST_INVALID")
+            raise urllib3.exceptions.ProtocolError  # the status is as good as a broken body
+
+
+def test_wrong_and_oversized_manifests_are_refused(world):
+    host, registry = world.host(), world.registry
+    registry.corrupt.add(world.image.digest)
+    registry.add_manifest("team/app", "big", {"annotations": {"a": "x" * MANIFEST_BYTES_MAX}})
+    for path in (TAG, "manifests/big"):
+        assert code_of(host.get(path)) == (502, "MANIFEST_INVALID")
+
+
+def test_lists_are_forwarded_each_time(world):
+    host, registry = world.host(), world.registry
+    assert json.loads(host.get("tags/list").data)["tags"] == ["1"]
+    note = registry.add_manifest("team/app", "2", {"subject": {"digest": world.image.digest}})
+    assert json.loads(host.get("tags/list").data)["tags"] == ["1", "2"]
+    reply = host.get(f"referrers/{world.image.digest}")
+    assert (reply.headers["Content-Type"], note.digest.encode() in reply.data) == (INDEX, True)
+
+
+def test_bad_requests_never_reach_the_registry(world):
+    host, registry = world.host(), world.registry
+    assert host.ask("/v2/").status == 200
+    assert code_of(host.get("blobs/sha256:12")) == (400, "DIGEST_INVALID")
+    assert code_of(host.get("manifests/-a")) == (400, "TAG_INVALID")
+    assert code_of(host.get(TAG, "Team/../app")) == (400, "NAME_INVALID")
+    assert code_of(host.ask(f"/v2/team/app/{TAG}")) == (404, "NAME_UNKNOWN")
+    for method in ("POST", "PUT", "PATCH", "DELETE"):
+        assert code_of(host.get(TAG, method=method)) == (405, "UNSUPPORTED")
+    for page in ({"Host": "other.example"}, {"Sec-Fetch-Site": "cross-site"}):
+        assert code_of(host.get(TAG, **page)) == (403, "DENIED")
+    for unlisted in (registry.realm_host, host.url.removeprefix("http://")):
+        assert code_of(host.ask(f"/v2/team/app/{TAG}?ns={unlisted}")) == (403, "DENIED")
+    assert not registry.requests
