@@ -4,7 +4,7 @@ import json
 from contextlib import ExitStack
 
 from machine_client import MachineClient
-from mirror_world import Host
+from mirror_world import Host, World
 from peer_limits import be_patient
 from registries import Registry
 
@@ -30,10 +30,13 @@ class ImageHost(Host):
 
 
 class ImageWorld(ExitStack):
+    read_lost_parts_soon = World.read_lost_parts_soon
+
     def __init__(self, directory, patch):
         super().__init__()
         self.directory, self.registry = directory, self.enter_context(Registry())
         self.trackers = MachineClient(MachineLimits(origin_claim_ms=60_000))
+        self._patch = patch
         be_patient(patch.setattr)
         patch.setenv("P2P_ORIGINS", f"oci+http://{self.registry.host}/")
         patch.setattr(catalog, "FRESH_S", 0)  # a push shows at once

@@ -3,6 +3,7 @@
 import json
 import random
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 
 import pytest
 import urllib3
@@ -125,15 +126,16 @@ def test_the_registry_decides_about_each_caller(world, caplog, auth, shared):
 
 
 def test_a_repository_that_claims_a_shared_layer_does_not_get_it(world):
+    world.read_lost_parts_soon()
     registry = world.registry
     registry.restrict("team/app", "ann")
     a, b = (world.host(name, shared=[f"{registry.host}/team"]) for name in "ab")
     assert a.get(BLOB, **registry.bearer("ann", "team/app")).data == LAYER
     registry.blobs["open/app", digest_of(LAYER)] = bytes(len(LAYER))
     for host in (a, b):
-        with pytest.raises(urllib3.exceptions.ProtocolError):
-            assert code_of(host.get(BLOB, "open/app")) == (502, "DIGEST_INVALID")
-            raise urllib3.exceptions.ProtocolError  # the status is as good as a broken body
+        with suppress(urllib3.exceptions.ProtocolError):  # the first body may have begun
+            assert host.get(BLOB, "open/app").status == 502
+        assert code_of(host.get(BLOB, "open/app")) == (502, "DIGEST_INVALID")
 
 
 def test_wrong_and_oversized_manifests_are_refused(world):
