@@ -18,11 +18,13 @@ import logging
 import socket
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn, Self
 
 from peer.agent.agent import Agent
 from peer.agent.bound import BoundNames
+from peer.agent.shared_layers import warn_of_sharing
 from peer.agent.shell_commands import check_commands, shell_commands
 from peer.fetching.reader_backend import ReaderBackend
 from peer.gateways.http.interface import Interface
@@ -35,7 +37,7 @@ from peer.reading.reader import Reader
 from peer.store import ContentStore
 from peer.store.local.directory import Readers
 from peer.support.http_thread import HttpThread
-from peer.trackers import Trackers
+from peer.trackers import Trackers, native
 from tracker_raft.support.http.port import DATA
 from tracker_raft.support.switch_settings import command_of, name_commands_of, timeout_of
 
@@ -140,11 +142,6 @@ class HostAgent:
                     on_event=on_event,
                 )
                 ends.callback(self.mirror.close)
-                hub = self.mirror.placed
-                self._preheat = Preheat(
-                    pull_through.files, pulling, on_event, wakeups=core.wakeups, hub=hub
-                )
-                pull_through.private.watch_removals(self._preheat.removed)
             if oci is not None:
                 from peer.gateways.oci.mirror import OciMirror
 
@@ -156,6 +153,18 @@ class HostAgent:
                     origins=settings.origins,
                 )
                 ends.callback(self.oci.close)
+                if oci.shared:
+                    pulling.every("oci-share", partial(warn_of_sharing, native(trackers)))
+            if mirror is not None or oci is not None:
+                self._preheat = Preheat(
+                    pull_through.files,
+                    pulling,
+                    on_event,
+                    wakeups=core.wakeups,
+                    hub=self.mirror.placed if self.mirror else None,
+                    images=self.oci.placed if self.oci else None,
+                )
+                pull_through.private.watch_removals(self._preheat.removed)
             if s3 is not None:
                 self.s3 = S3Gateway(s3, scope, reader, peer.trackers, interface.responder)
                 ends.callback(self.s3.close)

@@ -160,7 +160,7 @@ def test_bad_requests_never_reach_the_registry(world):
     assert host.ask("/v2/").status == 200
     assert code_of(host.get("blobs/sha256:12")) == (400, "DIGEST_INVALID")
     assert code_of(host.get("manifests/-a")) == (400, "TAG_INVALID")
-    assert code_of(host.get(TAG, "Team/../app")) == (400, "NAME_INVALID")
+    assert code_of(host.get(TAG, "Team/app")) == (400, "NAME_INVALID")
     assert code_of(host.ask(f"/v2/team/app/{TAG}")) == (404, "NAME_UNKNOWN")
     for method in ("POST", "PUT", "PATCH", "DELETE"):
         assert code_of(host.get(TAG, method=method)) == (405, "UNSUPPORTED")

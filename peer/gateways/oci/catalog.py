@@ -72,12 +72,13 @@ class Catalog:
         self._manifests = Recent(MANIFESTS_MAX, scope.now_s)
         self._questions: dict[str, Questions] = {}
 
-    def find(self, route: Route, authorization: str) -> Grant:
-        """Return the grant for a manifest or a blob."""
+    def find(self, route: Route, authorization: str, *, fresh: bool = False) -> Grant:
+        """Return the grant for a manifest or a blob. With ``fresh``, no earlier answer counts."""
         until_s, repository = self._scope.now_s() + ANSWER_S, route.repository
         client = self._registries.anonymous(repository)
         try:
-            return Grant(Descriptor(*self._public(client, route, until_s)), client, "", until_s)
+            row = self._public(client, route, until_s, fresh)
+            return Grant(Descriptor(*row), client, "", until_s)
         except Refusal:  # some registries hide a private repository behind a 404
             if not authorization:
                 raise
@@ -128,7 +129,7 @@ class Catalog:
         body, said = self._ask(client, path, authorization, partial(client.listing, path), until_s)
         return body, said
 
-    def _public(self, client: Client, route: Route, until_s: float) -> Any:
+    def _public(self, client: Client, route: Route, until_s: float, fresh: bool) -> Any:
         """Return the media type, digest and size that an anonymous client is told."""
         repository, answers = route.repository, self._answers
         key, opened = _key(repository, route.path), _key(repository, "open")
@@ -145,11 +146,11 @@ class Catalog:
                 self._note(repository, path, row)
             return row
 
-        is_open = answers.has(opened)
-        if is_open and (row := self._recent.recall(key, "")):
+        fresh = fresh or not answers.has(opened)
+        if not fresh and (row := self._recent.recall(key, "")):
             return row
         questions = self._questions_to(repository)
-        return questions.answer(key, "", ask, fresh=not is_open, until_s=until_s)
+        return questions.answer(key, "", ask, fresh=fresh, until_s=until_s)
 
     def _ask(
         self, client: Client, path: str, authorization: str, ask: Callable[[], Any], until_s: float

@@ -13,6 +13,7 @@ from peer.gateways.http.responses import Responder
 from peer.gateways.oci.api import LIMITS, OciApi
 from peer.gateways.oci.catalog import Catalog
 from peer.gateways.oci.options import OciOptions
+from peer.gateways.oci.preheat import placed_images
 from peer.gateways.pull_through.core import PullThrough
 from peer.support.http_thread import HttpThread
 from peer.tasks import Scope
@@ -52,6 +53,7 @@ class OciMirror:
             ends.callback(self.registries.close)
             ends.callback(scope.close)  # all parts at once: they wait for each other
             self.catalog = Catalog(self.registries, core.answers, self.shared, scope)
+            self.placed = placed_images(self.catalog, self.registries, tuple(origins))
             access = Access(self._hosts, is_local=is_loopback(bind.host))
             api = OciApi(self.catalog, core.opener, responder, access, self._is_own)
             port = HttpThread(scope, bind, responder.handler(api.answer), limits=LIMITS)

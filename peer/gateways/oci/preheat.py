@@ -1,0 +1,53 @@
+"""Lists the blobs of an image that is placed on this host (``place oci://REGISTRY/REPO:TAG``)."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+from peer.gateways.oci.catalog import Catalog
+from peer.gateways.oci.routes import MANIFESTS, Route
+from peer.gateways.pull_through.blob import Blob, Refusal
+from peer.gateways.pull_through.preheat import Source
+from peer.transfer.origin.oci.client import INDEX_DEPTH_MAX, Registries
+from peer.transfer.origin.oci.manifests import BadManifest, Manifest, own_platform
+from peer.transfer.origin.oci.names import Image, is_digest, listed_scheme
+
+FOLLOW_S: Final = 60.0
+"""Between two questions for the digest of a tag."""
+
+
+def placed_images(catalog: Catalog, registries: Registries, origins: tuple[str, ...]) -> Source:
+    return Source(partial(_blobs, catalog, registries, origins), FOLLOW_S)
+
+
+def _blobs(
+    catalog: Catalog, registries: Registries, origins: tuple[str, ...], url: str, is_first: bool
+) -> list[Blob]:
+    image = Image.parse(url)
+    repository, is_private = image.repository, False
+    try:
+        manifest = _public(catalog, image, fresh=is_first and not is_digest(image.reference))
+        client = registries.anonymous(repository)
+    except Refusal as error:
+        if not listed_scheme(repository, origins):
+            hint = "If it is private, list its registry in the agent's setting 'origins'"
+            raise Refusal(f"{error.message.rstrip('.')}. {hint}", error.status) from None
+        client, is_private = registries.as_host(repository), True
+        manifest = client.resolve(image.reference, own_platform())
+    found = (one for one in manifest.blobs() if one.size)
+    return [catalog.blob(client, one, is_private=is_private) for one in found]
+
+
+def _public(catalog: Catalog, image: Image, *, fresh: bool) -> Manifest:
+    """Ask as a caller does, so that the catalog keeps the answers for an outage."""
+    reference = image.reference
+    for _ in range(INDEX_DEPTH_MAX + 1):
+        route = Route(image.repository, MANIFESTS, reference)
+        manifest = catalog.manifest(catalog.find(route, "", fresh=fresh))
+        if not manifest.is_index:
+            return manifest
+        reference, fresh = manifest.choose(own_platform()).digest, False
+    raise BadManifest(
+        f"{image.url} nests more than {INDEX_DEPTH_MAX} indexes; push a flatter image"
+    )
