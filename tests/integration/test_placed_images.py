@@ -1,0 +1,50 @@
+"""A placed image is fetched ahead of time, and follows its tag."""
+
+import hashlib
+
+import pytest
+from image_world import ImageWorld
+from waiting import wait_until
+
+from peer.gateways.oci import catalog
+from peer.transfer.origin.oci.manifests import own_platform
+
+pytestmark = pytest.mark.full
+
+
+@pytest.fixture
+def world(tmp_path, monkeypatch):
+    with ImageWorld(tmp_path, monkeypatch) as made:
+        yield made
+
+
+def placed(world, tag):
+    """Return the state of the only host once it is ready or has failed."""
+    url = f"oci://{world.registry.host}/team/app:{tag}"
+    world.trackers.place(url)
+
+    def ended():
+        return [o for o in world.trackers.rollout(url).hosts if o.state in ("has", "failed")]
+
+    wait_until(ended, "the host is ready or has failed")
+    return ended()[0]
+
+
+def test_placing_again_fetches_the_moved_tag_and_it_pulls_in_an_outage(world, monkeypatch):
+    monkeypatch.setattr(catalog, "FRESH_S", 600)
+    host, registry = world.host(), world.registry
+    for layer in (b"old" * 999, b"new" * 999):
+        image = registry.add_image("team/app", None, [layer])
+        registry.add_index("team/app", "1", {own_platform(): image})
+        assert placed(world, "1").state == "has"
+    registry.down = True
+    assert host.get("manifests/1").status == host.get(f"manifests/{image.digest}").status == 200
+    assert host.get(f"blobs/sha256:{hashlib.sha256(layer).hexdigest()}").data == layer
+
+
+def test_a_missing_tag_or_platform_fails_with_its_reason(world):
+    world.host()
+    image = world.registry.add_image("team/app", None, [b"layer"])
+    world.registry.add_index("team/app", "other", {"plan9/mips": image})
+    assert "no image for" in placed(world, "other").message
+    assert "nowhere" in placed(world, "nowhere").message
