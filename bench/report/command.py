@@ -17,6 +17,7 @@ from bench.report import (
     delegated,
     first_push,
     fleet,
+    images,
     page,
     published,
     training,
@@ -50,6 +51,9 @@ CASES: dict[str, Case] = {
         delegated.writes,
         delegated.deltas,
         delegated.mirror,
+        images.image_fleet,
+        images.image_alone,
+        images.image_memory,
         delegated.lost_copy,
     ),
 }

@@ -16,6 +16,7 @@ from needs import needs_namespaces
 from processes import python
 
 from bench.data.delta_models import Tensor, save
+from bench.harness import containers
 from bench.report.costs import py_spy
 
 ROOT = Path(__file__).resolve().parent.parent.parent
@@ -23,6 +24,7 @@ LIMIT_S = 280
 
 needs_openssl = pytest.mark.skipif(not shutil.which("openssl"), reason="openssl is not installed")
 needs_nginx = pytest.mark.skipif(not shutil.which("nginx"), reason="nginx is not installed")
+needs_containerd = pytest.mark.skipif(bool(containers.missing()), reason="containerd is missing")
 needs_py_spy = pytest.mark.skipif(not py_spy(), reason="py-spy is not installed")
 
 
@@ -87,6 +89,17 @@ RUNS = [
                 "capped-flows",
                 "50 MB from one seeder, each flow capped at 50 of 400 Mbit/s",
                 needs_nginx,
+            ),
+            ("image-fleet", "sent by the registry to those 8 hosts", needs_containerd),
+            (
+                "image-alone",
+                "one host pulls an image of 50 MB in 20 layers through its mirror, unlimited link",
+                needs_containerd,
+            ),
+            (
+                "image-memory",
+                "peak memory of an agent that mirrors a layer of 625 MB",
+                needs_containerd,
             ),
             ("first-push", "sent by a first push of 50 MB to 3 agents, uplinks of 400 Mbit/s"),
             ("step", "1 % of 128 MiB changes: from `push` until the path has switched"),
