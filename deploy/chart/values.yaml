@@ -86,6 +86,14 @@ gateways:
     names: [team/]
   # A NetworkPolicy admits pods of the release's namespace and of these. Not every network enforces it.
   namespaces: []
+  # The mirror of container images, at 127.0.0.1:7183 on each node. It has no Service, and refuses
+  # pods and other nodes. Point containerd at it as docs/images.md says.
+  oci:
+    enabled: false
+    # Registries without a public address: [oci://registry.corp/, "oci+http://10.0.0.5:5000/"]
+    registries: []
+    # Private repositories whose layers the nodes exchange: [registry.corp/team]
+    share: []
 
 publisher:
   # Keeps a publisher's identity in the Secret p2p-publisher, for Jobs that push. Uninstalling

@@ -29,6 +29,11 @@ PLACED = {
     "podAnnotations": {"team": "a"},
     "resources": {"limits": {"memory": "1Gi"}},
 }
+IMAGES = {
+    "enabled": True,
+    "registries": ["oci://registry.corp/", "oci+http://10.0.0.5:5000/"],
+    "share": ["registry.corp/team"],
+}
 EVERYTHING = {
     "image": {"repository": "example.org/p2p", "tag": 7, "pullSecrets": ["pull"]},
     "clusterDomain": "cluster.local",
@@ -47,7 +52,7 @@ EVERYTHING = {
         "maxUnavailable": 2,
     },
     "claimNamespaces": ["models", "123"],
-    "gateways": {"s3": {"enabled": True}, "namespaces": ["models"]},
+    "gateways": {"s3": {"enabled": True}, "oci": IMAGES, "namespaces": ["models"]},
     "publisher": {"enabled": True},
     "external": {"enabled": True, "nodePort": 30700, "annotations": {"a": "b"}},
     "backup": {"enabled": True, "storageClass": "slow"},
@@ -154,6 +159,15 @@ def test_the_manifests_differ_from_the_chart_only_for_named_reasons():
         ({"agents": {"resources": {"limit": {}}}}, "limit"),
         ({"agents": {"hostPath": "/"}}, "hostPath"),
         ({"trust": "all"}, "trust"),
+        ({"gateways": {"oci": {"registries": ["registry.corp"]}}}, "registries"),
+        ({"gateways": {"oci": {"share": ["oci://registry.corp/team"]}}}, "share"),
+        (
+            {
+                "gateways": {"oci": IMAGES},
+                "agents": {"env": [{"name": "P2P_ORIGINS", "valueFrom": {"secretKeyRef": {}}}]},
+            },
+            "gateways.oci.registries",
+        ),
     ],
 )
 def test_a_mistyped_value_is_refused(values, named):
@@ -185,6 +199,32 @@ def test_a_switch_command_arrives_as_it_was_written():
 def agent_of(values):
     (agent,) = objects(values)["DaemonSet/p2p-agent"]["spec"]["template"]["spec"]["containers"]
     return agent
+
+
+def test_the_mirror_of_images_is_only_for_its_node():
+    """Broken: other machines reach the port, or a Service or a policy leads pods to it."""
+    values = {"gateways": {"oci": {"enabled": True}, "namespaces": ["models"]}}
+    agent = agent_of(values)
+    (port,) = (one for one in agent["ports"] if "hostPort" in one)
+    assert (port["hostIP"], port["hostPort"]) == ("127.0.0.1", 7183)
+    assert {"--oci-from=$(NODE_IP)", "--oci-from=gateway"} < set(agent["args"])
+    assert "NODE_IP" in [one["name"] for one in agent["env"]]
+    naming = [name for name, one in objects(values).items() if "7183" in json.dumps(one)]
+    assert naming == ["DaemonSet/p2p-agent"]
+
+
+def test_listed_registries_join_the_other_origins():
+    """Broken: one of two variables with the same name hides the other."""
+    own = {"name": "P2P_ORIGINS", "value": "s3://models/"}
+    agent = agent_of({"gateways": {"oci": IMAGES}, "agents": {"env": [own]}})
+    (origins,) = (one["value"] for one in agent["env"] if one["name"] == "P2P_ORIGINS")
+    assert origins.split() == [*IMAGES["registries"], "s3://models/"]
+    assert "--oci-share=registry.corp/team" in agent["args"]
+
+
+@pytest.mark.parametrize("oci", [None, {**IMAGES, "enabled": False}])
+def test_the_values_of_a_mirror_that_is_off_change_nothing(oci):
+    assert objects({"gateways": {"oci": oci}}) == objects({})
 
 
 def test_a_long_numeric_tag_keeps_its_digits():

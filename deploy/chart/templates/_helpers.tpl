@@ -36,7 +36,13 @@ p2p-tracker.$(NAMESPACE).svc{{ with .Values.clusterDomain }}.{{ . }}{{ end }}
 {{- toJson $all }}
 {{- end }}
 
-{{/* The port of each gateway that is turned on. */}}
+{{/* The values of the mirror of images; empty if it is off. An upgrade may reuse values without it. */}}
+{{- define "p2p.oci" -}}
+{{- $oci := .Values.gateways.oci | default dict }}
+{{- toJson (ternary $oci dict (eq $oci.enabled true)) }}
+{{- end }}
+
+{{/* The port of each gateway for pods that is turned on. */}}
 {{- define "p2p.gateways" -}}
 {{- $all := dict }}
 {{- if .Values.gateways.hf.enabled }}{{ $_ := set $all "hf" "7181" }}{{ end }}

@@ -1,5 +1,6 @@
 {{- $agents := .Values.agents }}
 {{- $gateways := include "p2p.gateways" . | fromJson }}
+{{- $oci := include "p2p.oci" . | fromJson }}
 {{- $settings := include "p2p.settings" . }}
 {{- $annotations := deepCopy ($agents.podAnnotations | default dict) }}
 {{- if $settings }}
@@ -116,6 +117,16 @@ spec:
             - {{ printf "--%s-names=%s" $name . | quote }}
             {{- end }}
             {{- end }}
+            {{- if $oci }}
+            # A hostPort is forwarded to the pod's address, which pods and other nodes can reach too.
+            # The node itself arrives from its own address, or from the pod's gateway.
+            - --oci=[$(POD_IP)]:7183
+            - --oci-from=$(NODE_IP)
+            - --oci-from=gateway
+            {{- range $oci.share }}
+            - {{ printf "--oci-share=%s" . | quote }}
+            {{- end }}
+            {{- end }}
             {{- range $key, $value := $agents.labels }}
             - {{ printf "--label=%s=%s" $key $value | quote }}
             {{- end }}
@@ -128,14 +139,32 @@ spec:
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
+            {{- if $oci }}
+            - name: NODE_IP
+              valueFrom: {fieldRef: {fieldPath: status.hostIP}}
+            {{- end }}
+            {{- $origins := $oci.registries | default list }}
             {{- range $agents.env }}
+            {{- if and $oci.registries (eq .name "P2P_ORIGINS") }}
+            {{- if .valueFrom }}
+            {{- fail "agents.env takes P2P_ORIGINS from elsewhere, so add gateways.oci.registries there" }}
+            {{- end }}
+            {{- $origins = append $origins .value | compact }}
+            {{- else }}
             - {{ toJson . }}
+            {{- end }}
+            {{- end }}
+            {{- with $origins }}
+            - {name: P2P_ORIGINS, value: {{ join " " . | quote }}}
             {{- end }}
           ports:
             - {name: peers, containerPort: 7100}
             - {name: http, containerPort: 7180}
             {{- range $name, $port := $gateways }}
             - {name: {{ $name }}, containerPort: {{ $port }}}
+            {{- end }}
+            {{- if $oci }}
+            - {name: oci, containerPort: 7183, hostIP: 127.0.0.1, hostPort: 7183}
             {{- end }}
           readinessProbe: # /readyz needs a certificate, which the kubelet lacks
             tcpSocket: {port: {{ keys $gateways | sortAlpha | first | default "http" }}}
@@ -177,7 +206,8 @@ spec:
     - {name: {{ $name }}, port: {{ $port }}, targetPort: {{ $name }}}
 {{- end }}
 ---
-# Gateways ask for no certificate, so only chosen pods may reach them.
+# Gateways ask for no certificate, so only chosen pods may reach them. No rule names the mirror of
+# images, because a pod's own node passes every policy.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
