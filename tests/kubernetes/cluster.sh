@@ -192,9 +192,11 @@ node() { # NUMBER
     mount -B "${s#*/}" "/proc/sys/${s%=*}"
   done
   mkdir -p /etc/cni/net.d
-  cat >/etc/cni/net.d/pods.conf <<END
-{"cniVersion": "0.4.0", "name": "pods", "type": "bridge", "isDefaultGateway": true, "hairpinMode": true,
- "ipam": {"type": "host-local", "subnet": "10.244.$1.0/24"}}
+  cat >/etc/cni/net.d/pods.conflist <<END
+{"cniVersion": "0.4.0", "name": "pods", "plugins": [
+ {"type": "bridge", "isDefaultGateway": true, "hairpinMode": true,
+  "ipam": {"type": "host-local", "subnet": "10.244.$1.0/24"}},
+ {"type": "portmap", "capabilities": {"portMappings": true}}]}
 END
   cat >containerd.toml <<END
 version = 2
@@ -203,6 +205,7 @@ disabled_plugins = ["io.containerd.internal.v1.opt"]
 sandbox_image = "localhost/pause:1"
 restrict_oom_score_adj = true
 cni.bin_dir = "/usr/lib/cni"
+registry.config_path = "/var/lib/certs.d"
 END
   cat >kubelet.yaml <<END
 --- {apiVersion: kubelet.config.k8s.io/v1beta1, kind: KubeletConfiguration, protectKernelDefaults: true,
@@ -219,7 +222,7 @@ END
   idle
 }
 
-load() { # Imports the images that this node lacks. There is no registry.
+load() { # Imports the images that this node lacks. No registry holds them.
   for archive in "$STATE"/images/*.tar; do
     [ "/var/lib/loaded-${archive##*/}" -nt "$archive" ] || ctr -n k8s.io images import "$archive"
     touch "/var/lib/loaded-${archive##*/}"

@@ -1,5 +1,6 @@
 """Drives cluster.sh: a real Kubernetes in namespaces of its own, with this project's images."""
 
+import ctypes
 import io
 import json
 import os
@@ -11,6 +12,7 @@ import tarfile
 import tempfile
 import tomllib
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -20,6 +22,7 @@ ROOT = Path(__file__).resolve().parents[2]
 SCRIPT = Path(__file__).with_name("cluster.sh")
 REPOSITORY = "registry.example.com/p2p-cluster"
 NODES = ("node1", "node2", "node3")
+CONTROL = "10.99.0.1"
 LIMIT_S = 600
 
 
@@ -107,6 +110,18 @@ class RealCluster:
 
     def on(self, node, commands):
         return self.script("on", node.removeprefix("node"), "sh", "-ec", commands).stdout
+
+    def beside_the_control_plane(self, make):
+        """Call ``make`` in the cluster's network. Its sockets and threads stay there."""
+
+        def inside():
+            pid = (self.state / "control.pid").read_text().strip()
+            with Path(f"/proc/{pid}/ns/net").open("rb") as network:
+                assert ctypes.CDLL(None).setns(network.fileno(), 0) == 0
+            return make()
+
+        with ThreadPoolExecutor(1) as thread:
+            return thread.submit(inside).result()
 
     def copy_work_tree(self):
         shutil.rmtree(self.clone, ignore_errors=True)

@@ -4,15 +4,20 @@ The stages share one cluster, and each installs what it lacks, so that it also r
 """
 
 import json
+import os
 import re
 import shlex
+import subprocess
 import sysconfig
 import uuid
 from itertools import pairwise
+from pathlib import Path
 
 import pytest
+from image_guide import hosts_toml
 from installation import TRACKERS, WAIT_S, Installation, blocks_of
-from real_cluster import REPOSITORY, image_of, is_ready
+from real_cluster import CONTROL, REPOSITORY, image_of, is_ready
+from registries import PASSWORDS, Registry, tar_of
 from waiting import succeeding
 
 from tracker_raft.versions import NEWEST
@@ -20,6 +25,16 @@ from tracker_raft.versions import NEWEST
 pytestmark = pytest.mark.slow
 
 RELEASE_0_4_0 = "00919029"
+STATUS_OF = """
+import http.client, sys
+link = http.client.HTTPConnection(sys.argv[1], 7183)
+accept = {"Accept": "application/vnd.oci.image.manifest.v1+json"}
+try:
+    link.request("GET", sys.argv[2], headers=accept)
+    print(link.getresponse().status)
+except ConnectionRefusedError:
+    print("refused")
+"""
 
 
 @pytest.fixture
@@ -45,6 +60,22 @@ def serving(installed):
     except (AssertionError, ValueError):  # The servers have no model yet, or different ones.
         installed.text = released(installed)
     return installed
+
+
+@pytest.fixture
+def registry(installed, cluster):
+    """A registry beside the control plane. Each node's containerd pulls from it by the mirror."""
+    with cluster.beside_the_control_plane(lambda: Registry(address=CONTROL)) as registry:
+        sites = [f"oci+http://{registry.host}/", f"http://{registry.realm_host}/"]
+        listed = ",".join([*sites, f"{registry.storage}/"])
+        upgrade = installed.command("Mirror container images", "helm")
+        cluster.shell(f"{upgrade} --set 'gateways.oci.registries={{{listed}}}'")
+        installed.settle()
+        directory = f"/var/lib/certs.d/{registry.host}"
+        text = shlex.quote(hosts_toml(registry.url))
+        for node in cluster.nodes():
+            cluster.on(node, f"mkdir -p {directory}; echo {text} >{directory}/hosts.toml")
+        yield registry
 
 
 def released(p2p):
@@ -110,6 +141,104 @@ def test_a_machine_outside_the_pods_publishes(serving, cluster):
     """
     cluster.shell(user + "".join(serving.guide("Publish from outside")))
     assert serving.answers() == dict.fromkeys(cluster.nodes(), "two")
+
+
+def runnable(registry, repository):
+    """A new image with this machine's ``true``. Return its name and its largest layer."""
+    needed = re.findall(r"/\S+", subprocess.check_output(["ldd", "/bin/true"], text=True))
+    program = {path[1:]: Path(path).read_bytes() for path in ["/bin/true", *needed]}
+    layers = tar_of(program, mode=0o755), tar_of({"weights": os.urandom(20_000_000)})
+    image = registry.add_image(repository, "v1", layers)
+    return f"{registry.host}/{repository}:v1", image.layers[1]
+
+
+def outcomes(p2p, image, nodes, **more):
+    """Start a pod on each node at once. Return how each one ended, or why it cannot start."""
+    app = f"pull-{uuid.uuid4().hex[:8]}"
+    container = {
+        "name": "it",
+        "image": image,
+        "command": ["/bin/true"],
+        "imagePullPolicy": "Always",
+    }
+    spec = {"containers": [container], "restartPolicy": "Never", **more}
+    pods = [
+        {
+            "apiVersion": "v1",
+            "kind": "Pod",
+            "metadata": {"name": f"{app}-{node}", "labels": {"app": app}},
+            "spec": {**spec, "nodeName": node},
+        }
+        for node in nodes
+    ]
+    p2p.cluster.apply(*pods)
+
+    def reasons():
+        found = []
+        for pod in p2p.pods(app).values():
+            [status] = pod["status"].get("containerStatuses", [{"state": {"waiting": {}}}])
+            [state] = status["state"].values()
+            found.append(state.get("reason", "ContainerCreating"))
+        assert "ContainerCreating" not in found
+        return {reason.replace("ImagePullBackOff", "ErrImagePull") for reason in found}
+
+    try:
+        return succeeding(reasons, WAIT_S)
+    finally:
+        p2p.kubectl(f"delete pods -l app={app} --now")
+
+
+def read_by_containerd(registry):
+    """The requests for layers that went around the mirror."""
+    asked = registry.asked("GET", "/blobs/")
+    return [one for one in asked if one.headers["user-agent"].startswith("containerd")]
+
+
+def test_kubelets_pull_a_public_image_through_the_mirror(installed, cluster, registry):
+    image, layer = runnable(registry, "public/app")
+    assert outcomes(installed, image, cluster.nodes()) == {"Completed"}
+    assert read_by_containerd(registry) == []
+    assert 1 <= registry.sent[layer] / len(registry.blobs["public/app", layer]) < 1.5
+
+
+def test_kubelets_pull_a_private_image_only_with_a_pull_secret(installed, cluster, registry):
+    image, _ = runnable(registry, "private/app")
+    registry.restrict("private/app", "ann")
+
+    def pulling_as(user):
+        login = f"--docker-username {user} --docker-password {PASSWORDS[user]}"
+        installed.kubectl(f"delete secret {user} --ignore-not-found")
+        installed.kubectl(
+            f"create secret docker-registry {user} --docker-server {registry.host} {login}"
+        )
+        return outcomes(installed, image, cluster.nodes(), imagePullSecrets=[{"name": user}])
+
+    assert pulling_as("ann") == {"Completed"}
+    assert read_by_containerd(registry) == []
+    assert pulling_as("bob") == {"ErrImagePull"}
+    assert outcomes(installed, image, cluster.nodes()) == {"ErrImagePull"}
+
+
+def test_the_mirror_of_images_answers_only_its_own_node(installed, cluster, registry):
+    """This network enforces no NetworkPolicy, so the agent itself must refuse."""
+    registry.add_image("public/app", "v1", [b"layer"])
+    [agent] = (one for one in installed.pods("p2p-agent").values() if on_node1(one))
+    [neighbour] = (name for name, one in installed.pods("p2p-tracker").items() if on_node1(one))
+    pod, node = agent["status"]["podIP"], agent["status"]["hostIP"]
+
+    def asking(address):
+        path = f"/v2/public/app/manifests/v1?ns={registry.host}"
+        return shlex.join(["python3", "-c", STATUS_OF, address, path])
+
+    assert cluster.on("node1", asking("127.0.0.1")) == "200\n"
+    assert cluster.on("node2", asking(node)) == "refused\n"
+    assert cluster.on("node2", asking(pod)) == "403\n"
+    assert installed.kubectl(f"exec {neighbour} -c tracker -- {asking(node)}") == "refused\n"
+    assert installed.kubectl(f"exec {neighbour} -c tracker -- {asking(pod)}") == "403\n"
+
+
+def on_node1(pod):
+    return pod["spec"]["nodeName"] == "node1"
 
 
 def test_no_write_fails_during_ten_evictions(installed, figures):
