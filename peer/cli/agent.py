@@ -241,6 +241,7 @@ def _run(
     s3_names: list[str],
     oci: Address | None,
     oci_share: list[str],
+    oci_from: tuple[str, ...],
     trackers: str | None,
     **settings: Any,
 ) -> None:
@@ -253,7 +254,7 @@ def _run(
 
     meant = cluster_meant(trackers)  # before anything is created
     mirror, gateway = mirror_meant(hf, hf_names), s3_meant(s3, s3_names)
-    images = oci_meant(oci, oci_share)
+    images = oci_meant(oci, oci_share, oci_from)
     store = store or default_store()
     try:
         check_commands(meant.but(on_switch=on_switch), store, paths)

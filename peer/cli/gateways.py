@@ -82,7 +82,14 @@ def _shared_prefixes(
 
 
 def oci_options(function: _Function) -> _Function:
-    """Add ``oci`` and ``oci_share``, for :func:`oci_meant`."""
+    """Add ``oci``, ``oci_share`` and ``oci_from``, for :func:`oci_meant`."""
+    function = click.option(
+        "--oci-from",
+        multiple=True,
+        metavar="ADDRESS",
+        help="Let only loopback and this IP address use the mirror of images. In a container, "
+        "'gateway' stands for the next hop of the default route. Repeatable.",
+    )(function)
     function = click.option(
         "--oci-share",
         multiple=True,
@@ -102,7 +109,9 @@ def oci_options(function: _Function) -> _Function:
     )(function)
 
 
-def oci_meant(oci: Address | None, oci_share: list[str]) -> images.OciOptions | None:
-    if oci is None and oci_share:
-        raise click.UsageError("--oci-share needs --oci")
-    return None if oci is None else images.OciOptions(oci, oci_share)
+def oci_meant(
+    oci: Address | None, oci_share: list[str], oci_from: tuple[str, ...]
+) -> images.OciOptions | None:
+    if oci is None and (oci_share or oci_from):
+        raise click.UsageError(f"--oci-{'share' if oci_share else 'from'} needs --oci")
+    return None if oci is None else images.OciOptions(oci, oci_share, oci_from)

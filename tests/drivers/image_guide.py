@@ -20,4 +20,6 @@ def hosts_toml(url: str) -> str:
 
 def registries_conf(registry: str) -> str:
     """For podman and skopeo."""
-    return _first_block("podman and skopeo").replace("docker.io", registry)
+    in_path = registry.replace(":", "_")
+    block = _first_block("podman and skopeo")
+    return block.replace("/docker.io", f"/{in_path}").replace("docker.io", registry)

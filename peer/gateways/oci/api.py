@@ -9,6 +9,7 @@ from typing import Final
 
 from peer.gateways.access import Access
 from peer.gateways.http.responses import BYTES, HeldBody, OpenedFile, Responder, Unread
+from peer.gateways.oci.callers import Callers
 from peer.gateways.oci.catalog import Catalog, Grant
 from peer.gateways.oci.replies import VERSION, as_error, as_list, error_reply
 from peer.gateways.oci.routes import BLOBS, MANIFESTS, Route, is_accepted, list_query, route_of
@@ -39,14 +40,16 @@ class OciApi:
         opener: Opener,
         responder: Responder,
         access: Access,
+        callers: Callers,
         is_own: Callable[[str], bool],
     ) -> None:
         self._catalog, self._opener, self._responder = catalog, opener, responder
-        self._access, self._is_own = access, is_own
+        self._access, self._callers, self._is_own = access, callers, is_own
 
     def answer(self, request: Request) -> Response:
         route = None
         try:
+            self._callers.check(request.source)
             self._access.check(request)
             if request.path in ("/v2", "/v2/"):
                 return Response(200, b"{}", JSON, (VERSION,))

@@ -11,6 +11,7 @@ from typing import Final
 from peer.gateways.access import Access
 from peer.gateways.http.responses import Responder
 from peer.gateways.oci.api import LIMITS, OciApi
+from peer.gateways.oci.callers import Callers
 from peer.gateways.oci.catalog import Catalog
 from peer.gateways.oci.options import OciOptions
 from peer.gateways.oci.preheat import placed_images
@@ -47,6 +48,7 @@ class OciMirror:
             self.shared = [checked_prefix(one) for one in options.shared]
         except BadName as error:
             raise BadRequest(f"shared: {error.message}") from None
+        callers = Callers(options.callers)
         self._hosts = socket.gethostname().lower(), bind.host.lower()
         with ExitStack() as ends:
             self.registries = Registries(origins)
@@ -55,17 +57,17 @@ class OciMirror:
             self.catalog = Catalog(self.registries, core.answers, self.shared, scope)
             self.placed = placed_images(self.catalog, self.registries, tuple(origins))
             access = Access(self._hosts, is_local=is_loopback(bind.host))
-            api = OciApi(self.catalog, core.opener, responder, access, self._is_own)
+            api = OciApi(self.catalog, core.opener, responder, access, callers, self._is_own)
             port = HttpThread(scope, bind, responder.handler(api.answer), limits=LIMITS)
             ends.callback(port.close)
             self._address = Address(_WILDCARDS.get(bind.host, bind.host), port.address.port)
             self.endpoint = f"http://{self._address}"
             """For the settings of container runtimes on this machine."""
             self._ends = ends.pop_all()
-        if not access.is_local:
+        if not (access.is_local or callers.are_limited):
             _log.warning(
                 "the mirror of images listens on %s without TLS, so that network sees the tokens "
-                "and passwords of its callers; let only this host reach the port",
+                "and passwords of its callers; name the callers with --oci-from",
                 port.address,
             )
 

@@ -16,3 +16,6 @@ class OciOptions:
     bind: Address = DEFAULT_BIND
     shared: Sequence[str] = ()
     """Each is ``HOST/PREFIX``. Hosts exchange the private layers of the repositories below it."""
+    callers: Sequence[str] = ()
+    """If there are any, only loopback and these IP addresses may ask. "gateway" stands for the next
+    hop of the default route."""
