@@ -21,6 +21,7 @@ from tracker_raft.admin.kubernetes.decisions import (
     LineChange,
 )
 from tracker_raft.admin.kubernetes.keeper import Keeper, KeptIdentity
+from tracker_raft.admin.shared_layers import close_mirror
 from tracker_raft.cli.access import invite
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.trust.addresses import after_renewal
@@ -32,6 +33,7 @@ from tracker_raft.identity import credentials
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.join_line import JoinLine
 from tracker_raft.identity.principal import AccessRole
+from tracker_raft.protocol.hashed_files import MIRROR_NAMESPACE
 
 NAMES = ["n1", "n2", "n3"]
 METRICS = KeptIdentity("p2p-metrics", AccessRole.READER)
@@ -162,6 +164,24 @@ def test_lines_are_open_only_while_they_are_needed(api, server, host, tmp_path):
         admit_tracker(api, "n1", NAMES, tmp_path / "lost")
     server.secrets.clear()
     assert admit_tracker(api, "n1", NAMES, host.data_dir / credentials.DIRECTORY) is None
+
+
+@pytest.mark.full
+def test_each_new_line_of_nodes_may_read_the_shared_layers(api, host, tmp_path):  # noqa: F811
+    """Broken: a node that joins an hour after close-mirror pulls alone, or old lines pile up."""
+
+    def renewed():
+        host.operator.end_join_line(line_of(api, NODES_SECRET).token)
+        assert look(api, host) == []
+        return line_of(api, NODES_SECRET).token.hex()
+
+    assert look(api, host) == []
+    used = renewed()
+    list(close_mirror(host.operator, [used]))
+    admit(api, tmp_path / "node")
+    _, newest = renewed(), renewed()
+    members = host.operator.namespace_members(MIRROR_NAMESPACE)
+    assert {one.key for one in members if one.role == "reader"} == {used, newest}
 
 
 @pytest.mark.full

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Final
 
 from tracker_raft.client import KeyState, TrackerClient
-from tracker_raft.errors import BadRequest, Unsupported
+from tracker_raft.errors import BadRequest, NotFound, Unsupported
 from tracker_raft.protocol.commands import AgentState, NamespaceRole
 from tracker_raft.protocol.hashed_files import MIRROR_NAMESPACE
 from tracker_raft.support.output.units import first_few
@@ -62,6 +62,25 @@ def close_mirror(client: TrackerClient, lines: Sequence[str] = ()) -> Iterator[s
             "no open join line is for agents alone. For agents that join later, make one with "
             "'invite --as reader --uses N', and pass its id from 'certs' to --line"
         )
+
+
+def pass_on(client: TrackerClient, old: str, new: str) -> None:
+    """Admit the join line ``new`` if the line that it replaces is admitted."""
+    if _is_admitted(client, old):
+        client.grant(MIRROR_NAMESPACE, new, NamespaceRole.READER)
+
+
+def drop_if_unused(client: TrackerClient, ended: str) -> None:
+    """Remove an ended join line with which nobody joined, since a namespace has few places."""
+    if _is_admitted(client, ended) and all(one.line != ended for one in client.certificates()):
+        client.ungrant(MIRROR_NAMESPACE, ended)
+
+
+def _is_admitted(client: TrackerClient, line: str) -> bool:
+    try:
+        return any(one.key == line for one in client.namespace_members(MIRROR_NAMESPACE))
+    except (NotFound, Unsupported):
+        return False
 
 
 def _line(start: str, known: Collection[str]) -> str:

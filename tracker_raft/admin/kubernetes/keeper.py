@@ -15,6 +15,7 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
+from tracker_raft.admin import shared_layers
 from tracker_raft.admin.kubernetes import decisions
 from tracker_raft.admin.kubernetes.api import KubernetesApi, Secret
 from tracker_raft.admin.kubernetes.decisions import LineChange
@@ -23,7 +24,7 @@ from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.trust.joining import JOIN_S, join_cluster
 from tracker_raft.client.trust.renewing import renew_by_key
 from tracker_raft.config import Address, ClientConfig, MachineLimits
-from tracker_raft.errors import Forbidden, NotFound, P2PError
+from tracker_raft.errors import Forbidden, LimitReached, NotFound, P2PError
 from tracker_raft.identity import credentials, signer_trust
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.join_line import JoinLine
@@ -113,6 +114,8 @@ class Keeper:
         if change is LineChange.REPLACE:
             new = make()
             try:
+                if old is not None:
+                    _pass_on(client, old, new)
                 self._api.change(secret, {**others, decisions.LINE: str(new).encode()})
             except P2PError:
                 _end(client, new)
@@ -173,6 +176,14 @@ def _new_line(
     return replace(line, trackers=tuple(trackers))
 
 
+def _pass_on(client: TrackerClient, old: JoinLine, new: JoinLine) -> None:
+    try:
+        shared_layers.pass_on(client, old.token.hex(), new.token.hex())
+    except (Forbidden, LimitReached) as error:  # nodes must still be able to join
+        log.warning("nodes that join from now on will not share layers: %s", error)
+
+
 def _end(client: TrackerClient, line: JoinLine) -> None:
     with suppress(NotFound):
         client.end_join_line(line.token)
+    shared_layers.drop_if_unused(client, line.token.hex())
