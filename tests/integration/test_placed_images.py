@@ -1,9 +1,11 @@
 """A placed image is fetched ahead of time, and follows its tag."""
 
 import hashlib
+import json
 
 import pytest
 from image_world import ImageWorld
+from registries import basic
 from waiting import wait_until
 
 from peer.gateways.oci import catalog
@@ -48,3 +50,42 @@ def test_a_missing_tag_or_platform_fails_with_its_reason(world):
     world.registry.add_index("team/app", "other", {"plan9/mips": image})
     assert "no image for" in placed(world, "other").message
     assert "nowhere" in placed(world, "nowhere").message
+
+
+def test_an_agent_that_restarts_in_an_outage_keeps_the_image_protected(world):
+    first, registry = world.host(), world.registry
+    registry.add_image("team/app", "1", [b"layer" * 999])
+    assert placed(world, "1").state == "has"
+    first.close()
+    registry.down = True
+    first.store.place(set())
+    host = world.host()
+    wait_until(
+        lambda: [one.placed for one in host.store.contents()] == [True, True],
+        "the configuration and the layer are protected",
+    )
+
+
+def test_a_new_round_fails_in_an_outage_because_the_tag_may_have_moved(world):
+    world.host()
+    world.registry.add_image("team/app", "1", [b"layer"])
+    assert placed(world, "1").state == "has"
+    world.registry.down = True
+    assert placed(world, "1").state == "failed"
+
+
+def test_a_private_image_is_fetched_with_the_agents_login_and_callers_need_their_own(
+    world, tmp_path, monkeypatch
+):
+    registry, logins = world.registry, tmp_path / "auth.json"
+    registry.auth = "basic"
+    login = {"auth": basic("ann").removeprefix("Basic ")}
+    logins.write_text(json.dumps({"auths": {registry.host: login}}))
+    monkeypatch.setenv("REGISTRY_AUTH_FILE", str(logins))
+    host = world.host()
+    (layer,) = registry.add_image("team/app", "1", [b"private"]).layers
+    registry.restrict("team/app", "ann")
+    assert placed(world, "1").state == "has"
+    assert host.get(f"blobs/{layer}").status == 401
+    assert host.get(f"blobs/{layer}", Authorization=basic("ann")).data == b"private"
+    assert registry.sent[layer] == len(b"private")

@@ -14,6 +14,7 @@ from peer.transfer.origin.credentials import hub_credentials
 from peer.transfer.origin.hub import HubPath
 from peer.transfer.origin.opening import is_listed
 from peer.transfer.origin.urls import encoded_url
+from tracker_raft.protocol.placed_repos import repo_url
 
 FOLLOW_S: Final = 600.0
 """Between two questions for the commit of a branch."""
@@ -23,8 +24,9 @@ def placed_repositories(hub: Hub, peer: Peer) -> Source:
     return Source(partial(_files, hub, peer), FOLLOW_S)
 
 
-def _files(hub: Hub, peer: Peer, url: str, _is_first: bool) -> list[Blob]:
+def _files(hub: Hub, peer: Peer, name: str) -> list[Blob]:
     """Return the files that are not empty."""
+    url = repo_url(name)
     at = HubPath.parse(url)
     # As for any origin: a publisher must not spend a token that its owner has not listed.
     is_allowed = is_listed(encoded_url(url), peer.sources.settings.origins)

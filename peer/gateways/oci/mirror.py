@@ -55,7 +55,7 @@ class OciMirror:
             ends.callback(self.registries.close)
             ends.callback(scope.close)  # all parts at once: they wait for each other
             self.catalog = Catalog(self.registries, core.answers, self.shared, scope)
-            self.placed = placed_images(self.catalog, self.registries, tuple(origins))
+            self.placed = placed_images(self.catalog, self.registries, core.answers, tuple(origins))
             access = Access(self._hosts, is_local=is_loopback(bind.host))
             api = OciApi(self.catalog, core.opener, responder, access, callers, self._is_own)
             port = HttpThread(scope, bind, responder.handler(api.answer), limits=LIMITS)

@@ -7,27 +7,35 @@ from typing import Final
 
 from peer.gateways.oci.catalog import Catalog
 from peer.gateways.oci.routes import MANIFESTS, Route
+from peer.gateways.pull_through.answers import Answers
 from peer.gateways.pull_through.blob import Blob, Refusal
 from peer.gateways.pull_through.preheat import Source
 from peer.transfer.origin.oci.client import INDEX_DEPTH_MAX, Registries
 from peer.transfer.origin.oci.manifests import BadManifest, Manifest, own_platform
 from peer.transfer.origin.oci.names import Image, is_digest, listed_scheme
+from tracker_raft.protocol.placed_repos import repo_url
 
 FOLLOW_S: Final = 60.0
 """Between two questions for the digest of a tag."""
 
 
-def placed_images(catalog: Catalog, registries: Registries, origins: tuple[str, ...]) -> Source:
-    return Source(partial(_blobs, catalog, registries, origins), FOLLOW_S)
+def placed_images(
+    catalog: Catalog, registries: Registries, answers: Answers, origins: tuple[str, ...]
+) -> Source:
+    return Source(partial(_blobs, catalog, registries, answers, origins), FOLLOW_S)
 
 
 def _blobs(
-    catalog: Catalog, registries: Registries, origins: tuple[str, ...], url: str, is_first: bool
+    catalog: Catalog, registries: Registries, answers: Answers, origins: tuple[str, ...], name: str
 ) -> list[Blob]:
-    image = Image.parse(url)
+    """The registry must answer once in each round. After that, its kept answer counts during an
+    outage, also for an agent that has restarted."""
+    image, asked = Image.parse(repo_url(name)), f"asked for {name}"
     repository, is_private = image.repository, False
     try:
-        manifest = _public(catalog, image, fresh=is_first and not is_digest(image.reference))
+        fresh = not is_digest(image.reference) and not answers.has(asked)
+        manifest = _public(catalog, image, fresh=fresh)
+        answers.keep(asked, True)
         client = registries.anonymous(repository)
     except Refusal as error:
         if not listed_scheme(repository, origins):

@@ -41,9 +41,8 @@ PROGRESS_S: Final = 0.5
 class Source(NamedTuple):
     """A source is the part of a mirror that says what a placed URL consists of."""
 
-    blobs: Callable[[str, bool], list[Blob]]
-    """Gets the URL, and whether no attempt of this round has succeeded yet: a kept answer about a
-    tag does not count then. Returns the blobs that are not empty."""
+    blobs: Callable[[str], list[Blob]]
+    """Takes an assigned name, and returns its blobs that are not empty."""
     follow_s: float
     """The pause before it is asked again."""
 
@@ -65,7 +64,6 @@ class Preheat:
         self._wakeups, self._files, self._on_event = wakeups, files, on_event
         self._lock = threading.Lock()
         self._assigned: Collection[str] = ()
-        self._succeeded: set[str] = set()
         self._contents: dict[str, set[bytes]] = {}
         """By placed name, so that an image stays protected from one round to the next."""
         self._jobs = {
@@ -85,7 +83,6 @@ class Preheat:
         """Keep these, and no others any more."""
         with self._lock:
             self._assigned = names
-            self._succeeded.intersection_update(names)
             placed = map(without_round, names)
             self._contents = {name: self._contents.get(name, set()) for name in placed}
         for for_images, jobs in self._jobs.items():
@@ -114,7 +111,7 @@ class Preheat:
 
     def _attempt(self, source: Source, name: str, cancel: Cancel, on_progress: OnProgress) -> None:
         try:
-            blobs = source.blobs(repo_url(name), name not in self._succeeded)
+            blobs = source.blobs(name)
             contents = self._fetch(without_round(name), blobs, cancel, on_progress)
             if blobs and not all(map(self._files.store_of(blobs[0]).make_durable, contents)):
                 raise LocalError(
@@ -127,7 +124,6 @@ class Preheat:
         with self._lock:
             if name in self._assigned:
                 self._contents[without_round(name)] = contents
-                self._succeeded.add(name)
 
     def _fetch(
         self,
