@@ -23,6 +23,8 @@ from bench.harness.measure import MIB
 
 PROGRAMS = ("docker-registry", "containerd", "ctr", "curl")
 ARCHITECTURE = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine())
+PULL_S = 900.0
+"""Eight direct pulls over one limited link take about five minutes."""
 OCI = "application/vnd.oci.image"
 CONTAINERD = """\
 version = 2
@@ -144,11 +146,13 @@ class Containerd:
     def pull(self, image: str, *options: str) -> None:
         """Download and unpack. containerd checks every digest."""
         where = "--snapshotter", self._snapshotter, "--hosts-dir", self.hosts
-        self._host.run(*self._ctr, "images", "pull", *where, *options, image)
+        self._host.run(*self._ctr, "images", "pull", *where, *options, image, limit_s=PULL_S)
 
     def fetch(self, image: str) -> None:
         """Download without unpacking."""
-        self._host.run(*self._ctr, "content", "fetch", "--hosts-dir", self.hosts, image)
+        self._host.run(
+            *self._ctr, "content", "fetch", "--hosts-dir", self.hosts, image, limit_s=PULL_S
+        )
 
     def digest_of(self, image: str) -> str:
         listed = self._host.run(*self._ctr, "images", "list", f'name=="{image}"')

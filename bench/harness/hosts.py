@@ -46,7 +46,9 @@ class Host:
             "PYTHONPATH": str(ROOT),
         }
 
-    def run(self, *command: object, more: Mapping[str, str] | None = None) -> str:
+    def run(
+        self, *command: object, more: Mapping[str, str] | None = None, limit_s: float = LIMIT_S
+    ) -> str:
         """Run a program in the home, and return its output. ``more``: further variables."""
         done = subprocess.run(
             [*self.space.enter, *map(str, command)],
@@ -55,7 +57,7 @@ class Host:
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
-            timeout=LIMIT_S,
+            timeout=limit_s,
         )
         if done.returncode != 0:
             raise RuntimeError(f"{self.name}: {command}: {done.stdout}{done.stderr}")

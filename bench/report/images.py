@@ -125,7 +125,8 @@ def image_fleet(folder: Path, scale: Scale) -> Iterator[Figure]:
 
 def image_alone(folder: Path, scale: Scale) -> Iterator[Figure]:
     sizes, words = _layers(scale)
-    ours, theirs = [], []
+    ours: list[float] = []
+    theirs: list[float] = []
     with _site(1, folder) as site, WarmMemory(5 * sum(sizes)) as memory:
         _start_mirror(site.pullers[0])
         for _ in range(scale.rounds):
