@@ -1,14 +1,14 @@
 """Serves to the swarm what is in the store, and nothing else.
 
 A loop compares the store with what is served. A few tasks make up the difference, because one
-content may have to be hashed first.
+content may have to be hashed first. A private layer is served only while its prefix is shared.
 """
 
 from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Callable, Iterable, Iterator, Set
+from collections.abc import Callable, Iterable, Iterator, Sequence, Set
 from contextlib import contextmanager
 from functools import partial
 from typing import Final
@@ -24,8 +24,21 @@ from tracker_raft.errors import NotFound, OutcomeUnknown, P2PError, Unavailable
 LOOK_S: Final = 2.0
 """Between two looks at the store, and after a failure."""
 TASKS_MAX: Final = 4
+PRIVATE_MARK: Final = "-private"
+"""It ends the name ``oci://REGISTRY/REPO#HEX`` of a private layer that was stored to be shared."""
 
 _log = logging.getLogger(__name__)
+
+
+def is_withheld(names: Sequence[str], shared: Sequence[str]) -> bool:
+    """Whether each name of a content is that of a private layer outside the ``shared`` prefixes."""
+    starts = tuple(f"oci://{prefix}/" for prefix in shared)
+    return bool(names) and all(
+        name.startswith("oci://")
+        and name.endswith(PRIVATE_MARK)
+        and not name.replace("#", "/").startswith(starts)
+        for name in names
+    )
 
 
 class StoreServing:
@@ -48,7 +61,9 @@ class StoreServing:
         self._failed: dict[bytes, str] = {}
         """With the reason; empty: the trackers did not answer."""
         self._tasks = 0
-        self._revision: int | None = None
+        self._shared: tuple[str, ...] = ()
+        self._compared: tuple[int, tuple[str, ...]] | None = None
+        """The revision of the store and the shared prefixes at the last comparison."""
         self._retry_at_s = 0.0
         self._is_paused = False
         """The trackers did not answer, so the others need not try."""
@@ -62,6 +77,12 @@ class StoreServing:
         """Why stored contents are not served."""
         with self._changed:
             return {content: why for content, why in self._failed.items() if why}
+
+    def share(self, prefixes: Sequence[str]) -> None:
+        """Serve the private layers below each ``HOST/PREFIX`` too. Call it once."""
+        self._shared = tuple(prefixes)
+        if self._compared is not None:
+            self._loop.wake()
 
     def prefer(self, contents: Set[bytes]) -> None:
         """Somebody waits for these."""
@@ -99,12 +120,14 @@ class StoreServing:
 
     def _step(self, now_s: float) -> float:
         try:
-            if self._revision != self._store.revision():
+            if self._compared != (self._store.revision(), shared := self._shared):
                 snapshot = self._store.snapshot()
+                stored = snapshot.stored.values()
+                offered = {one.content for one in stored if not is_withheld(one.names, shared)}
                 with self._changed:
-                    differing = self._served.symmetric_difference(snapshot.stored)
+                    differing = self._served.symmetric_difference(offered)
                     self._due.update(dict.fromkeys(sorted(differing.difference(self._failed))))
-                self._revision = snapshot.revision
+                self._compared = snapshot.revision, shared
         except P2PError as error:  # the reconciler reports it
             _log.info("cannot list the stored versions: %s", error)
         with self._changed:
@@ -174,7 +197,8 @@ class StoreServing:
         except NotFound:  # there was nothing left to verify
             scanned = None
         self._suspects.discard(content)
-        if scanned is None:
+        known = self._store.snapshot().stored.get(content)
+        if scanned is None or known is None or is_withheld(known.names, self._shared):
             self._withdraw(content)
         elif not self._scope.cancel.is_set():
             self._serve(scanned, content)

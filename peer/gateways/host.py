@@ -154,6 +154,7 @@ class HostAgent:
                 )
                 ends.callback(self.oci.close)
                 if oci.shared:
+                    core.serving.share(self.oci.shared)
                     pulling.every("oci-share", partial(warn_of_sharing, native(trackers)))
             if mirror is not None or oci is not None:
                 self._preheat = Preheat(

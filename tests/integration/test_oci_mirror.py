@@ -1,5 +1,6 @@
 """The mirror of images, between a client and a registry on loopback."""
 
+import hashlib
 import json
 import random
 from concurrent.futures import ThreadPoolExecutor
@@ -7,11 +8,17 @@ from contextlib import suppress
 
 import pytest
 import urllib3
+from content_store_driver import put, random_file
 from image_world import ImageWorld, code_of
 from registries import INDEX, MANIFEST, basic, digest_of
+from waiting import wait_until
 
+from peer.agent import serving
+from peer.content.manifest import content_id
 from peer.gateways.oci import catalog
 from peer.gateways.pull_through import questions
+from peer.gateways.pull_through.blob import Key
+from peer.gateways.pull_through.fetch import draft_for
 from peer.transfer.origin.oci.manifests import MANIFEST_BYTES_MAX
 
 LAYER = random.Random(1).randbytes(300_000)
@@ -136,6 +143,64 @@ def test_a_repository_that_claims_a_shared_layer_does_not_get_it(world):
         with suppress(urllib3.exceptions.ProtocolError):  # the first body may have begun
             assert host.get(BLOB, "open/app").status == 502
         assert code_of(host.get(BLOB, "open/app")) == (502, "DIGEST_INVALID")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("other", ["team/other", "open/app"])
+def test_a_private_repository_that_claims_a_shared_layer_does_not_get_it(world, other):
+    world.read_lost_parts_soon()
+    registry = world.registry
+    registry.restrict("team/app", "ann")
+    registry.restrict(other, "bob")
+    a, b = (world.host(name, shared=[f"{registry.host}/team"]) for name in "ab")
+    assert a.get(BLOB, **registry.bearer("ann", "team/app")).data == LAYER
+    registry.blobs[other, digest_of(LAYER)] = bytes(len(LAYER))
+    for host in (a, b):
+        with suppress(urllib3.exceptions.ProtocolError):  # the first body may have begun
+            assert host.get(BLOB, other, **registry.bearer("bob", other)).status == 502
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("prefix", [None, "tea", "team/app/more", "team/app"])
+def test_a_private_layer_is_offered_only_while_its_prefix_is_shared(world, monkeypatch, prefix):
+    registry, is_shared = world.registry, prefix == "team/app"
+    monkeypatch.setattr(serving, "TASKS_MAX", 1)
+    monkeypatch.setattr(serving, "LOOK_S", 0.05)
+    registry.restrict("team/app", "ann")
+    ann = registry.bearer("ann", "team/app")
+    host = world.host(shared=[f"{registry.host}/team"])
+    assert host.get(BLOB, **ann).data == LAYER
+    (layer,) = host.store.contents()
+    host.close()
+    host = world.host(shared=[f"{registry.host}/{prefix}"] if prefix else [])
+    served = host.peer.sources.service.contents
+    for number in range(2):  # the second is served after all that was due with the first
+        put(host.store, random_file(world.directory / f"later{number}"), f"later{number}")
+        wanted = {one.content for one in host.store.contents()} - {layer.content}
+        wait_until(lambda wanted=wanted: all(one in served for one in wanted), "it is served")
+    assert (layer.content in served) == is_shared
+    key = Key(f"oci://{registry.host}/team/app", hashlib.sha256(LAYER).digest(), len(LAYER))
+    draft = content_id(draft_for(key).encode())
+    wait_until(lambda: (draft in served) == is_shared, "the draft follows the content")
+    assert host.get(BLOB, **ann).data == LAYER
+
+
+@pytest.mark.full
+def test_a_corrupt_layer_ends_for_all_hosts_that_pull_it(world):
+    world.read_lost_parts_soon()
+    registry, hosts = world.registry, [world.host(name) for name in "abcd"]
+    registry.corrupt.add(digest_of(LAYER))
+
+    def pull(host):
+        with suppress(urllib3.exceptions.ProtocolError):  # the first body may have begun
+            assert host.get(BLOB).status == 502
+        return [code_of(host.get(BLOB, Range="bytes=1000-")) for _ in range(3)]
+
+    with ThreadPoolExecutor(len(hosts)) as pool:
+        assert list(pool.map(pull, hosts)) == [[(502, "DIGEST_INVALID")] * 3] * len(hosts)
+    # Each host reads it at most once with the others, and once alone.
+    assert registry.sent[digest_of(LAYER)] < (2 * len(hosts) + 1) * len(LAYER)
+    assert not any(host.store.contents() for host in hosts)
 
 
 def test_wrong_and_oversized_manifests_are_refused(world):

@@ -3,6 +3,7 @@
 import hashlib
 import threading
 from contextlib import ExitStack
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -10,11 +11,13 @@ from mirror_world import mirror_world
 
 from peer.gateways.pull_through import core
 from peer.gateways.pull_through.blob import Blob, WrongBytes
+from peer.gateways.pull_through.bodies import ArrivingBody
 from peer.transfer.origin.address import KeptAddress
 from peer.transfer.origin.files import OriginRefused
 
 pytestmark = pytest.mark.full
 DATA = b"layer" * 1000
+AS_GIT = b"blob %d\0" % len(DATA) + DATA
 
 
 class Server:
@@ -41,25 +44,38 @@ class Server:
 
 
 @pytest.fixture
-def files(tmp_path, monkeypatch):
+def new_files(tmp_path, monkeypatch):
+    """Start the agent with this name anew, and return its blobs."""
+    hosts = {}
     made, make = [], core.BlobFiles
 
     def keep(*arguments, **options):
         made.append(make(*arguments, **options))
-        return made[0]
+        return made[-1]
 
     monkeypatch.setattr(core, "BlobFiles", keep)
     with mirror_world(tmp_path, monkeypatch) as world:
         world.read_lost_parts_soon()
-        world.host()
-        yield made[0]
+
+        def start(name):
+            if name in hosts:
+                hosts[name].close()
+            hosts[name] = world.host(name)
+            return made[-1]
+
+        yield start
+
+
+@pytest.fixture
+def files(new_files):
+    return new_files("a")
 
 
 def blob_of(repository, server, hashed=DATA):
     return Blob(f"oci://host/{repository}", hashlib.sha256(hashed).digest(), len(DATA), server)
 
 
-@pytest.mark.parametrize("hashed", [b"other", b"blob %d\0" % len(DATA) + DATA], ids=["bad", "git"])
+@pytest.mark.parametrize("hashed", [b"other", AS_GIT], ids=["bad", "git"])
 def test_wrong_bytes_are_not_read_again_at_once(files, hashed):
     blob = blob_of("a", server := Server(DATA), hashed)
     with ExitStack() as ends:
@@ -81,3 +97,34 @@ def test_a_caller_that_joins_outlives_the_failure_of_the_first(files, repository
         assert files.obtain(good := blob_of("good", Server(DATA)), ends) is fetch
         first.go.set()
         assert [fetch.stored.result(60)] == files.contents_of(good)
+
+
+def of_hub(blob):
+    return replace(blob, repository="hf://org/model", path="file", may_be_git_id=True)
+
+
+def test_a_git_id_is_no_digest_of_a_layer(files, new_files):
+    layer = blob_of("a", server := Server(DATA), AS_GIT)
+    server.go.clear()
+    with ExitStack() as ends:
+        fetch = files.obtain(of_hub(layer), ends)
+        assert files.obtain(layer, ends) is fetch
+        server.go.set()
+        fetch.stored.result(60)
+        body = ArrivingBody(fetch, layer, 0, len(DATA), ends, resumes=False, hold=files.hold)
+        with pytest.raises(WrongBytes):
+            body.read(0, len(DATA))
+        fetch.done.result(60)  # peers can have it now
+        assert isinstance(new_files("b").obtain(layer, ends).stored.exception(60), WrongBytes)
+    restarted = new_files("a")
+    with ExitStack() as ends:
+        with pytest.raises(WrongBytes):
+            restarted.obtain(layer, ends)
+        assert restarted.hold(of_hub(layer), ends)
+
+
+def test_a_file_of_the_hub_serves_as_a_layer(files):
+    layer = blob_of("a", Server(DATA))
+    with ExitStack() as ends:
+        files.obtain(of_hub(layer), ends).stored.result(60)
+        assert files.hold(layer, ends)

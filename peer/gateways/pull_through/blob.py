@@ -8,13 +8,14 @@ from dataclasses import field
 from typing import Final, NamedTuple, Protocol
 from urllib.parse import quote
 
+from peer.agent.serving import PRIVATE_MARK
 from peer.transfer.origin.address import KeptAddress
 from peer.transfer.origin.files import Origin, OriginChanged
 from tracker_raft.errors import P2PError
 from tracker_raft.support.structs import dataclass
 
 _NAME: Final = re.compile(
-    r"(?:(hf://[^:]+):[^#]*|(oci://[^#]+))#((?:[0-9a-f]{2}){20,32})(-private)?"
+    r"(?:(hf://[^:]+):[^#]*|(oci://[^#]+))#((?:[0-9a-f]{2}){20,32})" f"({PRIVATE_MARK})?"
 )
 
 
@@ -115,8 +116,14 @@ class Blob:
     def name(self) -> str:
         """Its name in the store. No name of the cluster can look like that."""
         path = f":{quote(self.path)}" if self.path else ""
-        mark = "-private" if self.is_private and self.is_shared else ""
+        mark = PRIVATE_MARK if self.is_private and self.is_shared else ""
         return f"{self.repository}{path}#{self.digest.hex()}{mark}"
+
+
+def is_of_registry(name: str) -> bool:
+    """Whether a repository or a :attr:`Blob.name` belongs to a registry. Anyone may run one, so its
+    digests are mere claims, while the Hub computes its own."""
+    return name.startswith("oci://")
 
 
 def key_named(name: str, size: int, *, in_private_store: bool) -> Key | None:

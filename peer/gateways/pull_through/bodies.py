@@ -68,7 +68,8 @@ class ArrivingBody(OpenedFile):
     the file has its hash, and all that was sent is known to be part of it.
 
     ``blob`` is the caller's own. ``resumes``: it has earlier bytes from another response.
-    The constructor waits a little, and raises if nothing is going to arrive.
+    ``hold`` finds the stored file for that caller. The constructor waits a little, and raises if
+    nothing is going to arrive.
     """
 
     def __init__(
@@ -80,8 +81,9 @@ class ArrivingBody(OpenedFile):
         ends: ExitStack,
         *,
         resumes: bool,
+        hold: Callable[[Blob, ExitStack], Scanned | None],
     ) -> None:
-        self.size, self._repository = blob.size, blob.repository
+        self.size, self._blob, self._hold = blob.size, blob, hold
         self._fetch, self._ends, self._resumes = fetch, ends, resumes
         self._next, self._end = start, end
         """What is still to be taken from the fetch."""
@@ -152,7 +154,7 @@ class ArrivingBody(OpenedFile):
         fetch, lead = self._fetch, self._lead
         number, inside = divmod(self._next, fetch.piece_bytes)
         # Unchecked bytes of another repository could spoil this caller's download.
-        data = fetch.piece(number) if fetch.blob.repository == self._repository else None
+        data = fetch.piece(number) if fetch.blob.repository == self._blob.repository else None
         if data is None and lead is not None and lead.done() and lead.exception() is None:
             data, inside = lead.result(), 0
         if not data or (part := fetch.sent.add(self._next - inside, data)) is None:
@@ -166,10 +168,12 @@ class ArrivingBody(OpenedFile):
     def _checked(self) -> VerifiedFile:
         if self._stored is None:
             fetch = self._fetch
-            content, wrong = fetch.stored.result(), fetch.sent.wrong or frozenset()
+            fetch.stored.result()
+            wrong = fetch.sent.wrong or frozenset()
             if wrong and (self._resumes or not wrong.isdisjoint(self._taken)):
                 raise Damaged(f"wrong bytes of {fetch.title} were sent")
-            stored = self._ends.enter_context(fetch.store.hold(content))
+            if (stored := self._hold(self._blob, self._ends)) is None:
+                raise LocalError(f"{fetch.title} has left the store; ask for it again")
             self._stored = self._ends.enter_context(stored_file(fetch.store, stored))
         return self._stored
 

@@ -6,6 +6,7 @@ exchange have a store of their own, which is not served, and of which no fetch t
 
 from __future__ import annotations
 
+import hashlib
 import logging
 import threading
 from collections.abc import Callable
@@ -18,7 +19,8 @@ from peer.agent.serving import StoreServing
 from peer.content.manifest import content_id
 from peer.fetching.fetcher import Fetcher
 from peer.files.scan import Scanned
-from peer.gateways.pull_through.blob import Blob, Key, WrongBytes, key_named
+from peer.gateways.pull_through.blob import Blob, Key, WrongBytes, is_of_registry, key_named
+from peer.gateways.pull_through.bodies import stored_file
 from peer.gateways.pull_through.fetch import LINGER_S, FileFetch, draft_for
 from peer.gateways.pull_through.questions import Recent
 from peer.gateways.pull_through.sent import SentParts
@@ -66,6 +68,8 @@ class BlobFiles:
         self._public, self._private, self._sent, self._on_event = public, private, sent, on_event
         self._lock = threading.Lock()
         self._stored: dict[Key, bytes] = {}
+        self._is_plain: dict[Key, bool] = {}
+        """Whether the digest of a stored blob is its plain hash, if that is known."""
         self._drafts = Lingering(self._service, self._trackers, scope)
         self._scope = scope
         self._fetches = Jobs[Key, FileFetch](
@@ -80,6 +84,8 @@ class BlobFiles:
                 for name in one.names:
                     if key := key_named(name, one.size, in_private_store=store is private):
                         self._stored[key] = one.content
+                        if is_of_registry(name):
+                            self._is_plain[key] = True
                         if store is public:
                             self._drafts.add(one.content, partial(_encoded_draft, key))
 
@@ -87,11 +93,27 @@ class BlobFiles:
         return self._public if blob.is_exchanged else self._private
 
     def hold(self, blob: Blob, ends: ExitStack) -> Scanned | None:
-        """The file if it is stored. It stays there until ``ends`` closes."""
+        """The file if it is stored. It stays there until ``ends`` closes. Raises
+        :class:`WrongBytes`."""
         if (content := self._stored.get(blob.key)) is not None:
             with suppress(NotFound):
-                return ends.enter_context(self.store_of(blob).hold(content))
+                stored = ends.enter_context(self.store_of(blob).hold(content))
+                if is_of_registry(blob.repository):
+                    self._check_plain(blob, stored)
+                return stored
         return None
+
+    def _check_plain(self, blob: Blob, stored: Scanned) -> None:
+        """The Hub's mirror may have stored the file under a git id. One pass over it tells."""
+        if blob.key not in self._is_plain:
+            with stored_file(self.store_of(blob), stored) as file:
+                whole, at = hashlib.sha256(), 0
+                while part := file.read(at, MIB):
+                    whole.update(part)
+                    at += len(part)
+            self._is_plain[blob.key] = whole.digest() == blob.digest
+        if not self._is_plain[blob.key]:
+            raise WrongBytes(f"{blob.title} names a git id, and no SHA-256; push the image again")
 
     def contents_of(self, blob: Blob) -> list[bytes]:
         """The id under which it was stored, if it was."""
@@ -211,6 +233,8 @@ class BlobFiles:
         content = content_id(stored.manifest.encode())
         fetch.sent.settle(stored)
         with self._lock:
+            if not fetch.blob.may_be_git_id:
+                self._is_plain[blob.key] = True
             self._stored[blob.key] = content
         fetch.stored.set_result(content)
         took_s, read = self._scope.now_s() - began_s, size(fetch.bytes_read)

@@ -61,7 +61,9 @@ class Opener:
             found, kept = stored or files.obtain(blob, ends), ExitStack()
             if isinstance(found, FileFetch):
                 is_whole = False
-                body: OpenedFile = ArrivingBody(found, blob, start, end, kept, resumes=resumes)
+                body: OpenedFile = ArrivingBody(
+                    found, blob, start, end, kept, resumes=resumes, hold=files.hold
+                )
             else:
                 is_whole = resumes and files.sent_wrong(blob)
                 body = stored_file(files.store_of(blob), found, kept.close)
