@@ -1,7 +1,10 @@
 """The core of the mirrors keeps one caller's failure from the others, and ends loops."""
 
 import hashlib
+import io
+import math
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import replace
 from types import SimpleNamespace
@@ -9,9 +12,10 @@ from types import SimpleNamespace
 import pytest
 from mirror_world import mirror_world
 
-from peer.gateways.pull_through import core
+from peer.gateways.pull_through import bodies, core
 from peer.gateways.pull_through.blob import Blob, WrongBytes
 from peer.gateways.pull_through.bodies import ArrivingBody
+from peer.transfer.origin import session
 from peer.transfer.origin.address import KeptAddress
 from peer.transfer.origin.files import OriginRefused
 
@@ -128,3 +132,40 @@ def test_a_file_of_the_hub_serves_as_a_layer(files):
     with ExitStack() as ends:
         files.obtain(of_hub(layer), ends).stored.result(60)
         assert files.hold(layer, ends)
+
+
+def test_a_piece_wakes_the_caller_that_waits_for_it(files, monkeypatch):
+    for name in ("LOOK_S", "FIRST_S"):
+        monkeypatch.setattr(bodies, name, 600)
+    data, rest = bytes(range(256)) * 4096, threading.Event()
+
+    class Halting(Server):
+        def _read(self, file, start, end):
+            yield from super()._read(file, start, end // 2)
+            assert rest.wait(60)
+            yield data[end // 2 : end]
+
+    server = Halting(data)
+    server.go.clear()
+    blob = Blob("oci://host/a", hashlib.sha256(data).digest(), len(data), server)
+    with ThreadPoolExecutor(1) as pool, ExitStack() as ends:
+        ends.callback(rest.set)
+        fetch = files.obtain(blob, ends)
+        parts = fetch, blob, 0, len(data), ExitStack()
+        opening = pool.submit(ArrivingBody, *parts, resumes=False, hold=files.hold)
+        server.go.set()
+        assert opening.result(30).read(0, 1000) == data[:1000]
+
+
+@pytest.mark.parametrize(("quick_s", "count"), [(math.inf, 16 + 2), (0, 33)])
+def test_a_quick_body_comes_in_whole_chunks(monkeypatch, quick_s, count):
+    class Records(io.BytesIO):
+        connection = None
+
+        def read1(self, count):
+            return self.read(min(count, session.CHUNK_BYTES // 16))
+
+    monkeypatch.setattr(session, "QUICK_S", quick_s)
+    data = bytes(2 * session.CHUNK_BYTES + 1)
+    chunks = [*session.chunks_of("https://host/a", Records(data))]
+    assert (len(chunks), b"".join(chunks)) == (count, data)

@@ -34,8 +34,8 @@ LEAD_S: Final = 2.0
 """The headers wait this long for that, to report an upstream that is down."""
 ANSWER_S: Final = 4.0
 """And so much longer if it has not even begun to reply, unless it is known to be silent."""
-LOOK_S: Final = 0.02
-"""Between two looks for a piece. The end of the fetch wakes at once."""
+LOOK_S: Final = 0.5
+"""Between two looks for the reserve. A piece and the end of the fetch wake at once."""
 
 
 def stored_file(
@@ -126,8 +126,15 @@ class ArrivingBody(OpenedFile):
         while not self._fetch.stored.done() and not self._take():
             if self._fetch.scope.now_s() >= until_s or self._left.is_set():
                 return False
-            wait_for([self._fetch.stored], self._left, min(LOOK_S, seconds))
+            self._wait(until_s)
         return True
+
+    def _wait(self, until_s: float) -> None:
+        fetch = self._fetch
+        can_take = self._next < self._end and fetch.blob.repository == self._blob.repository
+        left_s = until_s - fetch.scope.now_s()  # past: there was no byte to spare
+        seconds = left_s if 0 < left_s < LOOK_S else LOOK_S
+        fetch.wait(self._next // fetch.piece_bytes if can_take else None, self._left, seconds)
 
     def read(self, position: int, count: int) -> Part:
         with self._lock:
@@ -144,7 +151,7 @@ class ArrivingBody(OpenedFile):
                     part = self._ahead[: min(spare, count)]
                     self._ahead = self._ahead[len(part) :]
                     return part
-                wait_for([self._fetch.stored], self._left, LOOK_S)
+                self._wait(drip_at_s)
             raise LocalError("the caller has gone")
 
     def _take(self) -> bool:

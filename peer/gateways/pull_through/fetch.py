@@ -30,7 +30,7 @@ from peer.gateways.pull_through.blob import Blob, Key, WrongBytes
 from peer.gateways.pull_through.sent import SentParts
 from peer.progress import Progress
 from peer.store import ContentStore
-from peer.tasks import Job, Scope, interrupted_by
+from peer.tasks import Cancel, Job, Scope, interrupted_by, wait_for
 from peer.trackers import Trackers
 from peer.transfer.download.downloader import Cancelled, Download, DownloadOptions
 from peer.transfer.download.request import FetchRequest
@@ -52,6 +52,8 @@ SILENT_S: Final = 30.0
 sooner: a fleet that reads alone needs the uplink once for each host."""
 STALL_S: Final = 120.0
 """And after this time without a piece, whatever the others claim to do."""
+MOVING_S: Final = 0.02
+"""Between two looks for a piece that has arrived, and could not be read."""
 CONNECTIONS: Final = 4
 """To the upstream, for one file on one host. Each holds a piece in memory."""
 
@@ -121,6 +123,8 @@ class FileFetch(Job[None]):
         """Where the pieces arrive, and whether one is there."""
         self._download: Download | None = None
         """Of the pieces that are read together."""
+        self._changed: Future[None] = Future()
+        """Ends and is replaced when a download begins, and with each piece that is read alone."""
 
     # -- for those who wait for it ----------------------------------------------------------------
 
@@ -139,7 +143,25 @@ class FileFetch(Job[None]):
             return data if len(data) == length else None
         return None
 
+    def wait(self, number: int | None, cancel: Cancel, seconds: float) -> None:
+        """Wait for that piece, or with None for the result. It may return before."""
+        changed, download, arriving = self._changed, self._download, self._arriving
+        if number is None:
+            wait_for([self.stored, changed], cancel, seconds)
+        elif arriving is not None and arriving[1](number):
+            wait_for([self.stored], cancel, min(seconds, MOVING_S))
+        elif download is None or arriving is None or download.ended:
+            wait_for([self.stored, changed], cancel, seconds)
+        else:
+            with cancel.waking(download.wake_readers), download.arrived:
+                if not (arriving[1](number) or download.ended or cancel.is_set()):
+                    download.arrived.wait(seconds)
+
     # -- in its own thread ------------------------------------------------------------------------
+
+    def _wake(self) -> None:
+        changed, self._changed = self._changed, Future()
+        changed.set_result(None)
 
     def run(self) -> None:
         self._work(self)
@@ -215,6 +237,7 @@ class FileFetch(Job[None]):
                 return download.store is not None and download.store.has(piece)
 
             self._download, self._arriving = download, (part_path(place, self.draft), has)
+            self._wake()
 
         request = FetchRequest(
             state.name,
@@ -263,6 +286,7 @@ class FileFetch(Job[None]):
                     whole.update(data)
                 hashes += hashlib.sha256(data).digest()
                 self.bytes_done += len(data)
+                self._wake()
         if all(whole.digest() != self.blob.digest for whole in wholes):
             self._arriving = None
             raise WrongBytes(

@@ -31,10 +31,13 @@ from peer.transfer.origin.files import (
     without_queries,
 )
 from peer.transfer.origin.waking import make_wakeable, reading
+from tracker_raft.support.system import real_time as time
 from tracker_raft.versions import SOFTWARE
 
 TIMEOUT_S: Final = 30.0
 """Without a byte."""
+QUICK_S: Final = 0.25
+"""If a whole chunk has arrived within this time, the next one is read at once."""
 REDIRECTS_MAX: Final = 10
 DRAIN_BYTES_MAX: Final = 16 * 1024
 """An unread rest of a reply up to this size is read, to keep the connection."""
@@ -127,13 +130,22 @@ class Session:
 
 
 def chunks_of(url: str, reply: Reply) -> Iterator[bytes]:
-    """The body as it arrives. Raises :class:`Interrupted`."""
+    """The body as it arrives. Raises :class:`Interrupted`.
+
+    TLS delivers 16 KiB at a time, and each chunk passes many functions. So while a body arrives
+    quickly, it comes in whole chunks. None crosses a multiple of :data:`CHUNK_BYTES`, so no
+    complete piece waits for bytes of the next one.
+    """
+    left, is_quick, since_s = CHUNK_BYTES, False, time.monotonic()
     with _failures(url):
         while True:
             with reading(reply):
-                chunk = reply.read1(CHUNK_BYTES)
+                chunk = reply.read(left) if is_quick else reply.read1(left)
             if not chunk:
                 return
+            if not (left := left - len(chunk)):
+                now_s = time.monotonic()
+                left, is_quick, since_s = CHUNK_BYTES, now_s - since_s < QUICK_S, now_s
             yield chunk
 
 
