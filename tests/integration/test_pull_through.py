@@ -18,6 +18,7 @@ from peer.gateways.pull_through.bodies import ArrivingBody
 from peer.transfer.origin import session
 from peer.transfer.origin.address import KeptAddress
 from peer.transfer.origin.files import OriginRefused
+from tracker_raft.errors import Unavailable
 
 pytestmark = pytest.mark.full
 DATA = b"layer" * 1000
@@ -35,6 +36,9 @@ class Server:
 
     def origin(self, blob):
         return SimpleNamespace(read=self._read)
+
+    def is_silent(self):
+        return False
 
     def address(self, blob):
         return KeptAddress()
@@ -169,3 +173,24 @@ def test_a_quick_body_comes_in_whole_chunks(monkeypatch, quick_s, count):
     data = bytes(2 * session.CHUNK_BYTES + 1)
     chunks = [*session.chunks_of("https://host/a", Records(data))]
     assert (len(chunks), b"".join(chunks)) == (count, data)
+
+
+def test_an_upstream_that_is_busy_with_other_layers_does_not_count_as_silent(files, monkeypatch):
+    for name in ("FIRST_S", "LEAD_S", "ANSWER_S"):
+        monkeypatch.setattr(bodies, name, 0.01)
+    late, other = (
+        Blob("oci://host/a", hashlib.sha256(data).digest(), len(data), Server(data))
+        for data in (b"late", b"other")
+    )
+    late.upstream.go.clear()
+    with ExitStack() as ends:
+        ends.callback(late.upstream.go.set)
+        parts = files.obtain(late, ends), late, 0, late.size, ends.enter_context(ExitStack())
+        with pytest.raises(Unavailable, match="does not answer"):
+            ArrivingBody(*parts, resumes=False, hold=files.hold)
+        # The response asks this while it waits for its first bytes.
+        late.upstream.is_silent = lambda: not files.obtain(other, ends).stored.result(60)
+        body = ArrivingBody(*parts, resumes=False, hold=files.hold)
+        late.upstream.go.set()
+        parts[0].stored.result(60)
+        assert body.read(0, 4) == b"late"

@@ -93,7 +93,7 @@ class ArrivingBody(OpenedFile):
         self._lead: Future[bytes] | None = None
         self._stored: VerifiedFile | None = None
         self._lock, self._left = threading.Lock(), Cancel(fetch.scope.cancel)
-        replies = fetch.address.replies
+        replies, began_s = fetch.address.replies, fetch.scope.now_s()
         if not self._begins_within(FIRST_S):
             lead_end = min(start + RESERVE_BYTES, end)
 
@@ -105,6 +105,8 @@ class ArrivingBody(OpenedFile):
             wait_for([lead], self._left, LEAD_S)
 
             def is_ignored() -> bool:
+                if fetch.is_repository_moving(began_s):
+                    return False  # the other files fill the link, so this one has to wait
                 return not (lead.done() or fetch.has_company or fetch.address.replies > replies)
 
             if is_ignored() and not blob.upstream.is_silent():

@@ -27,6 +27,7 @@ from peer.files.scan import Scanned
 from peer.files.touches import Touches, has_coarse_time
 from peer.files.verification import count_damaged
 from peer.gateways.pull_through.blob import Blob, Key, WrongBytes
+from peer.gateways.pull_through.questions import Recent
 from peer.gateways.pull_through.sent import SentParts
 from peer.progress import Progress
 from peer.store import ContentStore
@@ -69,8 +70,9 @@ class _FileOrigin:
 
     has_ranges = True
 
-    def __init__(self, blob: Blob) -> None:
+    def __init__(self, blob: Blob, on_bytes: Callable[[], None]) -> None:
         self._origin, self._lock = blob.upstream.origin(blob), threading.Lock()
+        self._on_bytes = on_bytes
         self.bytes_read = 0
         self.address = blob.upstream.address(blob)
         self.file = OriginFile("", blob.size, version_of(blob.key.bound_as), address=self.address)
@@ -82,6 +84,7 @@ class _FileOrigin:
         for chunk in self._origin.read(replace(file, version=""), start, end):
             with self._lock:
                 self.bytes_read += len(chunk)
+            self._on_bytes()
             yield chunk
 
     def close(self) -> None:
@@ -90,7 +93,8 @@ class _FileOrigin:
 
 class FileFetch(Job[None]):
     """Any thread may read what has arrived, which is not checked before :attr:`stored`. The job is
-    ``work``: it calls :meth:`read`, and tidies up after its callers have the result."""
+    ``work``: it calls :meth:`read`, and tidies up after its callers have the result. All fetches
+    note in ``arrivals`` when bytes of each repository last came."""
 
     def __init__(
         self,
@@ -98,12 +102,13 @@ class FileFetch(Job[None]):
         *,
         store: ContentStore,
         sent: SentParts,
+        arrivals: Recent,
         scope: Scope,
         work: Callable[[FileFetch], None],
     ) -> None:
         super().__init__()
         self.blob, self.store, self.sent = blob, store, sent
-        self.scope, self._work = scope, work
+        self.scope, self._work, self._arrivals = scope, work, arrivals
         self.title = blob.title
         self.stored: Future[bytes] = Future()
         """The id of its content in the store."""
@@ -117,7 +122,7 @@ class FileFetch(Job[None]):
         self._encoded = self._draft.encode()
         self.draft = content_id(self._encoded)
         self.piece_bytes = self._draft.piece_bytes
-        self._origin = _FileOrigin(blob)
+        self._origin = _FileOrigin(blob, self._note_arrival)
         self.address = self._origin.address
         self._arriving: tuple[Path, Callable[[int], bool]] | None = None
         """Where the pieces arrive, and whether one is there."""
@@ -131,6 +136,11 @@ class FileFetch(Job[None]):
     @property
     def bytes_read(self) -> int:
         return self._origin.bytes_read
+
+    def is_repository_moving(self, since_s: float) -> bool:
+        """Whether any file of the repository has got bytes since then, from upstream or a peer."""
+        at_s = self._arrivals.recall(self.blob.repository, "")
+        return at_s is not None and at_s > since_s
 
     def piece(self, number: int) -> bytes | None:
         """None: it has not arrived, or the file is moving into the store."""
@@ -159,6 +169,9 @@ class FileFetch(Job[None]):
 
     # -- in its own thread ------------------------------------------------------------------------
 
+    def _note_arrival(self) -> None:
+        self._arrivals.keep(self.blob.repository, "", self.scope.now_s(), STALL_S)
+
     def _wake(self) -> None:
         changed, self._changed = self._changed, Future()
         changed.set_result(None)
@@ -178,7 +191,7 @@ class FileFetch(Job[None]):
 
     def turn_to(self, blob: Blob) -> None:
         """Use the upstream of another caller from now on. Call it after :meth:`clear`."""
-        self._origin, self._download = _FileOrigin(blob), None
+        self._origin, self._download = _FileOrigin(blob, self._note_arrival), None
         self.blob, self.title, self.address = blob, blob.title, self._origin.address
 
     def bind(self, trackers: Trackers) -> OriginState:
@@ -227,6 +240,8 @@ class FileFetch(Job[None]):
 
         def progress(moment: Progress) -> None:
             nonlocal moved_s
+            if moment.bytes_done > self.bytes_done:
+                self._note_arrival()
             if moment.bytes_done != self.bytes_done or moment.phase != "fetching":
                 self.bytes_done, moved_s = moment.bytes_done, self.scope.now_s()
             elif self.scope.now_s() - moved_s > STALL_S and self._download is not None:

@@ -77,6 +77,7 @@ class BlobFiles:
         )
         self._places = Slots(SMALL_MAX), Slots(LARGE_MAX)
         self._alone_until_s = 0.0
+        self._arrivals = Recent(WAITING_MAX, scope.now_s)
         self._failed = Recent(WAITING_MAX, scope.now_s)
         """Why each blob has failed, by repository and digest."""
         for store in (public, private):
@@ -169,6 +170,7 @@ class BlobFiles:
             blob,
             store=self.store_of(blob),
             sent=self._sent_of(blob),
+            arrivals=self._arrivals,
             scope=self._scope,
             work=self._run,
         )
