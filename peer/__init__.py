@@ -69,6 +69,8 @@ if TYPE_CHECKING:
     from peer.pushing import NotRolledOut as NotRolledOut
     from peer.pushing import Pushed as Pushed
     from peer.pushing import push as push
+    from peer.pushing.artifacts import PublishedArtifact as PublishedArtifact
+    from peer.pushing.artifacts import publish_artifact as publish_artifact
     from peer.transfer.announce.publishing import Shared as Shared
     from peer.transfer.download.downloader import Cancelled as Cancelled
     from peer.transfer.download.downloader import Download as Download
@@ -91,6 +93,7 @@ else:
             "node": "Peer Settings",
             "progress": "Fetched Progress",
             "pushing": "NotPushed NotRolledOut Pushed push",
+            "pushing.artifacts": "PublishedArtifact publish_artifact",
             "files.partial": "BeingFetched",
         },
         renamed={"Link": "Symlink"},

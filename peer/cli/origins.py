@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
-from typing import Any
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -19,13 +21,19 @@ from tracker_raft.protocol.commands import (
     check_new_name,
     check_new_url,
 )
+from tracker_raft.protocol.image_names import names_a_registry
 from tracker_raft.protocol.meta import Metadata
 from tracker_raft.protocol.origins import READERS, READERS_MAX
 from tracker_raft.protocol.placed_repos import is_repo, repo_url
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.printing import echo, with_typed_options
 from tracker_raft.support.output.units import size
+from tracker_raft.support.system.stopping import stopped_by_signals
 from tracker_raft.support.system.streams import as_text
+
+if TYPE_CHECKING:
+    from peer.pushing import Pushed
+    from tracker_raft.settings import Settings
 
 
 def _url(context: click.Context, parameter: click.Parameter, typed: str) -> str:
@@ -52,11 +60,15 @@ def _url(context: click.Context, parameter: click.Parameter, typed: str) -> str:
     The first machines that 'get' NAME each read a part from the origin, and exchange the parts. So
     the origin sends every byte once, however many machines fetch it.
 
+    An oci:// URL names a model artifact (ORAS, ModelPack), and is pinned to its present digest. If
+    NAME has a version already, this machine downloads the artifact and pushes it as the next one.
+
     \b
     Examples:
       p2p-cluster publish models/a --origin https://example.org/a.bin --sha256 5e8f...
       p2p-cluster publish data/set --origin s3://bucket/set/ --rate 200M
       p2p-cluster publish models/b --origin hf://org/model@v1.0
+      p2p-cluster publish models/c --origin oci://ghcr.io/org/model:v1
     """,
 )
 @click.argument("name", callback=checked(check_no_path, check_new_name))
@@ -66,7 +78,7 @@ def _url(context: click.Context, parameter: click.Parameter, typed: str) -> str:
     required=True,
     metavar="URL",
     callback=_url,
-    help="https://, http://, file://, hf://, s3://, gs://, abfs:// and others. Leave "
+    help="https://, http://, file://, hf://, oci://, s3://, gs://, abfs:// and others. Leave "
     "credentials out: each machine uses its own.",
 )
 @click.option(
@@ -103,11 +115,27 @@ def publish(
     trackers: str | None,
     as_json: bool,
 ) -> None:
-    with TrackerClient(settings=cluster_meant(trackers)) as client:
-        limits: dict[str, int] = {"readers": readers, "bytes_s": rate or 0}
-        created = client.bind_origin(name, url, sha256=sha256, meta=meta, **limits)
+    is_artifact, pushed = names_a_registry(url), None
+    if is_artifact and sha256 is not None:
+        raise click.UsageError("an artifact lists its own hashes; leave --sha256 out")
+    settings = cluster_meant(trackers)
+    with TrackerClient(settings=settings) as client:
+        terms: dict[str, Any] = {"readers": readers, "bytes_s": rate or 0, "meta": meta}
+        if is_artifact:
+            from peer.pushing.artifacts import publish_pinned
+
+            push = partial(_push, settings, name, meta)
+            with stopped_by_signals():
+                done = publish_pinned(client, name, url, settings.origins, push, **terms)
+            url, created, pushed = done.url, done.created, done.pushed
+        else:
+            created = client.bind_origin(name, url, sha256=sha256, **terms)
     if as_json:
-        emit_json({"name": name, "origin": url, "created": created})
+        version = {"version": pushed.version} if pushed else {}
+        emit_json({"name": name, "origin": url, "created": created, **version})
+        return
+    if pushed:
+        echo(f"{pushed.record.versioned} {'has' if created else 'already had'} the files of {url}")
         return
     echo(f"{name} {'is bound' if created else 'was bound already'} to {url}")
     echo(
@@ -115,8 +143,19 @@ def publish(
             f"{quoted_command('get', name)} fetches it; the origin sends each byte once"
         )
     )
-    if sha256 is None:
+    if sha256 is None and not is_artifact:
         echo("without --sha256, machines trust each other's reads (docs/origins.md)", err=True)
+
+
+def _push(settings: Settings, name: str, meta: Metadata, path: Path) -> Pushed:
+    from peer.node import Peer
+    from peer.pushing.artifacts import push_whole
+
+    with Peer(settings=settings) as peer:
+        pushed = push_whole(peer, name, meta, path)
+    if pushed.warning:
+        echo(f"warning: {pushed.warning}", err=True)
+    return pushed
 
 
 # -- in other commands ----------------------------------------------------------------------------

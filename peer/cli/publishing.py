@@ -57,7 +57,9 @@ def selection_options(function: _Function) -> _Function:
     return function
 
 
-def print_dry_run(path: Path, follow_links: bool, selection: Selection, as_json: bool) -> None:
+def print_dry_run(
+    path: Path, follow_links: bool, selection: Selection | None, as_json: bool
+) -> None:
     """Raises as :func:`peer.files.listing.list_path`."""
     print_listing(list_path(path, follow_links, selection), as_json)
 

@@ -108,7 +108,8 @@ class PushRequest:
     on: str | None = None
     follow_links: bool = False
     rehash: bool = False
-    selection: Selection = field(default_factory=Selection)
+    selection: Selection | None = field(default_factory=Selection)
+    """None takes every file, whatever ``.p2pignore`` says."""
     allow_empty: bool = False
     anew: bool = False
     ask_hosts: bool = False

@@ -36,6 +36,18 @@ def registry_of(text: str) -> str:
     return DOCKER_HUB if registry in ("index.docker.io", DOCKER_SERVER) else registry
 
 
+def names_a_registry(url: str) -> bool:
+    """Whether an origin is in a registry. Oracle's storage has the same scheme, with ``BUCKET`` or
+    ``BUCKET@NAMESPACE`` in the place of the host."""
+    host = url.removeprefix(SCHEME).partition("/")[0]
+    return url.startswith(SCHEME) and "@" not in host and _is_host(host)
+
+
+def _is_host(text: str) -> bool:
+    """This is how Docker tells a registry from the first part of a path."""
+    return text == "localhost" or "." in text or ":" in text
+
+
 def is_path(text: str) -> bool:
     return len(text) <= NAME_CHARS_MAX and bool(_PATH.fullmatch(text))
 
@@ -56,7 +68,7 @@ def image_url(typed: str) -> str:
             "Oracle's storage, run 'p2p-cluster publish NAME --origin oci://BUCKET@NAMESPACE/PATH' "
             "and place NAME"
         )
-    if scheme == "docker" and not (slash and (host == "localhost" or {*host} & {".", ":"})):
+    if scheme == "docker" and not (slash and _is_host(host)):
         host, path = DOCKER_HUB, rest
     if not path:
         name = rest.partition(":")[0]

@@ -30,6 +30,7 @@ from tracker_raft.protocol.fields import (
     check_peer,
     check_text,
 )
+from tracker_raft.protocol.image_names import image_url, names_a_registry
 from tracker_raft.protocol.meta import check_meta_text
 from tracker_raft.protocol.operation import (
     AuditRows,
@@ -73,14 +74,21 @@ def check_new_url(value: object) -> str:
     """
     url = check_url(value)
     scheme, _, rest = url.partition("://")
-    user, at, _ = rest.partition("/")[0].rpartition("@")
+    authority = rest.partition("/")[0]
+    user, at, _ = authority.rpartition("@")
     # Azure writes abfs://container@account.
     is_container = scheme in ("abfs", "abfss", "az") and re.fullmatch(r"[a-z0-9$-]+", user)
-    if (at and not is_container) or _SECRETS.search(url):
+    # Oracle writes oci://bucket@namespace. A namespace has no dot or port, as a registry would.
+    is_bucket = scheme == "oci" and re.fullmatch(r"[\w.-]+@[\w-]+", authority)
+    if (at and not is_container and not is_bucket) or _SECRETS.search(url):
         raise BadRequest(
             "the url has credentials in it, which all who see the name could read; nothing was "
             "bound. Leave them out: each machine uses its own (docs/origins.md)"
         )
+    if scheme == "oci+http":
+        raise BadRequest("write oci:// here; oci+http:// belongs in the setting 'origins'")
+    if names_a_registry(url):
+        image_url(url)
     return url
 
 

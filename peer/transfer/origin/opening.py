@@ -1,8 +1,9 @@
 """Chooses how to read a URL, and refuses what the owner of this machine does not allow.
 
 Whoever may publish can bind a name to any URL, and every machine that fetches the name reads it. So
-without a setting, only files that everybody could get are read: ``http`` and ``https`` at public
-addresses, without credentials. The setting ``origins`` lists the beginnings of further URLs.
+without a setting, only files that everybody could get are read: ``http``, ``https`` and registries
+at public addresses, without credentials. The setting ``origins`` lists the beginnings of further
+URLs.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from collections.abc import Sequence
 
 from peer.transfer.origin.files import Origin, OriginError
 from peer.transfer.origin.urls import WEB, encoded_url
+from tracker_raft.protocol.image_names import names_a_registry
 
 _S3 = ("s3://", "s3a://")
 
@@ -25,10 +27,13 @@ def open_origin(url: str, allowed: Sequence[str]) -> Origin:
     from peer.transfer.origin.http import HttpOrigin
     from peer.transfer.origin.hub import HubOrigin
     from peer.transfer.origin.local import LocalOrigin
+    from peer.transfer.origin.oci.origin import ArtifactOrigin
     from peer.transfer.origin.others import FsspecOrigin
     from peer.transfer.origin.s3 import S3Origin
     from peer.transfer.origin.session import Session
 
+    if names_a_registry(url):
+        return ArtifactOrigin(url, allowed)
     listed = is_listed(url, allowed)
     if url.startswith(WEB):
         return HttpOrigin(url, Session(guarded=not listed), own_credentials(url) if listed else {})

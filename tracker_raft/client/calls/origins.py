@@ -54,7 +54,8 @@ class OriginCalls(Shown, shows=""):
 
         Args:
             name: The name, without a tag or version.
-            url: The URL of a file or directory.
+            url: The URL of a file or directory, or ``oci://REGISTRY/REPO@sha256:HEX``. The first
+                reader resolves a tag there; :func:`peer.publish_artifact` pins it at once.
             sha256: The expected hash of the file, as hexadecimal text or bytes. None checks none.
             readers: How many parts all peers together read at a time.
             bytes_s: The rate limit of all those reads together. 0 sets no limit.

@@ -87,11 +87,6 @@ class Image:
         return Image(self.repository, reference)
 
 
-def is_image_url(url: str) -> bool:
-    """Whether ``url`` names a registry. ``oci://BUCKET@NAMESPACE/...`` is Oracle's storage."""
-    return url.startswith(SCHEME) and "@" not in url.removeprefix(SCHEME).partition("/")[0]
-
-
 def is_digest(text: str) -> bool:
     return bool(grammar.DIGEST.fullmatch(text))
 
