@@ -77,7 +77,9 @@ def publish_artifact(
         meta: The metadata that the version gets.
         readers: How many parts all peers together read at a time.
         bytes_s: The rate limit of all those reads together. 0 sets no limit.
-        **own: Settings of the :class:`Peer`, such as ``trackers`` and ``origins``.
+        **own: Settings of the :class:`Peer`: ``trackers``, ``settings``, ``identity``, ``bind``,
+            ``advertise``, ``insecure``, ``zone``, ``up_bytes_s``, ``down_bytes_s``, ``pieces``,
+            ``agent`` and ``origins``. The environment and ``p2p.toml`` supply the rest.
 
     Returns:
         A :class:`PublishedArtifact`, with the pinned ``url``.
@@ -91,7 +93,7 @@ def publish_artifact(
         OutcomeUnknown: The reply was lost, so the change may have happened.
 
     Example:
-        >>> done = peer.publish_artifact("models/b", "oci://ghcr.io/org/model:v1")
+        >>> done = peer.publish_artifact("models/b", f"oci://{registry}/org/model:v1")
     """
     with Peer(**own) as peer:
         push = partial(push_whole, peer, name, meta)

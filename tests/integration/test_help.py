@@ -12,6 +12,7 @@ import sys
 import pytest
 from agent_world import running_agent, socket_directory
 from public_api import FUNCTIONS, METHODS, PACKAGES, parameters
+from registries import Registry
 
 import peer
 from peer.agent.switching import Name
@@ -98,12 +99,16 @@ def test_the_examples_of_the_functions_run(tmp_path, monkeypatch):
         with (
             socket_directory() as directory,
             running_agent(tmp_path / "store", client, directory / "s"),
+            Registry() as registry,
         ):
+            registry.add_artifact("org/model", "v1", {"a": b"1"})
+            monkeypatch.setenv("P2P_ORIGINS", f"oci+http://{registry.host}/")
+            given = {"client": client, "load": load, "registry": registry.host}
             monkeypatch.setenv("P2P_AGENT", str(directory / "s"))
             peer.push("model.bin", "models/a", deadline_s="1m")
             for function in FUNCTIONS.values():
                 if "cluster" not in inspect.signature(function).parameters:  # not a fault
-                    exec(example_of(function), NAMES | {"client": client, "load": load})
+                    exec(example_of(function), NAMES | given)
         assert client.lookup("models/c@stable").size == 8000
     for name in ("copy.bin", "current.bin"):
         assert (tmp_path / name).read_bytes() == b"weights " * 1000

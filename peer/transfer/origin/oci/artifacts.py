@@ -35,8 +35,8 @@ def files_of(manifest: Manifest, url: str) -> list[OriginFile]:
         raise BadManifest(f"this is a container image, not a set of files. {_PLACE.format(url)}")
     if any(map(_is_archive, layers)):
         raise BadManifest(
-            f"the artifact has tar layers, which are not unpacked. Push each file as a raw layer. "
-            f"Or: {_PLACE.format(url)}"
+            f"the artifact has tar layers, which are not unpacked. {_PLACE.format(url)}, or push "
+            f"each file as a raw layer"
         )
     try:
         files = [_file_of(one) for one in layers]
