@@ -405,7 +405,7 @@ class ClientConfig:
     """Duration of one long poll of a watch. Afterwards the client moves on from a tracker that has
     lost its leader."""
     idle_connections_max: int = 8
-    """Connections kept per endpoint for reuse."""
+    """Connections kept per endpoint for reuse. A busy client keeps more for some seconds."""
     frame_bytes_max: int = 1 * MIB
 
     def __post_init__(self) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-import statistics
 import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -26,7 +25,8 @@ LAYERS_KB = (
     *(90_000, 40, 4_000, 1, 25_000, 700, 2_500, 120, 4_100, 10),
 )
 """Like a real image, it has a few large layers, and many that add a script or a setting."""
-HOSTS, UPLINK_MBIT = 8, 100
+HOSTS, UPLINK_MBIT = 8, 25
+"""With a faster link, two cores cannot keep up with eight agents and eight runtimes."""
 HUGE_MB, MEMORY_GOAL_MIB = 5000, 200
 MIRROR = "http://127.0.0.1:7183"
 
@@ -94,13 +94,11 @@ def image_fleet(folder: Path, scale: Scale) -> Iterator[Figure]:
     sizes, words = _layers(scale)
     alone, together = [], []
     rounds = min(scale.rounds, ROUNDS_MAX)
-    for number in range(rounds):
+    for _ in range(rounds):
         with _site(HOSTS, folder) as site:
             image = site.new_image(sizes)
             site.registry.host.limit_uplink(UPLINK_MBIT)
             alone.append(site.pull(image, 1, mirrored=False))
-            if number == 0:  # it takes minutes, and the link decides its time
-                rival = site.pull(image, HOSTS, mirrored=False)
             on_each(site.pullers, _start_mirror)
             together.append(site.pull(image, HOSTS, mirrored=True))
     seconds = [one.seconds for one in together]
@@ -110,13 +108,6 @@ def image_fleet(folder: Path, scale: Scale) -> Iterator[Figure]:
         "s",
         seconds,
         [one.seconds for one in alone],
-    )
-    yield Figure(
-        f"{HOSTS} hosts pull that image through their mirrors",
-        f"{HOSTS} direct pulls",
-        "s",
-        [statistics.median(seconds)],
-        [rival.seconds],
     )
     copies = [ours.sent_bytes / one.sent_bytes for ours, one in zip(together, alone, strict=True)]
     case = f"sent by the registry to those {HOSTS} hosts"

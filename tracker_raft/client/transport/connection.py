@@ -23,8 +23,10 @@ import os
 import socket
 import ssl
 import threading
+import time
 from collections import deque
 from collections.abc import Callable
+from typing import Final
 
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.dial import ConnectionLost, TlsClient, broken, dial
@@ -73,6 +75,7 @@ class TrackerConnection:
         """``round_trip_s``: the time it took to connect."""
         self.address = address
         self.usable = True
+        self.idle_since_s = 0.0
         """False: it must be closed, not reused."""
         self.replies = 0
         """Number of replies received."""
@@ -245,6 +248,10 @@ class TrackerConnection:
         return True
 
 
+SURPLUS_S: Final = 5.0
+"""A busy client keeps idle connections beyond its limit for this long."""
+
+
 class ConnectionPool:
     """Idle connections per endpoint, the last used first, and those in use. Thread-safe.
 
@@ -303,16 +310,23 @@ class ConnectionPool:
         return connection
 
     def give_back(self, connection: TrackerConnection) -> None:
-        """Keep a connection for reuse if it is usable and there is room, else close it."""
+        """Keep a usable connection for reuse, and close the oldest beyond the limit.
+
+        While other calls run, those stay for :data:`SURPLUS_S`. Otherwise a program with many
+        threads would open and close connections all the time.
+        """
+        now_s, ended = time.monotonic(), list[TrackerConnection]()
         with self._lock:
             self._in_use.discard(connection)
             idle = self._idle.setdefault(connection.address, [])
-            room = len(idle) < self._config.idle_connections_max
-            keep = connection.usable and room and not self._closed
-            if keep:
-                idle.append(connection)
-        if not keep:
-            connection.close()
+            connection.idle_since_s = now_s
+            (idle if connection.usable and not self._closed else ended).append(connection)
+            while len(idle) > self._config.idle_connections_max:
+                if self._in_use and now_s - idle[0].idle_since_s < SURPLUS_S:
+                    break
+                ended.append(idle.pop(0))
+        for one in ended:
+            one.close()
 
     def forget(self, address: Address) -> None:
         """Close the idle connections to an endpoint that failed."""
