@@ -52,6 +52,10 @@ class Stays(StrEnum):
     FITS = "fits"
 
 
+class NoRoom(LocalError):
+    """A content does not fit beside what the store must keep."""
+
+
 class Collected(NamedTuple):
     """The result of :meth:`~peer.store.ContentStore.collect`."""
 
@@ -105,7 +109,7 @@ class Room:
         """Remove what was used longest ago until there is room for ``new`` in the place of what is
         ``replaced``. The contents that are ``giving_way`` do not count as placed.
 
-        Raises :class:`LocalError` with the numbers if too much must be kept.
+        Raises :class:`NoRoom` with the numbers if too much must be kept.
         """
         spare = spare_bytes(self._layout.top, self._layout.disk) if limit_bytes is None else 0
         if self._fits_easily(new, limit_bytes, spare):
@@ -271,11 +275,11 @@ class Room:
         elif kept + sum(new.by_key.values()) <= limit:
             why = ". The rest has hard links elsewhere, so removing it frees nothing"
         if not new.by_key:
-            return LocalError(
+            return NoRoom(
                 f"{shown(kept)} in the store {place} {keeps}, which is more than {shown(limit)}; "
                 f"everything else was removed{why}"
             )
-        return LocalError(
+        return NoRoom(
             f"{NO_ROOM} for {shown(new.size)}: of the {shown(limit)} that the store may use, "
             f"{shown(kept)} {keeps}. The store is in {place}{why}. "
             f"Make room, or raise the agent's --limit"

@@ -3,6 +3,7 @@
 import hashlib
 import json
 import random
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
@@ -16,7 +17,7 @@ from waiting import wait_until
 from peer.agent import serving
 from peer.content.manifest import content_id
 from peer.gateways.oci import catalog
-from peer.gateways.pull_through import questions
+from peer.gateways.pull_through import bodies, questions
 from peer.gateways.pull_through.blob import Key
 from peer.gateways.pull_through.fetch import draft_for
 from peer.transfer.origin.oci.manifests import MANIFEST_BYTES_MAX
@@ -201,6 +202,32 @@ def test_a_corrupt_layer_ends_for_all_hosts_that_pull_it(world):
     # Each host reads it at most once with the others, and once alone.
     assert registry.sent[digest_of(LAYER)] < (2 * len(hosts) + 1) * len(LAYER)
     assert not any(host.store.contents() for host in hosts)
+
+
+@pytest.mark.parametrize("is_late", [False, True])
+def test_a_layer_that_does_not_fit_passes_through(world, monkeypatch, is_late):
+    host, begun = world.host(), threading.Event()
+    host.store.limit_bytes, room_for = len(LAYER) // 2, host.store.room_for
+    if is_late:  # the store refuses after the first byte was sent
+        monkeypatch.setattr(bodies, "FIRST_S", 0)
+        monkeypatch.setattr(bodies, "DRIP_S", 0.01)
+        monkeypatch.setattr(host.store, "room_for", lambda *of: begun.wait(60) and room_for(*of))
+    reply = host.get(BLOB, stream=True)
+    first = reply.read(1)
+    begun.set()
+    assert first + reply.read() == LAYER
+    assert not host.store.contents()
+
+
+def test_a_corrupt_layer_that_does_not_fit_never_ends_and_is_read_once(world):
+    host, registry = world.host(), world.registry
+    host.store.limit_bytes = len(LAYER) // 2
+    registry.corrupt.add(digest_of(LAYER))
+    with suppress(urllib3.exceptions.ProtocolError):
+        assert host.get(BLOB).status == 502
+    for headers in ({}, {"Range": "bytes=1000-"}):
+        assert code_of(host.get(BLOB, **headers)) == (502, "DIGEST_INVALID")
+    assert registry.sent[digest_of(LAYER)] < 1.5 * len(LAYER)
 
 
 def test_wrong_and_oversized_manifests_are_refused(world):

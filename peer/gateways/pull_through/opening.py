@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import hashlib
 import re
 import threading
-from collections.abc import Iterator
-from contextlib import ExitStack, suppress
+from collections.abc import Generator, Iterator
+from contextlib import ExitStack, closing, suppress
+from functools import partial
 from typing import Final
 
 from peer.gateways.http.responses import OpenedFile, Unread
 from peer.gateways.pull_through import questions
-from peer.gateways.pull_through.blob import Blob
+from peer.gateways.pull_through.blob import Blob, WrongBytes, is_of_registry
 from peer.gateways.pull_through.bodies import ArrivingBody, PassedBody, read_upstream, stored_file
 from peer.gateways.pull_through.fetch import FileFetch
 from peer.gateways.pull_through.files import LARGE_BYTES, BlobFiles
@@ -36,6 +38,8 @@ class Opener:
         self._files, self._scope = files, scope
         self._lock = threading.Lock()
         self._passed: dict[bytes, int] = {}
+        self._wrong = questions.Recent(PASSED_MAX, scope.now_s)
+        """Why a blob that was not stored has failed, by title."""
 
     def for_request(self, request: Request, blob: Blob, tag: str) -> tuple[OpenedFile, bool]:
         """Return what :meth:`open` does for the range of ``request``. ``tag``: the blob's ETag."""
@@ -58,17 +62,48 @@ class Opener:
                 with suppress(P2PError):  # then peers may have it
                     chunks = self._read_soon(blob, start, end)
                     return PassedBody(blob.size, chunks), False
+            if stored is None and (why := self._wrong.recall(blob.title, "")):
+                raise WrongBytes(why)
             found, kept = stored or files.obtain(blob, ends), ExitStack()
             if isinstance(found, FileFetch):
                 is_whole = False
+                # podman does not fall back for a layer, and only a whole one can be checked.
+                may_pass = is_of_registry(blob.repository) and end - start == blob.size
+                rest = partial(self._unstored, blob) if may_pass else None
                 body: OpenedFile = ArrivingBody(
-                    found, blob, start, end, kept, resumes=resumes, hold=files.hold
+                    found, blob, start, end, kept, resumes=resumes, hold=files.hold, unstored=rest
                 )
             else:
                 is_whole = resumes and files.sent_wrong(blob)
                 body = stored_file(files.store_of(blob), found, kept.close)
             kept.push(ends.pop_all())
         return body, is_whole
+
+    def _unstored(self, blob: Blob, sent: bytes) -> OpenedFile:
+        """Return the body that follows ``sent``, for a blob that does not fit into the store."""
+        try:
+            return PassedBody(blob.size, self._read_checked(blob, sent))
+        except P2PError as error:
+            raise blob.upstream.refusal(error) from None
+
+    def _read_checked(self, blob: Blob, sent: bytes) -> Iterator[bytes]:
+        """Yield the rest of the blob. The last chunk waits until the whole has its hash."""
+        whole, left, last = hashlib.sha256(sent), blob.size - len(sent), b""
+        with closing(self._read_soon(blob, len(sent), blob.size)) as chunks:
+            for chunk in chunks:
+                whole.update(chunk)
+                if (left := left - len(chunk)) > 0:
+                    yield chunk
+                else:
+                    last += chunk
+        if whole.digest() != blob.digest:
+            why = (
+                f"{blob.upstream.name} sent bytes with the hash {whole.hexdigest()} for "
+                f"{blob.title}. Try again, and push the image again if that fails"
+            )
+            self._wrong.keep(blob.title, "", why, blob.failed_s)
+            raise WrongBytes(why)
+        yield last
 
     def _passes(self, blob: Blob, count: int) -> bool:
         if not blob.passes_ranges or blob.size <= LARGE_BYTES or self._files.is_fetched(blob):
@@ -81,7 +116,7 @@ class Opener:
             return False
         return total <= OFFERED_BYTES or not self._files.is_offered(blob)
 
-    def _read_soon(self, blob: Blob, start: int, end: int) -> Iterator[bytes]:
+    def _read_soon(self, blob: Blob, start: int, end: int) -> Generator[bytes]:
         """The first chunk raises :class:`Unavailable` if the upstream is silent."""
         chunks, late = read_upstream(blob, start, end), Cancel(self._scope.cancel)
 
