@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Collection
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -18,6 +18,7 @@ from peer.agent.wakeups import Wakeups
 from peer.gateways.pull_through.blob import Blob
 from peer.gateways.pull_through.fetch import FileFetch
 from peer.gateways.pull_through.files import BlobFiles
+from peer.store import ContentStore
 from peer.tasks import Cancel, Scope, wait_for
 from peer.transfer.download.downloader import Cancelled
 from tracker_raft.errors import LocalError, P2PError
@@ -66,6 +67,8 @@ class Preheat:
         self._assigned: Collection[str] = ()
         self._contents: dict[str, set[bytes]] = {}
         """By placed name, so that an image stays protected from one round to the next."""
+        self._stores: dict[str, ContentStore] = {}
+        """Where the contents of each assigned name are."""
         self._jobs = {
             for_images: PlacedJobs(
                 scope,
@@ -85,10 +88,12 @@ class Preheat:
             self._assigned = names
             placed = map(without_round, names)
             self._contents = {name: self._contents.get(name, set()) for name in placed}
+            self._stores = {name: one for name, one in self._stores.items() if name in names}
         for for_images, jobs in self._jobs.items():
             jobs.assign([name for name in names if is_image(name) == for_images])
 
     def reports(self) -> list[AgentReport]:
+        self._look_for_losses()
         unserved = (name for name in self._assigned if is_image(name) not in self._jobs)
         found = [failure_report(mark_of(name), no_mirror_for(name)) for name in unserved]
         return found + [one for jobs in self._jobs.values() for one in jobs.reports()]
@@ -109,6 +114,18 @@ class Preheat:
         for name in names:
             self._jobs[is_image(name)].lost(name)
 
+    def _look_for_losses(self) -> None:
+        """Another process, such as ``store rm``, does not call :meth:`removed`."""
+        done = set(self.complete())
+        with self._lock:
+            stores = {name: one for name, one in self._stores.items() if name in done}
+            wanted = {name: {*self._contents[without_round(name)]} for name in stores}
+        with suppress(P2PError):  # the agent warns of a store that it cannot read
+            here = {one: one.snapshot().stored for one in dict.fromkeys(stores.values())}
+            for name, store in stores.items():
+                if not wanted[name] <= here[store].keys():
+                    self._jobs[is_image(name)].lost(name)
+
     def _attempt(self, source: Source, name: str, cancel: Cancel, on_progress: OnProgress) -> None:
         try:
             blobs = source.blobs(name)
@@ -124,6 +141,8 @@ class Preheat:
         with self._lock:
             if name in self._assigned:
                 self._contents[without_round(name)] = contents
+                if blobs:
+                    self._stores[name] = self._files.store_of(blobs[0])
 
     def _fetch(
         self,
