@@ -300,7 +300,7 @@ def _run(
                 summary.append(f"         export {variable}={quote(value)}")
         if running.oci is not None:
             summary.append(f"images   {running.oci.endpoint}, a mirror for containerd and podman")
-            summary += (f"         shares the private layers of {one}/" for one in oci_share)
+            summary += (f"         may share private layers of {one}/" for one in oci_share)
         try:
             announce(summary, running.agent.core)
             running.wait()

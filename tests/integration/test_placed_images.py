@@ -8,7 +8,8 @@ from image_world import ImageWorld
 from registries import basic
 from waiting import wait_until
 
-from peer.gateways.oci import catalog
+from peer.gateways.oci import catalog, preheat
+from peer.store import ContentStore
 from peer.transfer.origin.oci.manifests import own_platform
 
 pytestmark = pytest.mark.full
@@ -64,6 +65,25 @@ def test_an_agent_that_restarts_in_an_outage_keeps_the_image_protected(world):
         lambda: [one.placed for one in host.store.contents()] == [True, True],
         "the configuration and the layer are protected",
     )
+
+
+def test_a_layer_that_another_process_removes_ends_the_readiness(world, monkeypatch):
+    monkeypatch.setattr(preheat, "FOLLOW_S", 600)
+    host, url = world.host(), f"oci://{world.registry.host}/team/app:1"
+    world.registry.add_image("team/app", "1", [b"layer"])
+    assert placed(world, "1").state == "has"
+    world.registry.down = True
+    ContentStore(host.store.directory).remove(host.store.contents()[0].content)
+    wait_until(lambda: not world.trackers.rollout(url).is_complete, "the host lacks the image")
+
+
+def test_the_hints_for_a_private_image_name_what_is_missing(world):
+    host, registry = world.host(), world.registry
+    registry.add_image("team/app", "1", [b"private"])
+    registry.restrict("team/app", "ann")
+    message = placed(world, "1").message
+    assert "docker login" in message and "origins" not in message
+    assert b"through containerd" in host.ask(f"/v2/{registry.host}/team/app/manifests/1").data
 
 
 def test_a_new_round_fails_in_an_outage_because_the_tag_may_have_moved(world):

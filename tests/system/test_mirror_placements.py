@@ -8,13 +8,21 @@ import pytest
 from peer.agent.shared_layers import LEFT_OUT, OPEN, sharing_problem
 from tracker_raft import TrackerClient
 from tracker_raft.admin.shared_layers import close_mirror
+from tracker_raft.cli.history import print_history
+from tracker_raft.client.colon_names import image_meant
 from tracker_raft.client.trust.joining import join_cluster
 from tracker_raft.cluster import Cluster
 from tracker_raft.errors import NotFound
 from tracker_raft.identity.join_line import JoinLine
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.hashed_files import hashed_draft
-from tracker_raft.protocol.placed_repos import NO_HUB_MIRROR, TOO_OLD, mark_of, repo_url
+from tracker_raft.protocol.placed_repos import (
+    NO_HUB_MIRROR,
+    TOO_OLD,
+    mark_of,
+    placed_name,
+    repo_url,
+)
 
 pytestmark = pytest.mark.full
 IMAGE = "oci://registry.test/team/app:1"
@@ -66,6 +74,16 @@ def test_placing_an_image_again_waits_for_a_new_answer(world):
         client.rollout(IMAGE)
 
 
+def test_an_image_has_no_history_and_needs_its_scheme(world, capsys):
+    client, _ = world
+    client.place(IMAGE)
+    print_history(client, placed_name(IMAGE), as_json=False)
+    assert capsys.readouterr().err == f"{IMAGE} is placed, but images have no history\n"
+    for typed in ("10.0.0.5:5000/pub/app:1", "ghcr.io/org/app:1"):
+        assert image_meant(typed) == f"oci://{typed}"
+    assert [*map(image_meant, ("models/a:1", "m.bin:1", "m.bin/m@1.0"))] == [None] * 3
+
+
 def test_only_agents_get_tickets_for_layers_after_the_step(world):
     client, joined = world
     own, mixed = (client.join_line("reader", uses=9) for _ in range(2))
@@ -79,8 +97,11 @@ def test_only_agents_get_tickets_for_layers_after_the_step(world):
 
     assert has_ticket(eve)
     assert sharing_problem(first) == OPEN
-    assert len([*close_mirror(client)]) == 4
-    assert [*close_mirror(client)] == ["'hf-mirror' was closed already"]
+    assert len([*close_mirror(client)]) == 5
+    left_out, closed = close_mirror(client)
+    line = next(one.line for one in client.certificates() if one.name == "eve")
+    assert line[:16] in left_out and "run no agent: eve." in left_out
+    assert closed == "'hf-mirror' was closed already"
     for agent in (first, second, joined("late", own)):
         assert has_ticket(agent)
         assert sharing_problem(agent) == ""

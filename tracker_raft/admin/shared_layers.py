@@ -25,6 +25,16 @@ def lines_of_agents(keys: Iterable[KeyState], agents: Collection[str]) -> set[st
     return {one.line for one in valid} - others
 
 
+def mixed_lines(keys: Iterable[KeyState], agents: Collection[str]) -> dict[str, list[str]]:
+    """Return the join lines that ``agents`` share with other keys, and those keys' names. Pure."""
+    valid = [one for one in keys if one.line and not one.revoked]
+    used, others = {one.line for one in valid if one.key in agents}, dict[str, list[str]]()
+    for one in sorted(valid, key=lambda one: one.name):
+        if one.line in used and one.key not in agents:
+            others.setdefault(one.line, []).append(one.name)
+    return others
+
+
 def close_mirror(client: TrackerClient, lines: Sequence[str] = ()) -> Iterator[str]:
     """Admit the running agents and their join lines, close the namespace, and yield each change.
     ``lines`` are the ids of further join lines. A repeated call completes an interrupted one."""
@@ -52,6 +62,12 @@ def close_mirror(client: TrackerClient, lines: Sequence[str] = ()) -> Iterator[s
         for key in added:
             client.grant(MIRROR_NAMESPACE, key, NamespaceRole.READER)
         yield f"admitted the agents of {first_few(sorted(agents[key] for key in added), 20)}"
+    for line, others in sorted(mixed_lines(keys, agents).items()):
+        if line in still_open and line not in members:
+            yield (
+                f"left out the join line {line[:ID_CHARS]}, because these joined with it and run "
+                f"no agent: {first_few(others, 20)}. To admit it and them, pass it to --line"
+            )
     if space is not None and space.closed:
         yield f"{MIRROR_NAMESPACE!r} was closed already"
     else:

@@ -9,6 +9,7 @@ from tracker_raft.client import Release, TrackerClient
 from tracker_raft.client.calls.steering import cluster_version
 from tracker_raft.client.history import why_failed
 from tracker_raft.errors import Unsupported
+from tracker_raft.protocol.placed_repos import is_image, is_repo, repo_url
 from tracker_raft.support.output.printing import echo, print_table
 from tracker_raft.versions import RELEASES_SINCE, SOFTWARE_SINCE
 
@@ -23,6 +24,9 @@ def print_history(client: TrackerClient, name: str, as_json: bool) -> None:
     rows = [(reference, one) for reference, known in histories.items() for one in reversed(known)]
     if as_json:
         emit_json([release_json(*row) for row in rows])
+    elif not rows and is_repo(name):
+        kind = "images" if is_image(name) else "repositories of the Hub"
+        echo(f"{repo_url(name)} is placed, but {kind} have no history", err=True)
     elif not rows:
         since = SOFTWARE_SINCE[RELEASES_SINCE]
         echo(f"no release of {name} is recorded; trackers before {since} record none", err=True)

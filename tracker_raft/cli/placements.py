@@ -17,7 +17,7 @@ from tracker_raft.cli.value_types import Duration, Parsed, time_option
 from tracker_raft.client import AgentRecord, Placement, TrackerClient
 from tracker_raft.client.calls.omitted import OMITTED
 from tracker_raft.client.calls.waiting import is_unreachable
-from tracker_raft.client.colon_names import reference_meant
+from tracker_raft.client.colon_names import image_meant, reference_meant
 from tracker_raft.errors import BadRequest, NotFound, Unsupported
 from tracker_raft.protocol.agents import HOST_LABEL, LABELS_MAX, AgentState, join_labels
 from tracker_raft.protocol.commands import split_reference
@@ -310,7 +310,9 @@ def _not_yet(settings: Settings, done: Placement, missing: NotFound) -> str:
     near = " or ".join(repr(one + at + which) for one in near_names(settings, name))
     undo = command_line("unplace", done.name, *(("--on", done.on) if done.on else ()))
     question = f" Did you mean {near}?" if near else ""
-    if meant := reference_meant(done.name):
+    if image := image_meant(done.name):
+        question += f" If it is a container image, place {image} instead."
+    elif meant := reference_meant(done.name):
         question = f" A tag or version follows '@'. Did you mean {meant}?"
     return (
         f"{missing.message}.{question} Hosts fetch {done.name} once it is pushed. If it is "

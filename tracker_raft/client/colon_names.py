@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.commands import split_reference
+from tracker_raft.protocol.image_names import SCHEME, image_url
 
 
 def reference_meant(text: object) -> str | None:
@@ -19,6 +20,18 @@ def reference_meant(text: object) -> str | None:
     except BadRequest:
         return None
     return f"{name}@{which}"
+
+
+def image_meant(text: str) -> str | None:
+    """The URL for ``REGISTRY/REPO[:TAG]`` without its scheme; None for text of another form."""
+    host, _, path = text.partition("/")
+    has_tag_of_ours = "@" in text and "@sha256:" not in text
+    if not path or has_tag_of_ours or not (host == "localhost" or {*host} & {".", ":"}):
+        return None
+    try:
+        return image_url(SCHEME + text)
+    except BadRequest:
+        return None
 
 
 def colon_hint(text: object) -> str:

@@ -48,7 +48,13 @@ def as_error(error: P2PError, route: Route | None) -> Response:
     if route is None:
         return error_reply(error.status, "NAME_UNKNOWN", text)
     # podman gives a mirror no credentials, and falls back after a 404.
-    if error.status == 404 or (route.is_path_form and isinstance(error, Denied)):
+    if is_hidden := route.is_path_form and isinstance(error, Denied):
+        text = (
+            f"the registry answers {error.status}; check the name of the image. A private image "
+            f"must come from the registry, or through containerd: with the registry in its path, "
+            f"the mirror asks for no credentials"
+        )
+    if error.status == 404 or is_hidden:
         return error_reply(404, _UNKNOWN.get(route.kind, "NAME_UNKNOWN"), text)
     challenge = _plain(error.challenge) if isinstance(error, Denied) else ""
     headers = [("WWW-Authenticate", challenge)] if challenge else []

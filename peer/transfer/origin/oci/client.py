@@ -84,7 +84,7 @@ class Registries:
     def _client(self, repository: Repository, tokens: _Tokens | None, login: str = "") -> Client:
         scheme = listed_scheme(repository, self._allowed)
         session = self._listed if scheme else self._guarded
-        return Client(repository, scheme or "https", session, tokens, login)
+        return Client(repository, scheme or "https", session, tokens, login, bool(scheme))
 
 
 class Client:
@@ -103,10 +103,11 @@ class Client:
         session: Session,
         tokens: _Tokens | None,
         login: str,
+        is_listed: bool = False,
     ) -> None:
         self.repository, self.session = repository, session
         self.url = f"{scheme}://{repository.server}/v2/{repository.name}"
-        self._tokens, self._login = tokens, login
+        self._tokens, self._login, self._is_listed = tokens, login, is_listed
 
     def head_manifest(self, reference: str) -> Descriptor:
         """What a tag or a digest names now. Docker Hub counts no pull for this."""
@@ -247,7 +248,8 @@ class Client:
                 raise
             cure = "Check the name of the image"
             if error.status in (401, 403):
-                cure += f". If it is private, use 'docker login', and list {entry!r} in origins"
+                cure += ". If it is private, use 'docker login' as the user who reads it"
+                cure += "" if self._is_listed else f", and list {entry!r} in origins"
             text = f"{url.partition('?')[0]} answers {error.status}. {cure}"
             raise OriginRefused(text, error.status, error.headers) from None
 
