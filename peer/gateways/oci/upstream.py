@@ -5,6 +5,7 @@ from __future__ import annotations
 from peer.gateways.oci.replies import Denied
 from peer.gateways.pull_through.blob import Blob, Refusal, WrongBytes
 from peer.gateways.pull_through.questions import Questions
+from peer.store.room import NoRoom
 from peer.transfer.origin.address import KeptAddress
 from peer.transfer.origin.files import Origin, OriginRefused
 from peer.transfer.origin.oci.client import Client
@@ -31,7 +32,7 @@ class RegistryUpstream:
         return self._questions.is_silent()
 
     def refusal(self, error: P2PError) -> P2PError:
-        return refusal_of(error)
+        return error if isinstance(error, NoRoom) else refusal_of(error)
 
 
 def refusal_of(error: P2PError) -> P2PError:

@@ -6,7 +6,7 @@ import os
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, suppress
 from typing import Final, NoReturn
 
 from peer.files.destination import explained
@@ -19,7 +19,6 @@ from peer.reading.file import VerifiedFile
 from peer.reading.sources import StoredSource
 from peer.store import ContentStore
 from peer.store.checked_file import DamagedFile, PublishedFile
-from peer.store.room import NoRoom
 from peer.tasks import Cancel, interrupted_by, wait_for
 from peer.transfer.origin.files import OriginError, OriginFile
 from tracker_raft.errors import Damaged, LocalError, P2PError, Unavailable
@@ -70,8 +69,7 @@ class ArrivingBody(OpenedFile):
 
     ``blob`` is the caller's own. ``resumes``: it has earlier bytes from another response.
     ``hold`` finds the stored file for that caller. The constructor waits a little, and raises if
-    nothing is going to arrive. If the store turns out to have no room, ``unstored`` gets the bytes
-    that were sent, and returns the body for the rest.
+    nothing is going to arrive.
     """
 
     def __init__(
@@ -84,12 +82,7 @@ class ArrivingBody(OpenedFile):
         *,
         resumes: bool,
         hold: Callable[[Blob, ExitStack], Scanned | None],
-        unstored: Callable[[bytes], OpenedFile] | None = None,
     ) -> None:
-        self._unstored = unstored
-        self._rest: OpenedFile | None = None
-        self._first = b""
-        """What was sent of the reserve."""
         self.size, self._blob, self._hold = blob.size, blob, hold
         self._fetch, self._ends, self._resumes = fetch, ends, resumes
         self._next, self._end = start, end
@@ -128,9 +121,7 @@ class ArrivingBody(OpenedFile):
             if isinstance(error, P2PError) and not fetch.has_company and not self._begins_within(0):
                 raise blob.upstream.refusal(error)
         if fetch.stored.done() and isinstance(error := fetch.stored.exception(), P2PError):
-            if unstored is None or not isinstance(error, NoRoom):
-                raise error if isinstance(error, WrongBytes) else blob.upstream.refusal(error)
-            self._rest = ends.enter_context(closing(unstored(b"")))
+            raise error if isinstance(error, WrongBytes) else blob.upstream.refusal(error)
 
     def _begins_within(self, seconds: float) -> bool:
         until_s = self._fetch.scope.now_s() + seconds
@@ -152,7 +143,7 @@ class ArrivingBody(OpenedFile):
             drip_at_s = self._fetch.scope.now_s() + DRIP_S
             while not self._left.is_set():
                 if self._fetch.stored.done():
-                    return (self._without_store(position) or self._checked()).read(position, count)
+                    return self._checked().read(position, count)
                 spare = len(self._ahead) - RESERVE_BYTES
                 if spare <= 0 and self._take():
                     continue
@@ -161,8 +152,6 @@ class ArrivingBody(OpenedFile):
                 if spare > 0:
                     part = self._ahead[: min(spare, count)]
                     self._ahead = self._ahead[len(part) :]
-                    if position < RESERVE_BYTES:
-                        self._first += part[:RESERVE_BYTES]
                     return part
                 self._wait(drip_at_s)
             raise LocalError("the caller has gone")
@@ -184,13 +173,6 @@ class ArrivingBody(OpenedFile):
         self._ahead, self._lead = memoryview(b"".join((self._ahead, new))), None
         self._next += len(new)
         return True
-
-    def _without_store(self, position: int) -> OpenedFile | None:
-        """A fetch that had to wait for its turn finds no room after the response has begun."""
-        has_no_room = isinstance(self._fetch.stored.exception(), NoRoom)
-        if has_no_room and self._unstored and self._rest is None and position == len(self._first):
-            self._rest = self._ends.enter_context(closing(self._unstored(self._first)))
-        return self._rest
 
     def _checked(self) -> VerifiedFile:
         if self._stored is None:

@@ -16,6 +16,8 @@ from peer.gateways.pull_through.blob import Blob, WrongBytes, is_of_registry
 from peer.gateways.pull_through.bodies import ArrivingBody, PassedBody, read_upstream, stored_file
 from peer.gateways.pull_through.fetch import FileFetch
 from peer.gateways.pull_through.files import LARGE_BYTES, BlobFiles
+from peer.gateways.pull_through.unstored import OrUnstored
+from peer.store.room import NoRoom
 from peer.tasks import Cancel, Scope, interrupted_by, wait_for
 from tracker_raft.config import MIB
 from tracker_raft.errors import BadRequest, P2PError, Unavailable
@@ -69,10 +71,16 @@ class Opener:
                 is_whole = False
                 # podman does not fall back for a layer, and only a whole one can be checked.
                 may_pass = is_of_registry(blob.repository) and end - start == blob.size
-                rest = partial(self._unstored, blob) if may_pass else None
-                body: OpenedFile = ArrivingBody(
-                    found, blob, start, end, kept, resumes=resumes, hold=files.hold, unstored=rest
-                )
+                try:
+                    body: OpenedFile = ArrivingBody(
+                        found, blob, start, end, kept, resumes=resumes, hold=files.hold
+                    )
+                except NoRoom:
+                    if not may_pass:
+                        raise
+                    return self._unstored(blob, b""), False
+                if may_pass:
+                    body = OrUnstored(body, partial(self._unstored, blob))
             else:
                 is_whole = resumes and files.sent_wrong(blob)
                 body = stored_file(files.store_of(blob), found, kept.close)

@@ -1,0 +1,45 @@
+"""A blob that does not fit into the store goes straight from upstream to its caller."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+
+from peer.gateways.http.responses import OpenedFile
+from peer.gateways.pull_through.bodies import RESERVE_BYTES
+from peer.store.room import NoRoom
+from tracker_raft.support.http.messages import Part
+
+
+class OrUnstored(OpenedFile):
+    """This is the body of a whole blob whose fetch may yet find no room, after it has waited for
+    its turn. Then ``unstored`` gets the bytes that were sent, and returns the body for the rest."""
+
+    def __init__(self, arriving: OpenedFile, unstored: Callable[[bytes], OpenedFile]) -> None:
+        self.size, self._arriving, self._unstored = arriving.size, arriving, unstored
+        self._rest: OpenedFile | None = None
+        self._first, self._lock = b"", threading.Lock()
+
+    def read(self, position: int, count: int) -> Part:
+        with self._lock:
+            if self._rest is None:
+                try:
+                    part = self._arriving.read(position, count)
+                except NoRoom:
+                    if position != len(self._first):
+                        raise
+                    self._rest = self._unstored(self._first)
+                else:
+                    if position < RESERVE_BYTES:
+                        self._first += part[:RESERVE_BYTES]
+                    return part
+            return self._rest.read(position, count)
+
+    def leave(self, complete: bool) -> None:
+        self._arriving.leave(complete)
+
+    def close(self) -> None:
+        self._arriving.close()
+        with self._lock:
+            if self._rest is not None:
+                self._rest.close()
