@@ -172,8 +172,8 @@ def bound_names(client: TrackerClient, prefix: str, level: Level) -> list[Origin
 def origin_row(state: OriginState) -> tuple[str, str, str, str, str]:
     """A row of ``ls`` with notes."""
     if is_repo(state.name):
-        notes = f"stands for {repo_url(state.name)} in placements"
-    elif state.reason:
+        return repo_url(state.name), "-", "-", "-", "only for placements; 'rollout' shows its hosts"
+    if state.reason:
         notes = f"cannot be read: {state.reason}"
     elif not state.draft:
         notes = f"at {state.url}, not read yet"

@@ -6,6 +6,7 @@ from contextlib import ExitStack
 import pytest
 
 from peer.agent.shared_layers import LEFT_OUT, OPEN, sharing_problem
+from peer.cli.origins import origin_row
 from tracker_raft import TrackerClient
 from tracker_raft.admin.shared_layers import close_mirror
 from tracker_raft.cli.history import print_history
@@ -79,6 +80,7 @@ def test_an_image_has_no_history_and_needs_its_scheme(world, capsys):
     client.place(IMAGE)
     print_history(client, placed_name(IMAGE), as_json=False)
     assert capsys.readouterr().err == f"{IMAGE} is placed, but images have no history\n"
+    assert [origin_row(one)[0] for one in client.origins()] == [IMAGE]
     for typed in ("10.0.0.5:5000/pub/app:1", "ghcr.io/org/app:1"):
         assert image_meant(typed) == f"oci://{typed}"
     assert [*map(image_meant, ("models/a:1", "m.bin:1", "m.bin/m@1.0"))] == [None] * 3
