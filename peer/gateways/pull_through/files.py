@@ -14,6 +14,7 @@ from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
 from typing import Final
+from weakref import WeakValueDictionary
 
 from peer.agent.serving import StoreServing
 from peer.content.manifest import content_id
@@ -39,6 +40,9 @@ from tracker_raft.support.output.units import size
 LARGE_BYTES: Final = 64 * MIB
 LARGE_MAX, SMALL_MAX = 4, 16
 """Files that are read at a time. Others wait."""
+LAYERS_MAX: Final = 4
+"""Layers of one repository that are read at a time. A client may ask for all at once, and each
+fetch has threads and connections of its own, to the registry and to every peer."""
 WAITING_MAX: Final = 1024
 OUTAGE_S: Final = 15.0
 """After trackers did not answer, files are read alone for this long."""
@@ -76,6 +80,7 @@ class BlobFiles:
             self._scope, "mirror-fetch", limit=WAITING_MAX, what="fetches of files"
         )
         self._places = Slots(SMALL_MAX), Slots(LARGE_MAX)
+        self._layers = WeakValueDictionary[str, Slots]()
         self._alone_until_s = 0.0
         self._arrivals = Recent(WAITING_MAX, scope.now_s)
         self._failed = Recent(WAITING_MAX, scope.now_s)
@@ -222,16 +227,22 @@ class BlobFiles:
             fetch.turn_to(other)
             together = None
 
+    def _places_for(self, blob: Blob) -> list[Slots]:
+        of_size = self._places[blob.size > LARGE_BYTES]
+        if not is_of_registry(blob.repository):
+            return [of_size]
+        with self._lock:
+            return [self._layers.setdefault(blob.repository, Slots(LAYERS_MAX)), of_size]
+
     def _fetch(self, fetch: FileFetch) -> None:
         blob = fetch.blob
-        places = self._places[blob.size > LARGE_BYTES]
-        if not places.acquire(fetch.cancel):
-            raise Cancelled(f"{fetch.title} is no longer wanted")
-        try:
+        with ExitStack() as ends:
+            for places in self._places_for(blob):
+                if not places.acquire(fetch.cancel):
+                    raise Cancelled(f"{fetch.title} is no longer wanted")
+                ends.callback(places.release)
             began_s = self._scope.now_s()
             stored = self._read(fetch)
-        finally:
-            places.release()
         content = content_id(stored.manifest.encode())
         fetch.sent.settle(stored)
         with self._lock:
