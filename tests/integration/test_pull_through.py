@@ -194,3 +194,28 @@ def test_an_upstream_that_is_busy_with_other_layers_does_not_count_as_silent(fil
         late.upstream.go.set()
         parts[0].stored.result(60)
         assert body.read(0, 4) == b"late"
+
+
+def test_a_layer_waits_longer_while_other_layers_are_wanted_too(files, monkeypatch):
+    for name in ("FIRST_S", "LEAD_S", "ANSWER_S", "LOOK_S"):
+        monkeypatch.setattr(bodies, name, 0.01)
+    monkeypatch.setattr(bodies, "CROWDED_S", 600)
+    late, other = (
+        Blob("oci://host/a", hashlib.sha256(data).digest(), len(data), Server(data))
+        for data in (b"late", b"other")
+    )
+    with ExitStack() as ends:
+        for blob in (late, other):
+            blob.upstream.go.clear()
+            ends.callback(blob.upstream.go.set)
+        fetch = files.obtain(late, ends)
+        assert not files.wants_other_layers(late)
+        files.obtain(other, ends)
+
+        def is_crowded():
+            late.upstream.go.set()  # the usual time is over by now
+            return files.wants_other_layers(late)
+
+        parts = fetch, late, 0, late.size, ends.enter_context(ExitStack())
+        body = ArrivingBody(*parts, resumes=False, hold=files.hold, is_crowded=is_crowded)
+        assert body.read(0, 4) == b"late"

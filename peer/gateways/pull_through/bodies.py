@@ -34,6 +34,9 @@ LEAD_S: Final = 2.0
 """The headers wait this long for that, to report an upstream that is down."""
 ANSWER_S: Final = 4.0
 """And so much longer if it has not even begun to reply, unless it is known to be silent."""
+CROWDED_S: Final = 24.0
+"""They wait this long in all while callers also wait for other layers of the repository. Those may
+fill the registry's link, and containerd allows 30 s."""
 LOOK_S: Final = 0.5
 """Between two looks for the reserve. A piece and the end of the fetch wake at once."""
 
@@ -68,8 +71,8 @@ class ArrivingBody(OpenedFile):
     the file has its hash, and all that was sent is known to be part of it.
 
     ``blob`` is the caller's own. ``resumes``: it has earlier bytes from another response.
-    ``hold`` finds the stored file for that caller. The constructor waits a little, and raises if
-    nothing is going to arrive.
+    ``hold`` finds the stored file for that caller. The constructor waits a little, or longer while
+    ``is_crowded``, and raises if nothing is going to arrive.
     """
 
     def __init__(
@@ -82,6 +85,7 @@ class ArrivingBody(OpenedFile):
         *,
         resumes: bool,
         hold: Callable[[Blob, ExitStack], Scanned | None],
+        is_crowded: Callable[[], bool] = lambda: False,
     ) -> None:
         self.size, self._blob, self._hold = blob.size, blob, hold
         self._fetch, self._ends, self._resumes = fetch, ends, resumes
@@ -111,6 +115,9 @@ class ArrivingBody(OpenedFile):
 
             if is_ignored() and not blob.upstream.is_silent():
                 wait_for([lead, fetch.stored], self._left, ANSWER_S)
+            while is_ignored() and is_crowded() and fetch.scope.now_s() < began_s + CROWDED_S:
+                if wait_for([lead, fetch.stored], self._left, LOOK_S) or self._left.is_set():
+                    break
             if is_ignored() and not self._begins_within(0):
                 self._left.set()
                 raise Unavailable(

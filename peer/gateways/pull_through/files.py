@@ -128,6 +128,13 @@ class BlobFiles:
     def is_fetched(self, blob: Blob) -> bool:
         return self._fetches.get(blob.key) is not None
 
+    def wants_other_layers(self, blob: Blob) -> bool:
+        """Whether callers wait for other blobs of the same repository of a registry."""
+        wanted = (one for fetch in self._fetches.running() for one in fetch.callers.copy().values())
+        return is_of_registry(blob.repository) and any(
+            one.repository == blob.repository and one.key != blob.key for one in wanted
+        )
+
     def is_offered(self, blob: Blob) -> bool:
         """Whether the trackers know peers with pieces of it."""
         if not blob.is_exchanged or self._scope.now_s() < self._alone_until_s:

@@ -73,7 +73,14 @@ class Opener:
                 may_pass = is_of_registry(blob.repository) and end - start == blob.size
                 try:
                     body: OpenedFile = ArrivingBody(
-                        found, blob, start, end, kept, resumes=resumes, hold=files.hold
+                        found,
+                        blob,
+                        start,
+                        end,
+                        kept,
+                        resumes=resumes,
+                        hold=files.hold,
+                        is_crowded=partial(files.wants_other_layers, blob),
                     )
                 except NoRoom:
                     if not may_pass:
