@@ -19,6 +19,7 @@ from peer import FileEntry, Kind, Manifest, Symlink
 from peer.gateways.hub.listing import HubRefusal
 from peer.gateways.s3.calls import S3Error
 from peer.store.checked_file import DamagedFile, PublishedFile
+from peer.transfer.origin.oci.names import BadName
 from peer.transfer.protocol.messages import Answered
 from tracker_raft import Address, ContentId, FileRecord, NewFile, PeerRecord, errors
 from tracker_raft.client.transport.dial import ConnectionLost
@@ -48,6 +49,7 @@ def through_a_pickle(value: Any) -> Any:
 SPECIAL: dict[type[BaseException], BaseException] = {
     errors.Compacted: errors.Compacted("text", oldest=7, retry_after_s=1.5),
     Answered: Answered(errors.Busy("full", retry_after_s=2.0), "sent wrong bytes and "),
+    BadName: BadName("tag", "a b"),
     ConnectionLost: ConnectionLost("it ended", sent=True, stale=True),
     DamagedFile: DamagedFile(PublishedFile(FileEntry("a", 0, False, b""), 1 << 14)),
     HubRefusal: HubRefusal("gated", 403, "GatedRepo"),
@@ -110,6 +112,7 @@ VALUES: dict[str, Any] = {
     "FileEntry": MANIFEST.files[0],
     "FileRecord": FILE,
     "Pushed": peer.Pushed(FILE, (), (), False, "stable", 1),
+    "PublishedArtifact": peer.PublishedArtifact("oci://ghcr.io/org/model:v1", True),
     "RetentionPolicy": tracker_raft.RetentionPolicy(3, 1.0, 2.0),
     "Symlink": MANIFEST.links[0],
     "Manifest": MANIFEST,
