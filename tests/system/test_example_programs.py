@@ -8,6 +8,7 @@ from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
+from agent_world import socket_directory
 
 ROOT = Path(__file__).parents[2]
 EXAMPLES = ROOT / "examples"
@@ -28,9 +29,19 @@ def packages():
             pytest.skip(f"{name} is missing; install the extra 'examples'")
 
 
+@pytest.fixture
+def short_directory():
+    """A DataLoader hangs if the path of its workers' socket is too long."""
+    with socket_directory() as directory:
+        yield directory
+
+
 @pytest.mark.full
 @pytest.mark.seconds(40)
-def test_the_chaos_test_of_the_trainer_and_the_server_passes(packages, own_machine, monkeypatch):
+def test_the_chaos_test_of_the_trainer_and_the_server_passes(
+    packages, short_directory, own_machine, monkeypatch
+):
+    monkeypatch.setenv("TMPDIR", str(short_directory))
     monkeypatch.setenv("TORCHINDUCTOR_CACHE_DIR", str(own_machine / "torch"))
     copy = shutil.copytree(EXAMPLES, own_machine / "examples")
     assert "1 passed" in run("-m", "pytest", "-q", "-p", "no:cacheprovider", cwd=copy)
