@@ -179,7 +179,7 @@ class BoundNames:
         except NotFound:
             raise Forbidden(
                 "it was read at its origin, but this host may not publish it; "
-                "get it once as a user who may"
+                "run 'get --seed' for it as a publisher, until an agent has it"
             ) from None
         return True
 

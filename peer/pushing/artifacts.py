@@ -87,7 +87,7 @@ def publish_artifact(
     Raises:
         BadRequest: An argument is invalid.
         LocalError: The registry refuses, or the artifact is not a set of plain files.
-        Conflict: The name is bound to another origin.
+        Conflict: The name is bound to another origin, or the tag moved during the download.
         NotPushed: The name has a version, and no agent took the next one.
         Unavailable: No tracker answered, or the registry did not.
         OutcomeUnknown: The reply was lost, so the change may have happened.
@@ -121,7 +121,8 @@ def publish_pinned(
         if before := _version_of(client, name):
             files = origin.describe()
             _log.warning("%s has a version, so this machine downloads and pushes the next", name)
-            pushed = _copy_and_push(origin, files, in_bytes_s(bytes_s), push)
+            push_if_current = partial(_push_if_current, origin, push)
+            pushed = _copy_and_push(origin, files, in_bytes_s(bytes_s), push_if_current)
             return PublishedArtifact(origin.pinned_url, pushed.version > before, pushed)
         url = _pinned(origin)
 
@@ -175,6 +176,16 @@ def _pinned(origin: ArtifactOrigin) -> str:
         _log.warning("the artifact is bound unchecked: %s", error)
         return origin.image.url
     return origin.pinned_url
+
+
+def _push_if_current(origin: ArtifactOrigin, push: Callable[[Path], Pushed], path: Path) -> Pushed:
+    """A slow download must not put an older artifact after one that another job has published."""
+    if origin.has_moved():
+        raise Conflict(
+            f"{origin.image.url} moved during the download; nothing was published. Run 'publish' "
+            f"again to take the new artifact"
+        )
+    return push(path)
 
 
 def _copy_and_push(

@@ -194,3 +194,23 @@ def test_a_bad_url_is_refused_without_its_password(url):
     with pytest.raises(BadRequest) as refused:
         check_new_url(url)
     assert "secret" not in str(refused.value)
+
+
+def test_an_artifact_whose_tag_moves_during_the_download_is_not_pushed(world, registry):
+    registry.add_artifact(REPO, "v1", {"a": b"old"})
+    world.client.publish(NAME, content=bytes(32), size=1, manifest_bytes=9, piece_bytes=524288)
+
+    def move_the_tag(handler, request):
+        if "/blobs/" in request.path:
+            registry.add_artifact(REPO, "v1", {"a": b"new"})
+        return False
+
+    registry.answer_first = move_the_tag
+    with pytest.raises(Conflict, match="moved during the download"):
+        publish(world, registry, push=pytest.fail)
+
+
+@pytest.mark.parametrize("scheme", ["oras", "docker"])
+def test_other_schemes_for_a_registry_are_refused_with_the_cure(scheme):
+    with pytest.raises(BadRequest, match="write oci://"):
+        check_new_url(f"{scheme}://ghcr.io/org/model:v1")

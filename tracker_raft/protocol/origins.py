@@ -87,6 +87,8 @@ def check_new_url(value: object) -> str:
         )
     if scheme == "oci+http":
         raise BadRequest("write oci:// here; oci+http:// belongs in the setting 'origins'")
+    if scheme in ("oras", "docker"):
+        raise BadRequest(f"write oci:// for a registry, not {scheme}://")
     if names_a_registry(url):
         image_url(url)
     return url

@@ -36,6 +36,11 @@ class ArtifactOrigin:
             for one in files_of(manifest, image.url)
         ]
 
+    def has_moved(self) -> bool:
+        """Whether the reference names another manifest than :meth:`describe` has found."""
+        now = self._client.head_manifest(self.image.reference)
+        return self.image.at(now.digest).url != self.pinned_url
+
     def read(self, file: OriginFile, start: int, end: int) -> Iterator[bytes]:
         return self._client.blob(file.place, file.size).read(file, start, end)
 
