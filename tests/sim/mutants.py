@@ -58,14 +58,14 @@ MUTANTS: dict[str, Mutant] = {
         seed=23,
     ),
     "compaction before the snapshot is durable (S6)": Mutant(
-        consensus.compacts_too_early, Rule.DAMAGE, seed=5
+        consensus.compacts_too_early, Rule.DAMAGE, seed=1
     ),
     "no checksum (S7)": Mutant(consensus.no_checksum, Rule.COMMITTED_TWICE, damage=True, seed=17),
     "reply table dropped": Mutant(
         serving.replies_forgotten, Rule.RAN_TWICE, also=(Rule.OTHER_STATE,), seed=11
     ),
     "a second change before the first is committed (S14)": Mutant(
-        members.second_change, Rule.TWO_OPEN_CHANGES, members=True, seed=17
+        members.second_change, Rule.TWO_OPEN_CHANGES, members=True, seed=33
     ),
     "members change at the commit only (S14)": Mutant(
         members.old_members_decide,
@@ -78,14 +78,14 @@ MUTANTS: dict[str, Mutant] = {
         members.snapshot_without_members, Rule.OTHER_MEMBERS, members=True, seed=117
     ),
     "a leader counts itself before its disk (S5)": Mutant(
-        consensus.leader_uncounted_disk, Rule.COMMITTED_BY_FEW
+        consensus.leader_uncounted_disk, Rule.COMMITTED_BY_FEW, seed=1
     ),
     "a cut log without a snapshot starts empty (S8)": Mutant(
         consensus.cut_log_without_snapshot,
         Rule.OTHER_STATE,
         damage=True,
         weights={"lose": 8},
-        seed=18,
+        seed=7,
     ),
     "replies trimmed early": Mutant(
         serving.replies_trimmed_early, Rule.RAN_TWICE, also=(Rule.OTHER_STATE,), seed=11
@@ -112,7 +112,7 @@ MUTANTS: dict[str, Mutant] = {
         Rule.REVOKED_WRITES,
         also=(Rule.OTHER_STATE, Rule.OTHER_REPLY),  # it may be refused for another reason
         identity=True,
-        seed=15,
+        seed=8,
     ),
     "join lines are counted only where they are used": Mutant(
         identity.lines_counted_where_asked, Rule.TOKEN_OVERUSED, identity=True, seed=1
