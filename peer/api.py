@@ -1,4 +1,5 @@
-"""The package as functions, each with a :class:`~peer.node.Peer` of its own.
+"""The public functions, such as ``share`` and ``fetch``. Each call creates its own
+:class:`~peer.node.Peer`.
 
 All of them also take the settings of that peer: :class:`PeerSettings`.
 """
@@ -37,8 +38,8 @@ _Function = TypeVar("_Function", bound=Callable[..., Any])
 
 
 class PeerSettings(TypedDict, total=False):
-    """See :class:`~peer.node.Peer`. Missing values come from ``settings``, else from the
-    environment and ``p2p.toml``."""
+    """The keyword arguments that the package's functions pass on to their :class:`~peer.node.Peer`.
+    Missing values come from ``settings``, else from the environment and ``p2p.toml``."""
 
     trackers: Sequence[str | Address] | None
     settings: Settings | None

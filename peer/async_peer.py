@@ -27,7 +27,8 @@ def _with_cancel(call: partial[Any]) -> Any:
 
 
 def _with_stop(call: partial[Any]) -> Any:
-    """Let the task's token end the pauses of a wait, unless the caller brings its own."""
+    """Run ``call`` so that cancelling the asyncio task stops its wait, unless the caller has passed
+    its own ``stop``."""
     return call(stop=call.keywords.get("stop") or (interrupting() or Cancel()).wait)
 
 
@@ -39,7 +40,8 @@ class AsyncFile(Wrapper[BinaryIO]):
 
     @property
     def record(self) -> FileRecord | None:
-        """The version that the file belongs to. None: no name is known for its content id."""
+        """The version that the file belongs to. None means that no name is known for its content
+        id."""
         return getattr(self.blocking, "record", None)
 
     async def read(self, size: int = -1, /) -> bytes:

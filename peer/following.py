@@ -33,24 +33,30 @@ from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.system import real_time as time
 
 LINK_S: Final = 0.1
-"""Between two looks at the link of a name that is placed on this host with a limit."""
+"""The interval at which a follower checks this host's link, for a name whose hosts take turns to
+switch."""
 ORIGIN_RETRY_MAX_S: Final = 300.0
-"""An origin that has failed may be large, and its hash wrong."""
+"""The longest pause before a failed read of an origin is repeated. It is long because the origin
+may be large, and its hash wrong."""
 _NO_CONTENT: Final = ContentId(bytes(32))
 
 _log = logging.getLogger(__name__)
 
 
 class _Link(Cancel):
-    """The link of a followed name. As the ``cancel`` of a :class:`Follow`, it stands for
-    ``cancel``, and also counts as set while the link decides the version."""
+    """Follows this host's link for a name whose hosts take turns to switch.
+
+    It also serves as the cancellation token of a :class:`Follow`. It counts as set when ``cancel``
+    is, and while the link decides the version.
+    """
 
     def __init__(self, peer: Peer, name: str, cancel: Cancel, *, fresh: bool) -> None:
         super().__init__()
         self._peer, self._name, self._cancel, self._fresh = peer, name, cancel, fresh
 
     def version(self) -> FileRecord | None:
-        """None: the trackers decide."""
+        """Return the version that this host's link gives, or None if the trackers decide the
+        version."""
         return None if self._fresh else self._peer.host.linked(self._name)
 
     def is_set(self) -> bool:
@@ -68,7 +74,8 @@ class _Link(Cancel):
         deadline_s: float | None,
         on_wait: Callable[[FileRecord | None], object] | None,
     ) -> Iterator[FileRecord]:
-        """Each version that ``follower`` has not fetched, verified, while the link decides."""
+        """Yield each verified version that ``follower`` has not fetched, for as long as this host's
+        link decides the version."""
         notified: tuple[bytes | None] | None = None
         while not self._cancel.is_set() and (linked := self.version()) is not None:
             record = None
@@ -305,8 +312,8 @@ def _fetch(
 
 
 class _Binding:
-    """The origin of a name that is not published. Only a peer that seeds publishes what it has
-    read, so other followers remember it."""
+    """Tracks a follower's reads of a name that is still at its origin. Only a peer that seeds
+    publishes what it has read, so other followers must remember it."""
 
     def __init__(self, client: TrackerClient, name: str) -> None:
         self._client, self._name = client, name
@@ -315,7 +322,8 @@ class _Binding:
         self._failures, self._retry_at_s = 0, 0.0
 
     def due(self) -> FileRecord | None:
-        """A stand-in for the version to read now; None: there is none."""
+        """Return a placeholder record if the name's origin should be read now, and otherwise
+        None."""
         if (state := self._state()) is None or (state.url, state.draft) == self._read:
             return None
         if (tried := (state.url, state.sha256)) != self._tried:
@@ -329,7 +337,8 @@ class _Binding:
         self._failures += 1
 
     def read(self, stand_in: FileRecord, fetched: Fetched) -> FileRecord:
-        """The record of what was read."""
+        """Record a successful read of the origin. Return the published version, or else
+        ``stand_in`` with the content that was read."""
         state, self._failures = self._state(), 0
         self._read = None if state is None else (state.url, state.draft)
         with suppress(P2PError):
@@ -353,8 +362,8 @@ def _is_of_origin(error: P2PError) -> bool:
 def _verified(
     follower: Follow, peer: Peer, signed_by: str | Sequence[str]
 ) -> Iterator[FileRecord | None]:
-    """The versions that it reports, each verified; None while the name is not published. ``any`` is
-    for the first version only."""
+    """Yield each version that ``follower`` reports after checking its signature, and None while the
+    name is not published. The signer ``any`` applies only to the first version."""
     signers = signers_of(signed_by)
     for record in follower.with_absences():
         if record is None:

@@ -32,12 +32,14 @@ Trackers: TypeAlias = TrackerClient
 
 
 def adapted(client: object) -> Trackers:
-    """``client`` with the whole interface."""
+    """Return ``client`` if it is a :class:`TrackerClient`, and otherwise wrap it in that
+    interface."""
     return client if isinstance(client, TrackerClient) else ForeignClient(client)
 
 
 def native(trackers: Trackers) -> TrackerClient:
-    """``trackers``, for a caller outside the peer. Raises :class:`BadRequest` if it is adapted."""
+    """Return ``trackers`` as a real :class:`TrackerClient`, for a caller outside the peer. Raises
+    :class:`BadRequest` if it wraps a client of another type."""
     if isinstance(trackers, ForeignClient):
         raise BadRequest(f"the trackers are {trackers.kind}, expected TrackerClient")
     return trackers
@@ -96,12 +98,14 @@ class ForeignClient(TrackerClient):
         return call(*arguments, **options)
 
     def files(self, *_: object, **__: object) -> Iterator[FileRecord]:
-        """None: a peer has never required a listing of its client, so the signature is open."""
+        """List no files, whatever the arguments. A peer has never required a listing from a
+        caller's own client."""
         return iter(())
 
     @property
     def configured(self) -> tuple[Address, ...]:
-        """Empty: unknown, which counts as this machine."""
+        """The tracker addresses that the wrapped client was configured with. An empty result means
+        that they are unknown, and they then count as being on this machine."""
         return tuple(getattr(self._client, "configured", None) or ())
 
     @property

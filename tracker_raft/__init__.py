@@ -1,4 +1,4 @@
-"""A replicated tracker: which files there are, and which peers serve them, agreed on by Raft.
+"""A tracker that records which files exist and which peers serve them, replicated with Raft.
 
 To learn how it works, read these five files first:
 

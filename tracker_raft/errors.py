@@ -14,6 +14,7 @@
     │   ├── Conflict                conflict           the name is bound to other content
     │   │   └── Outdated            outdated           signed for another version than the next
     │   ├── LimitReached            limit_reached      a table of the tracker is full
+    │   ├── TooFewHosts             too_few_hosts      too few agents may keep a pushed version
     │   ├── Compacted               compacted          the requested changes are no longer kept
     │   ├── SessionExpired          session_expired    the request session is unknown
     │   └── NotTrusted              not_trusted        not signed as expected (raised by the client)
@@ -40,16 +41,18 @@ from typing import Any, ClassVar
 
 
 class P2PError(Exception):
-    """``str(error)`` names what was found, what was expected, and whether the operation happened.
+    """The base of all errors that this project raises.
 
-    ``retry_after_s``: seconds after which a retry may work; None: unknown.
+    ``str(error)`` names what was found, what was expected, and whether the operation happened.
+    ``retry_after_s`` is the seconds after which a retry may work, or None if that is unknown.
     """
 
     code: ClassVar[str] = "error"
     is_traced: ClassVar[bool] = False
-    """Its text ends with the id of the request, because the logs of the trackers may explain it."""
+    """Whether the error's text ends with the id of the request, because the logs of the trackers
+    may explain the error."""
     request: str = ""
-    """The id of the request, as the trackers log it; empty: there was none."""
+    """The id of the request, as the trackers log it. It is empty if there was no request."""
 
     def __init__(self, message: str, *, retry_after_s: float | None = None) -> None:
         super().__init__(message)
@@ -137,9 +140,9 @@ class TooFewHosts(Refused):
 
 
 class Compacted(Refused):
-    """A watch from a position whose changes are no longer all kept.
+    """A watch asked for a position whose changes are no longer all kept.
 
-    ``oldest``: the oldest index from which all changes are kept; 0 when unknown.
+    ``oldest`` is the oldest index from which all changes are kept, or 0 if that is unknown.
     """
 
     code = "compacted"
@@ -162,7 +165,7 @@ class SessionExpired(Refused):
 
 
 class NotTrusted(Refused):
-    """What the trackers answered is not signed by a publisher that this user believes."""
+    """The trackers' answer is not signed by a publisher that this user trusts."""
 
     code = "not_trusted"
 
@@ -252,7 +255,7 @@ BY_CODE: dict[str, type[P2PError]] = {cls.code: cls for cls in _CLASSES}
 
 
 def from_wire(reply: dict[str, Any]) -> P2PError:
-    """The exception of an error reply.
+    """Return the exception that an error reply stands for.
 
     An unknown code becomes :class:`OutcomeUnknown`: it may be of either branch, and treating it as
     "did not happen" could run an operation twice.

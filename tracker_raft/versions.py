@@ -20,7 +20,7 @@ from __future__ import annotations
 from typing import Final
 
 SOFTWARE: Final = "0.6.0"
-"""This release."""
+"""The version number of this release."""
 OLDEST: Final = 1
 NEWEST: Final = 7
 """This software reads logs and snapshots of cluster versions OLDEST to NEWEST."""
@@ -33,55 +33,62 @@ SOFTWARE_SINCE: Final = {
     6: "0.5.0",
     7: "0.6.0",
 }
-"""The first release that supports each version."""
+"""The first release that supports each cluster version."""
 
 RAISE_VERSION: Final = "raise_version"
 """Internal log operation ``{"op": "raise_version", "version": n}``: raises the cluster version to
 n. Software that does not support n stops there."""
 
 SESSIONS_GUARDED: Final = 3
-"""From this version on request sessions may have a secret. Recorded replies have a log position,
-are returned only to the same operation, and share a size limit."""
+"""The first cluster version in which request sessions may have a secret. Recorded replies then have
+a log position, are returned only to the same operation, and share a size limit."""
 SWARMS_BOUNDED: Final = 3
-"""From this version on an entry ends a limited number of leases and memberships, and all swarms
-together have a limit."""
+"""The first cluster version in which one log entry ends a limited number of leases and swarm
+memberships, and all swarms together have a size limit."""
 
 SIGNED_SINCE: Final = 3
-"""From this version on publications may be signed. Before, signatures are not logged."""
+"""The first cluster version in which publications may be signed. Earlier ones do not log
+signatures."""
 
 KEYS_RENEWABLE_SINCE: Final = 4
-"""From this version on a key can renew its certificate for 30 days after its end, not just one."""
+"""The first cluster version in which a key can renew its certificate for 30 days after it expires,
+instead of one day."""
 
 COPIES_SINCE: Final = 4
-"""From this version on the agents of a placement with a number of copies are part of the state."""
+"""The first cluster version whose state records the agents chosen for a placement with a number of
+copies."""
 
 WIDE_LABELS_SINCE: Final = 4
-"""From this version on values of labels may have spaces and characters beyond ASCII."""
+"""The first cluster version in which label values may have spaces and characters beyond ASCII."""
 
 CONVERGES_SINCE: Final = 5
-"""From this version on only served copies count, and :mod:`~machine.placement.copies.choice`
-chooses their agents."""
+"""The first cluster version in which a copy counts only while it is served, and
+:mod:`~machine.placement.copies.choice` chooses the agents that keep copies."""
 
 WIDE_TAGS_SINCE: Final = 5
-"""From this version on a tag may begin with a digit, and have capitals."""
+"""The first cluster version in which a tag may begin with a digit, and have capitals."""
 
 PLACED_AHEAD_SINCE: Final = 5
-"""From this version on a name can be placed before it is published."""
+"""The first cluster version in which a name can be placed before it is published."""
 
 TURNS_SINCE: Final = 5
-"""From this version on hosts can take turns to switch to a new version."""
+"""The first cluster version in which hosts can take turns to switch to a new version of a name."""
 
 ROLLOUTS_SINCE: Final = 6
-"""From this version on the trackers record what each host runs, and the last good version."""
+"""The first cluster version in which the trackers record what each host runs, and the last good
+version."""
 
 META_SINCE: Final = 7
-"""From this version on each new version records its time, its publisher and its metadata."""
+"""The first cluster version in which each new version of a name records its time, its publisher and
+its metadata."""
 
 RELEASES_SINCE: Final = 7
-"""From this version on the trackers record releases, and only servers prove a version."""
+"""The first cluster version in which the trackers record releases, and only hosts that run a server
+prove a version good."""
 
 IMAGES_SINCE: Final = 7
-"""From this version on images can be placed, and a join line can be a reader of a namespace."""
+"""The first cluster version in which images can be placed, and a join line can be a reader of a
+namespace."""
 
 MEMBERS: Final = "members"
 """An entry with the cluster's configuration (:mod:`tracker_raft.raft.membership.configuration`),

@@ -55,6 +55,7 @@ A host reports:
 * :mod:`copy_reports` reports the stored copies, and the references that are ready.
 * :mod:`reports` fits both kinds of report into their size limits. It is pure.
 * :mod:`stalls` reports the duties that wait for a hanging disk.
+* :mod:`labels_file` follows a file of labels that may change.
 * :mod:`signers` sets the label that says which signers this host accepts.
 * :mod:`shared_layers` warns while other readers can fetch the layers of ``--oci-share``.
 

@@ -1,8 +1,8 @@
-"""Waits for what the trackers assign to this host, and verifies it.
+"""Waits for the trackers to assign versions to this host, and verifies their signatures.
 
-Trackers decide what is placed here, but not what its name stands for: that is signed. Without
-trackers the last answer stays in force. The signer of a staged version is remembered only once that
-version is committed.
+The trackers decide which names are placed here, but only the publisher's signature decides which
+content a name stands for. While the trackers are unreachable, their last answer stays in force. The
+host remembers the signer of a staged version only once that version is committed.
 """
 
 from __future__ import annotations
@@ -26,29 +26,34 @@ from tracker_raft.protocol.placed_repos import is_repo
 
 POLL_S: Final = 30.0
 REFUSED_POLL_S: Final = 3.0
-"""While a signer is refused: this host may come to trust it."""
+"""The longest wait for new assignments while this host refuses a signer. It is short because the
+host may come to trust that signer."""
 VERIFIED_S: Final = 30.0
-"""An accepted record is verified again after this time: its signer may be trusted no more."""
+"""The time after which an accepted record is verified again, because its signer may no longer be
+trusted."""
 STAGED_POLL_S: Final = 1.0
-"""While a version that was assigned here is staged."""
+"""The interval at which the agent checks whether an assigned, staged version has been committed."""
 GAP_S: Final = 0.5
-"""At least between two questions, unless the first one had a new answer."""
+"""The shortest time between two requests for assignments, unless the first one had a new answer."""
 
 _log = logging.getLogger(__name__)
 
 
 class Assigned(NamedTuple):
-    """An answer of the trackers."""
+    """The assignments of this host from one answer of the trackers, after their signatures were
+    checked."""
 
     duties: Sequence[Duty]
-    """The placed ones first."""
+    """The versions that are assigned to this host, the placed ones first."""
     placed: frozenset[str]
     """The references that get a path, also those without a duty."""
     bound: Sequence[str]
-    """Those of them that are still at their origins."""
+    """The placed references that have no version yet, because their files are still at an
+    origin."""
     repos: Sequence[str]
     turns: Mapping[str, Turn]
-    """The hints for the references that are paced, or have a row of this host."""
+    """The trackers' hints on when to ask for a turn to switch. A reference has one if its placement
+    is paced, or if its rollout records a state for this host."""
     fetch_only: frozenset[str] = frozenset()
     """The references that are only preheated here, and run no command."""
     has_releases: bool = False
@@ -56,13 +61,15 @@ class Assigned(NamedTuple):
     distrusted: frozenset[bytes] = frozenset()
     """The marks of the superseded duties whose signers this host no longer accepts."""
     lagging: frozenset[str] = frozenset()
-    """The host lags with these references. :mod:`peer.agent.courses` sets this, and the next."""
+    """The references whose releases come faster than this host can follow.
+    :mod:`peer.agent.courses` sets this field and :attr:`behind`."""
     behind: frozenset[str] = frozenset()
-    """The duties of these references are superseded."""
+    """The references for which this host still finishes a superseded version."""
 
     @property
     def limited(self) -> frozenset[str]:
-        """The references with a path whose hosts take turns."""
+        """The placed references that have a path here, and whose hosts must take turns to
+        switch."""
         return frozenset(one for one in self.placed if one in self.turns and self.turns[one].paced)
 
 
@@ -70,13 +77,18 @@ class _Verdict(NamedTuple):
     duty: Duty
     at_s: float
     unanswered_s: float | None = None
-    """Since when the trackers were needed for it, and did not answer."""
+    """The time since which the signature could not be checked because the trackers did not
+    answer."""
 
 
 class AssignmentWatch:
-    """A loop of ``scope``. ``on_revision`` gets the revision of the copies with each answer.
-    ``runs_none`` says whether this host runs no version of a reference. ``superseded`` returns the
-    duties that the host still finishes, whose signatures are checked again with each answer."""
+    """A loop in ``scope`` that waits for assignments, verifies them, and passes them to
+    ``on_assigned``.
+
+    ``on_revision`` receives the revision of this host's copies with each answer. ``runs_none`` says
+    whether this host runs no version of a reference. ``superseded`` returns the duties that the
+    host still finishes, whose signatures are checked again with each answer.
+    """
 
     def __init__(
         self,
@@ -103,7 +115,7 @@ class AssignmentWatch:
 
     def _step(self, now_s: float) -> float | None:
         if not self._heartbeat.is_heard:
-            return None  # it wakes this loop
+            return None  # the heartbeat wakes this loop once the agent is registered
         is_open = any(one.duty.refusal for one in self._verdicts.values())
         try:
             wait_s = REFUSED_POLL_S if is_open else POLL_S
@@ -118,7 +130,7 @@ class AssignmentWatch:
             return RETRY_S
         before, self._seen = self._seen, None
         if not self._heartbeat.is_own(found.run):
-            return None  # as above, or never again
+            return None  # the heartbeat registers again, or a clone has taken this peer id
         answered_s = self._now_s()
         self._on_revision(found.copies_revision)
         self._on_assigned(self._verified(found, answered_s))
@@ -172,7 +184,8 @@ class AssignmentWatch:
         )
 
     def _distrusts(self, duty: Duty) -> bool:
-        """Check a duty that was accepted while its reference named it."""
+        """Return whether this host now refuses the signature of a superseded version that it once
+        accepted."""
         try:
             self._transfers.verify(duty.record, duty.reference, earlier=True)
         except Unavailable:
@@ -184,7 +197,11 @@ class AssignmentWatch:
         return False
 
     def _placed_verdict(self, one: Assignment, now_s: float) -> _Verdict:
-        """The trackers can lead only a host without a version to one that a tag named earlier."""
+        """Choose the version of a placed reference, and verify its signature.
+
+        The host accepts the trackers' fallback, which the tag named earlier, only if it runs no
+        version yet.
+        """
         is_earlier = one.fallback is not None and self._runs_none(one.name)
         record = one.fallback if is_earlier else one.record
         assert record is not None
@@ -205,12 +222,12 @@ class AssignmentWatch:
         except Unavailable as error:
             _log.info("%s cannot be verified yet: %s", name, error)
             since_s = now_s if before is None else before.unanswered_s
-            if is_outage(error):  # late trackers refuse nothing, however long they take
+            if is_outage(error):  # an outage never counts as a refusal, however long it lasts
                 since_s = now_s
             return accepted or _Verdict(duty._replace(refusal=str(error)), now_s, since_s)
         except Exception as error:  # noqa: BLE001  # the other names go on
             why = error if isinstance(error, P2PError) else BOUNDARY.met("verifying a name", error)
-            if before is None or not before.duty.refusal:  # this is asked repeatedly
+            if before is None or not before.duty.refusal:  # warn once, not at each check
                 _log.warning("%s is placed here, but cannot be fetched: %s", name, why)
             duty = duty._replace(refusal=str(why))
         else:

@@ -1,4 +1,4 @@
-"""Reads into the store what is still at its origin (:mod:`peer.transfer.origin`).
+"""Reads the files of bound names from their origins into the store (:mod:`peer.transfer.origin`).
 
 A name is read while it is placed on this host, or a program waits for it. One job for each name
 reads it together with the other agents. Then the name is published, and fetched like any other.
@@ -29,29 +29,33 @@ from tracker_raft.protocol.commands import AgentReport
 from tracker_raft.support.output.units import size
 
 AT_ONCE_MAX: Final = 4
-"""Placed names that are read at a time."""
+"""The most placed names that an agent reads from origins at once."""
 READS_MAX: Final = 64
-"""Together with those that programs ask for."""
+"""The most reads from origins that run at once, for placements and programs together."""
 REMEMBERED_MAX: Final = 10_000
 PUBLISHED_S: Final = 10.0
 """A placed name that was read has a version within this time, if any of its readers may publish."""
 PROGRESS_S: Final = 1.0
-"""Between two looks at how far a placed name is."""
+"""The interval at which the progress of reading a placed name is reported."""
 
 _log = logging.getLogger(__name__)
 
 
 class BoundRead(Job[Read | None]):
-    """One attempt to read a name. It is done once the content is in the store; with None if the
-    name has no origin, or is published. Any thread."""
+    """One attempt to read a name from its origin.
+
+    The job is done once the content is in the store. Its result is None if the name has no origin
+    or is already published. Any thread may use it.
+    """
 
     def __init__(self, name: str, read: Callable[[BoundRead], Read | None]) -> None:
         super().__init__()
         self.name, self._read = name, read
         self.download: Download | None = None
-        """That of the draft. It is replaced if the files change at the origin."""
+        """The running download from the origin. It is replaced if the files change there."""
         self.replaced: Future[None] = Future()
-        """Done when :attr:`download` is another one. Read it before that."""
+        """A future that completes when :attr:`download` is replaced. Read this attribute before
+        :attr:`download`, so that no replacement is missed."""
 
     def run(self) -> Read | None:
         return self._read(self)
@@ -69,8 +73,8 @@ class BoundRead(Job[Read | None]):
 
 
 class BoundNames:
-    """The names that this agent reads at their origins: its :class:`~peer.agent.interfaces.Origins`
-    for them. Until :meth:`close`, or the end of ``scope``. Any thread."""
+    """Reads bound names from their origins for this agent, until :meth:`close` or the end of
+    ``scope``. It implements :class:`~peer.agent.interfaces.Origins`. Any thread may call it."""
 
     def __init__(
         self,
@@ -81,7 +85,7 @@ class BoundNames:
         *,
         wakeups: Wakeups | None = None,
     ) -> None:
-        """``on_event`` gets lines for people."""
+        """Prepare to read into ``store``. ``on_event`` receives log lines for people."""
         self._wakeups = wakeups or Wakeups()
         self._store, self._peer, self._on_event = store, peer, on_event
         self._scope = scope = scope.child()
@@ -90,10 +94,10 @@ class BoundNames:
         )
         self._lock = threading.Lock()
         self._drafts: dict[bytes, Future[None]] = {}
-        """Those being read, each until its future is done. Names at the same URL have the same
-        one, and thus the same place."""
+        """The drafts that are being read, each with a future that completes when its read ends.
+        Names with the same URL share one draft, and thus one place on disk."""
         self._contents: dict[tuple[str, bytes], bytes] = {}
-        """What was read, by name and draft."""
+        """The content id that each finished read produced, by name and draft id."""
         self.kept = 0
         """How many reads have brought their content into the store."""
         self._waiting: dict[str, Read | None] = {}
@@ -108,7 +112,7 @@ class BoundNames:
         )
 
     def assign(self, names: Collection[str]) -> None:
-        """Read these names, and no others any more."""
+        """Set the placed names to read from their origins, and stop reading all others."""
         with self._lock:
             self._waiting = {name: self._waiting.get(name) for name in names}
         self._placed.assign(names)
@@ -117,37 +121,42 @@ class BoundNames:
         return self._placed.reports()
 
     def complete(self) -> list[str]:
-        """None: such a name is ready only with its version."""
+        """Return an empty list, because a bound name is ready only once it has a version."""
         return []
 
     def contents(self) -> set[bytes]:
-        """Those of placed names that were read, and have no version yet."""
+        """Return the content ids of the placed names that were read but have no version yet."""
         with self._lock:
             return {bytes(one.fetched.content) for one in self._waiting.values() if one}
 
     def close(self) -> None:
-        """What has arrived is kept. Idempotent."""
+        """Stop all reads, and keep what has arrived. A second call does nothing."""
         self._scope.close()
 
     def content_of(self, name: str, draft: bytes) -> bytes | None:
-        """The stored content that was read as this draft. An agent that may not publish ``name``
-        finds it only here."""
+        """Return the id of the stored content that reading this draft of ``name`` produced, or
+        None. An agent that may not publish ``name`` has no other way to find it."""
         content = self._contents.get((name, draft))
         return content if content is not None and self._store.find(content) else None
 
     def join(self, name: str) -> BoundRead:
-        """The read of ``name``, which begins if there is none. Each call needs one of
-        :meth:`leave`. Raises what :meth:`Jobs.join` raises."""
+        """Join the running read of ``name``, or start one. Match each call with one of
+        :meth:`leave`. Raises the errors of :meth:`Jobs.join`."""
         return self._reads.join(name, partial(BoundRead, name, self._attempt))
 
     def join_since(self, name: str, kept: int) -> BoundRead | None:
-        """:meth:`join`, for a caller that did not find ``name`` when :attr:`kept` had this value.
-        None: it must look again, or it might read the origin a second time."""
+        """Join the read of ``name``, unless any read has finished since :attr:`kept` had the value
+        ``kept``.
+
+        None means that the caller must look for ``name`` again, or it might read the origin a
+        second time.
+        """
         with self._lock:
             return self.join(name) if kept == self.kept else None
 
     def leave(self, read: BoundRead, *, linger_s: float = 0.0) -> None:
-        """A caller needs it no more. What has arrived is kept for the next one."""
+        """Record that one caller no longer needs ``read``. The data that has arrived is kept for
+        the next caller."""
         self._reads.leave(read, linger_s=linger_s)
 
     # -- a placed name ----------------------------------------------------------------------------
@@ -168,7 +177,8 @@ class BoundNames:
                 self._waiting[name] = result
 
     def _publish_again(self, name: str, read: Read) -> bool:
-        """False: it must be read again. Raises :class:`Forbidden` if it stays without a version."""
+        """Try again to publish a name that was read from its origin. Return False if it must be
+        read again. Raises :class:`Forbidden` if it stays without a version."""
         trackers, content = self._peer.trackers, bytes(read.fetched.content)
         stored = self._store.find(content)
         if stored is None or self.content_of(name, trackers.origin(name).origin.draft) != content:
@@ -240,7 +250,8 @@ class BoundNames:
         taken.set_result(None)
 
     def _keep(self, name: str, read: Read, draft: bytes) -> None:
-        """Move what was read to its content, serve it from there, and publish it."""
+        """Move the files that were read from an origin into the store, serve them, and publish
+        ``name``."""
         stored = adopt_draft(self._store, draft, read.fetched.path, read.manifest, name)
         self._peer.publish_read(name, read, stored)
         with self._lock:

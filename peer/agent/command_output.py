@@ -11,17 +11,18 @@ from tracker_raft.protocol.agents import MESSAGE_BYTES_MAX
 from tracker_raft.support.output.escape import shown
 
 FIRST_LINES: Final = 200
-"""Logged as they come."""
+"""The number of lines at the start of a command's output that are logged as they come."""
 LAST_LINES: Final = 20
-"""Logged at the end."""
+"""The number of lines at the end of a command's output that are logged when it ends."""
 LINE_BYTES_MAX: Final = 1000
 
 _HAS_TEXT: Final = re.compile(rb"(?:\s|\x1b\[[0-9;?]*[A-Za-z])*+.", re.DOTALL).match
-"""More than white space and the codes for colours and the cursor."""
+"""Matches a line that has more than white space and the terminal codes for colours and the
+cursor."""
 
 
 class CommandOutput:
-    """The output of one run. Its methods return escaped text."""
+    """Collects the output of one run of a command for the log. Its methods return escaped text."""
 
     def __init__(self) -> None:
         self._unfinished = b""
@@ -29,7 +30,7 @@ class CommandOutput:
         self._last = deque[bytes](maxlen=LAST_LINES)
 
     def add(self, data: bytes) -> list[str]:
-        """The lines to log now."""
+        """Take more of the command's output, and return the lines to log now."""
         *whole, rest = (self._unfinished + data).split(b"\n")
         drawn, again, drawing = rest.rpartition(b"\r")
         self._unfinished = _visible(drawn) + again + drawing[:LINE_BYTES_MAX]
@@ -48,7 +49,8 @@ class CommandOutput:
         return lines + [*map(_text, self._last)][max(len(self._last) - unlogged, 0) :]
 
     def failure(self, cause: str) -> str:
-        """``cause`` and the last line, as a report can carry them. Call it after :meth:`end`."""
+        """Return a message of ``cause`` and the last line of output, cut to fit into a report. Call
+        it after :meth:`end`."""
         message = f"{cause}: {_text(self._last[-1])}" if self._last else cause
         if len(message.encode()) <= MESSAGE_BYTES_MAX:
             return message

@@ -22,20 +22,24 @@ from contextlib import suppress
 
 SHELL = "/bin/sh"
 COMMAND_ENV = "P2P_ON_SWITCH"
-"""Not an argument: a command that ends its server by a pattern would match the watcher."""
+"""The environment variable that passes the command to the watcher. If it were an argument, a
+command that kills its server by a pattern would match the watcher too."""
 LATE, STOPPED = "late", "stopped"
 KILLED_S = 5.0
-"""For processes to go after SIGKILL. One that waits for a device may take longer."""
+"""How long the watcher waits for processes to end after SIGKILL. A process that waits for a device
+may take longer."""
 LOOK_S = 0.02
 SHUTDOWN_S = 0.25
-"""A shutdown sends SIGTERM to all processes, in any order. The watcher's comes within this time."""
+"""How long the watcher waits for its own SIGTERM after the command has died of one. A shutdown
+sends SIGTERM to all processes, in any order."""
 
 _PR_SET_CHILD_SUBREAPER = 36
 _STOPS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 
 
 def process_files(name: str) -> dict[int, bytes]:
-    """``/proc/PID/name`` of each process that this user may look at."""
+    """Return the bytes of ``/proc/PID/name`` for each process that this user may look at, by
+    process id."""
     found = {}
     with suppress(OSError):
         for pid in filter(str.isdigit, os.listdir("/proc")):  # noqa: PTH208  # slow to import
@@ -58,7 +62,7 @@ def living_processes() -> dict[int, tuple[int, int]]:
 
 
 def _descendants() -> dict[int, int]:
-    """Each with its group."""
+    """Return the process group of each descendant of this process, by process id."""
     living, found, parents = living_processes(), dict[int, int](), {os.getpid()}
     while parents:
         children = {pid: group for pid, (parent, group) in living.items() if parent in parents}
@@ -96,7 +100,8 @@ class _Run:
         self.is_stopped = True
 
     def _pause(self, most_s: float) -> None:
-        """Until a signal comes, or the agent goes."""
+        """Sleep for up to ``most_s``, until a signal arrives or the agent stops the command or
+        exits."""
         for ready, _ in self._events.poll(1000 * min(max(most_s, 0), 3600)):
             if ready == self._signals:
                 os.read(ready, 4096)
@@ -105,7 +110,7 @@ class _Run:
                 self._events.unregister(ready)
 
     def _has_children(self) -> bool:
-        """Also collects those that have ended."""
+        """Reap the child processes that have ended, and return whether any remain."""
         try:
             while (ended := os.waitpid(-1, os.WNOHANG))[0]:
                 if ended[0] == self._pid:
@@ -115,7 +120,8 @@ class _Run:
         return True
 
     def wait(self, limit_s: float) -> str:
-        """The line for the agent."""
+        """Wait up to ``limit_s`` for the command. Return its exit code as text, :data:`LATE` or
+        :data:`STOPPED`."""
         until_s = time.monotonic() + limit_s
         while self._has_children() and self.code is None and not self.is_stopped:
             if time.monotonic() >= until_s:
@@ -128,13 +134,15 @@ class _Run:
         return STOPPED if self.is_stopped and self.code != 0 else str(self.code)
 
     def _signal(self, *numbers: int) -> None:
-        """Each process gets them once: many servers take a second SIGTERM as an order to abort."""
+        """Send these signals to the command and its descendants. Each process gets them only once,
+        because many servers take a second SIGTERM as an order to abort."""
         others = [pid for pid, group in _descendants().items() if group != self._pid]
         for pid in (-self._pid, *others):
             send(pid, *numbers)
 
     def end(self, grace_s: float) -> set[int]:
-        """Returns the processes that even SIGKILL has not ended."""
+        """End the command and its descendants with SIGTERM, and after ``grace_s`` with SIGKILL.
+        Return the processes that survive."""
         self._signal(signal.SIGTERM, signal.SIGCONT)
         until_s = time.monotonic() + grace_s
         while self._has_children() and time.monotonic() < until_s:

@@ -49,7 +49,8 @@ class _Offer(NamedTuple):
 
 
 class CopyReports:
-    """Runs as a loop of ``scope``. Any thread may call its methods."""
+    """A loop in ``scope`` that reports this host's copies and ready names to the trackers. Any
+    thread may call its methods."""
 
     def __init__(
         self,
@@ -67,14 +68,16 @@ class CopyReports:
         self._counted: frozenset[bytes] = frozenset()
         """The trackers count these copies, as far as this agent knows."""
         self._seen = self._handled = 0
-        """The last assignments had this revision. It is 0 while this agent is not registered."""
+        """The revision of this host's copies that came with the last assignments. It is 0 while
+        this agent is not registered."""
         self._revision: int | None = None
         """The counted copies have this revision. If it is None, the loop must ask the trackers."""
         self._said: tuple[int, bytes] | None = None
-        """The last report had this room and these marks."""
+        """The store's free bytes and the marks of the ready names, as last reported to the
+        trackers."""
         self._refused: frozenset[bytes] = frozenset()
         self._unlisted_s: dict[bytes, float] = {}
-        """This says since when each content has been missing from its swarm."""
+        """The time since which each content's swarm has not listed this host."""
         self._long_unlisted: frozenset[bytes] = frozenset()
         self._measure_at_s = 0.0
         wakeups.copies.attach(scope.every("agent-copies", self._step, first_s=None), GAP_S)

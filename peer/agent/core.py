@@ -70,7 +70,7 @@ class AgentCore:
         self._paths, self._peer, self._on_event = paths, peer_id, on_event
         self._scope = scope.child()
         self.wakeups = Wakeups()
-        """The parts use this to wake the agent's loops."""
+        """The signals with which the agent's parts wake its loops."""
         self.serving = StoreServing(self._scope, store, transfers, self.wakeups)
         self.fetches = Fetches(self._scope, store, trackers, transfers, self.serving, on_event)
         self.heartbeat = Heartbeat(
@@ -121,7 +121,8 @@ class AgentCore:
         heartbeat.start(on_heard=watch.loop.wake)
 
     def _removed(self, content: bytes) -> None:
-        """The store calls this while it is locked, so nothing here may use the store."""
+        """Wake the serving loop and the reconciler after the store has removed ``content``. The
+        store calls this while it is locked, so nothing here may use the store."""
         self.serving.look([content])
         self.wakeups.reconciler.set()
 

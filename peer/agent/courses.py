@@ -25,14 +25,14 @@ class Contents(NamedTuple):
     stored: Container[bytes]
     durable: Container[bytes]
     failing: Container[bytes]
-    """A task for each of these has failed, or its fetch has no source."""
+    """The contents whose task has failed, or whose fetch has no source."""
 
 
 class _Taken(NamedTuple):
     duty: Duty
     course: Course
     unfetched: bytes = b""
-    """The host has failed to fetch this newer content ahead."""
+    """The id of a newer content that the host has failed to fetch in advance."""
 
 
 class Courses:
@@ -41,7 +41,8 @@ class Courses:
 
     def __init__(self, switches: Switches, on_event: Callable[[str], object]) -> None:
         self.superseded: Sequence[Duty] = ()
-        """The host finishes these duties although they are no longer assigned. Any thread reads."""
+        """The duties that the host finishes although they are no longer assigned. Any thread may
+        read them."""
         self._switches, self._on_event = switches, on_event
         self._taken: dict[str, _Taken] = {}
 

@@ -1,4 +1,5 @@
-"""Takes into a store what was read at an origin, under the id of its draft."""
+"""Moves files that were read from an origin into a store. Until their content id is known, they lie
+under a provisional id, that of their *draft*."""
 
 from __future__ import annotations
 
@@ -33,7 +34,8 @@ def adopt_draft(
 
 
 def drop_draft(store: ContentStore, draft: bytes) -> None:
-    """End its reservation, and remove what has arrived unless that is in use."""
+    """Release the room that is reserved for ``draft``, and remove its data unless that is in
+    use."""
     store.give_up(draft)
     with suppress(P2PError):
         store.remove(draft)

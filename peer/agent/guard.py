@@ -16,18 +16,20 @@ from tracker_raft.errors import LocalError, NotFound, UnknownOperation, Unsuppor
 from tracker_raft.protocol.commands import AgentState, FileRecord
 
 FORMER_S: Final = 2 * LEASE_S
-"""So long may the trackers count the same disk under its former id too."""
+"""How long the trackers may still count a store's copies under its former peer id too."""
 
 
 def note_holder(store: Path, peer: str, disk: Disk = DISK) -> None:
-    """Raises :class:`LocalError`."""
+    """Record in the store that ``peer`` is its agent's id, and keep the previous id beside it.
+    Raises :class:`LocalError`."""
     known = holders_of(store, disk)
     if known[:1] != [peer]:
         _write(store, [peer, *known[:1]], disk)
 
 
 def forget_former(store: Path, disk: Disk = DISK) -> None:
-    """The agent has run for :data:`FORMER_S`. Raises :class:`LocalError`."""
+    """Remove the former peer id from the store's record. Call it once the agent has run for
+    :data:`FORMER_S`. Raises :class:`LocalError`."""
     if len(known := holders_of(store, disk)) > 1:
         _write(store, known[:1], disk)
 
@@ -38,7 +40,8 @@ def _write(store: Path, peers: list[str], disk: Disk) -> None:
 
 
 class TrackerGuard:
-    """A :class:`~peer.store.eviction.CopyGuard` for the store in ``directory``."""
+    """Asks the trackers before the store in ``directory`` evicts a copy. It implements
+    :class:`~peer.store.eviction.CopyGuard`."""
 
     def __init__(self, directory: Path, trackers: Trackers, disk: Disk = DISK) -> None:
         self._directory, self._trackers, self._disk = directory, trackers, disk
@@ -61,7 +64,7 @@ class TrackerGuard:
             return [content for content in contents if self._seems_needed(content)]
 
     def _counted_twice(self) -> frozenset[bytes]:
-        """The copies of the former id, while that may be this very store."""
+        """Return the contents that the trackers still count under this store's former peer id."""
         if not (former := holders_of(self._directory, self._disk)[1:]):
             return frozenset()
         try:
@@ -70,8 +73,11 @@ class TrackerGuard:
             return frozenset()
 
     def _seems_needed(self, content: bytes) -> bool:
-        """Before cluster version 4 no log entry decides. Of the agents that have a tagged or placed
-        version, the one with the lowest id keeps it, so two cannot leave it to each other."""
+        """Estimate whether the cluster needs this host's copy of ``content``.
+
+        Before cluster version 4 no log entry decides. Of the agents that have a tagged or placed
+        version, the one with the lowest id keeps it, so two cannot leave it to each other.
+        """
         try:
             records = self._trackers.lookup_all(content, deadline_s=CALL_S)
             if not any(map(self._is_tagged_or_placed, records)):

@@ -1,4 +1,4 @@
-"""Repeats the report that keeps an agent listed.
+"""Sends the periodic report that keeps an agent registered with the trackers.
 
 It is a loop of its own and never uses the store, so that a slow disk does not cost the lease.
 """
@@ -31,11 +31,12 @@ from tracker_raft.support.system.this_machine import host_name
 LEASE_S: Final = 60.0
 REPORTS_PER_LEASE: Final = 3
 NEWS_S: Final = 2.0
-"""Between two reports of progress."""
+"""The interval between two reports of progress."""
 FAILURE_S: Final = 0.2
-"""Until a failure is reported, or its end. Others that come meanwhile share the report."""
+"""The delay before a new failure, or the end of one, is reported. Changes within that time share
+one report."""
 RETRY_S: Final = 2.0
-"""After trackers did not answer."""
+"""The pause before a call is repeated that the trackers did not answer."""
 CALL_S: Final = 5.0
 LAST_REPORT_S: Final = 1.0
 
@@ -47,12 +48,13 @@ class Cloned(LocalError):
 
 
 def new_run() -> int:
-    """Identifies one start of an agent. A later start has a higher number."""
+    """Return a number that identifies this start of an agent. A later start has a higher number."""
     return 1 + (time.time_ns() // 10**6 << 20 | secrets.randbits(20)) % 2**62
 
 
 class Heartbeat:
-    """A loop of ``scope``, from :meth:`start` on. Any thread."""
+    """A loop in ``scope`` that renews the agent's lease and reports progress and failures, from
+    :meth:`start` on. Any thread may call its methods."""
 
     def __init__(
         self,
@@ -68,25 +70,28 @@ class Heartbeat:
         self.is_heard = False
         """The trackers know this agent."""
         self.fatal: P2PError | None = None
-        """Why it can never report again."""
+        """The error that keeps this agent from ever reporting again, if there is one."""
         self.store_bytes = 0
         self.said: Sequence[AgentReport] = ()
-        """By the last call of :meth:`say`."""
+        """The reports that were last passed to :meth:`say`."""
         self._overruling: Sequence[AgentReport] = ()
         self._scope, self._peer, self._trackers = scope, peer, trackers
         self._labels, self._limit_bytes = dict(labels), limit_bytes
         self._host, self._run = host or host_name(), run or new_run()
         self._lock = threading.Lock()
         self._registered_until_s = 0.0
-        """Later the lease may have ended, and the registration with it. 0: it never registered."""
+        """The time until which the agent's lease and registration certainly last. 0 means that it
+        never registered."""
         self._losses = 0
         self._reports: Sequence[AgentReport] = []
         self._sent_s: dict[bytes, float] = {}
         """When each failure was last in a report."""
         self._listed: dict[bytes, str] = {}
-        """The failures that the trackers have beside the reports."""
+        """The failures that did not fit into a heartbeat and were sent to the trackers separately,
+        by content."""
         self._problem = ""
-        """The kind of error of the last report."""
+        """The class name of the error with which the last report failed. It is empty after a
+        success."""
         self._on_heard: Callable[[], object] | None = None
         self._loop = scope.every("agent-heartbeat", self._step, first_s=None)
 
@@ -100,21 +105,24 @@ class Heartbeat:
 
     @property
     def registered_until_s(self) -> float:
-        """The lease lasts at least until then, on the clock of the scope."""
+        """The time until which the agent's lease certainly lasts, on the clock of the scope."""
         return self._registered_until_s
 
     def start(self, on_heard: Callable[[], object]) -> None:
-        """``on_heard`` is called whenever the trackers have come to know this agent."""
+        """Start sending heartbeats. ``on_heard`` is called each time that the agent becomes
+        registered with the trackers."""
         self._on_heard = on_heard
         self._loop.wake()
 
     def say(self, reports: Sequence[AgentReport]) -> None:
-        """What the next reports have. There may be any number."""
+        """Set the reports of progress and failure that the next heartbeats carry. There may be any
+        number."""
         self.said = reports
         self._merge()
 
     def overrule(self, failures: Sequence[AgentReport]) -> None:
-        """These replace what :meth:`say` has about their contents, until the next call."""
+        """Report ``failures`` in place of what :meth:`say` has set for the same contents, until the
+        next call."""
         self._overruling = failures
         self._merge()
 
@@ -131,14 +139,15 @@ class Heartbeat:
         self._loop.wake()
 
     def lost(self) -> None:
-        """The trackers do not know this agent any more."""
+        """Record that the trackers no longer know this agent, so that it registers again."""
         with self._lock:
             self.is_heard, self._losses = False, self._losses + 1
             self._registered_until_s = min(self._registered_until_s, self._scope.now_s())
         self._loop.wake(FAILURE_S)
 
     def is_own(self, run: int) -> bool:
-        """Whether the trackers mean this process, if they have its peer id with ``run``.
+        """Return whether ``run``, the start number that the trackers have for this peer id, belongs
+        to this process.
 
         A lower run may be a late registration of the process before, so this one registers again.
         If that is a running clone instead, it sees the higher run and yields.
@@ -177,7 +186,7 @@ class Heartbeat:
         return LEASE_S / REPORTS_PER_LEASE if has_all else NEWS_S
 
     def _after(self, error: P2PError) -> float:
-        """The pause after a report has failed."""
+        """Handle the error of a failed report, and return the pause before the next attempt."""
         is_new, self._problem = self._problem != type(error).__name__, type(error).__name__
         level = logging.WARNING if is_new and not self._scope.cancel.is_set() else logging.INFO
         if isinstance(error, Forbidden) and not is_new:
@@ -192,7 +201,7 @@ class Heartbeat:
         return RETRY_S
 
     def _report(self, reports: Sequence[AgentReport], now_s: float) -> Sequence[AgentReport]:
-        """Returns those of ``reports`` that there was room for."""
+        """Send one heartbeat, and return the ``reports`` that fitted into it."""
         losses = self._losses
         sent = in_turn(reports, {} if self._listed else self._sent_s, REPORTS_MAX)
         run = 0 if now_s + 2 * CALL_S < self._registered_until_s else self._run
@@ -215,8 +224,9 @@ class Heartbeat:
         return sent
 
     def _list_failures(self, reports: Sequence[AgentReport], sent: Sequence[AgentReport]) -> bool:
-        """Report the failures that did not fit. False: before cluster version 5 they can only take
-        turns in the reports."""
+        """Report the failures that did not fit into the heartbeat. Return False if the trackers
+        take no such list, as before cluster version 5. The failures then take turns in the
+        heartbeats."""
         rest = [one for one in failures_of(reports) if one not in sent][:FAILURES_MAX]
         if (wanted := {one.content: one.message for one in rest}) == self._listed:
             return True

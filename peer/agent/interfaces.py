@@ -64,8 +64,9 @@ class OriginPeer(Protocol):
 
 
 class Transfers(Protocol):
-    """Moves pieces. :class:`~peer.agent.transfers.PeerTransfers` does so with a peer, the
-    simulation without sockets. The methods raise :class:`~tracker_raft.errors.P2PError`."""
+    """The interface through which an agent fetches, serves and verifies contents.
+    :class:`~peer.agent.transfers.PeerTransfers` implements it with a peer, and the simulation
+    without sockets. The methods raise :class:`~tracker_raft.errors.P2PError`."""
 
     def fetch(
         self, fetch: ContentFetch, into: Path, needs_pieces: Callable[[Manifest], bool]
@@ -87,8 +88,9 @@ class Transfers(Protocol):
         """The served contents whose swarms have lost this peer, and do not list it again yet."""
 
     def verify(self, record: FileRecord, reference: str, *, earlier: bool = False) -> None:
-        """Raises unless ``record`` is signed as ``reference`` must be. ``earlier``: the reference
-        has moved on since, so ``record`` may be older than one that this user has seen."""
+        """Check that ``record`` is signed as ``reference`` requires, and raise if not. ``earlier``
+        means that the reference has moved on since, so ``record`` may be older than one that this
+        user has seen."""
 
 
 class Origins(Protocol):
@@ -100,13 +102,13 @@ class Origins(Protocol):
     """
 
     def assign(self, names: Collection[str]) -> None:
-        """Get these names, and no others any more."""
+        """Set the placed names to read from their origins, and stop reading all others."""
 
     def reports(self) -> list[AgentReport]:
-        """One for each name that is being read, or has failed."""
+        """Return a report for each name that is being read or has failed."""
 
     def complete(self) -> list[str]:
         """The names that are ready without a version."""
 
     def contents(self) -> set[bytes]:
-        """Those that must not be evicted."""
+        """Return the ids of the contents that the store must not evict for these names."""

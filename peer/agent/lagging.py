@@ -24,11 +24,12 @@ class Course(NamedTuple):
 
     taken: int
     is_lagging: bool = False
-    """The host will finish this version even if another supersedes it, and says so when it asks."""
+    """Whether the host will finish this version even if another supersedes it. The host says so
+    when it asks for a turn."""
 
 
 class Seen(NamedTuple):
-    """Holds everything that the next course depends on."""
+    """The facts from which :func:`next_course` chooses the version that a host works on."""
 
     newest: int
     """The reference names this version now."""
@@ -43,7 +44,8 @@ class Seen(NamedTuple):
 
 
 def next_course(before: Course | None, seen: Seen) -> Course:
-    """Return the course after ``before``, which is None for a new reference or a new agent."""
+    """Choose the version that the host works on next. ``before`` is the previous choice, or None
+    for a new reference or a new agent."""
     if before is None:
         return Course(seen.newest)
     if seen.newest == before.taken:

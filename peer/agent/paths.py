@@ -64,7 +64,8 @@ class _Round(Generic[T]):
     """Cycles through ``items()``, and checks a few of them in each call."""
 
     def __init__(self, items: Callable[[], Iterable[T]], look: Callable[[T], int]) -> None:
-        """``look`` returns how many entries it has examined."""
+        """Set up the cycle. ``look`` checks one item, and returns how many files and directories it
+        has examined."""
         self._items, self._look = items, look
         self._left = deque[T]()
 
@@ -114,20 +115,21 @@ class PlacedPaths:
         """A thread holds this while it changes a link."""
         with explained(f"read {self.directory}"):
             self._shown = self._links.all()
-            """This maps each link to its content."""
+            """The id of the content that each link leads to."""
             keys = self._history.keys()
             self._limited = {
                 link: ""
                 for link in self._shown
                 if key_of(link) in keys and self._history.is_limited(link)
             }
-            """This maps each paced link to its reference, or to "" until the trackers answer."""
+            """The links whose hosts take turns to switch. Each maps to its reference, or to ""
+            until the trackers answer."""
         self._orphans = keys - set(map(key_of, self._shown))
-        """The histories with these keys may have no link."""
+        """The keys of the link histories whose link may no longer exist."""
         self._unrecorded: dict[str, str] = {}
         """This maps each link whose history is out of date to its reference."""
         self._unbound: dict[str, tuple[str, FileRecord]] = {}
-        """These links have gone back, and their bindings are not on disk yet."""
+        """The links that have moved back to an earlier version whose binding is not on disk yet."""
         self._placed: dict[str, str] = {}
         """This maps each reference that the trackers place here to its link."""
         self._calls: dict[str, object] = {}
@@ -395,7 +397,11 @@ class PlacedPaths:
         return entries
 
     def _all_versions(self) -> list[bytes | None]:
-        """List the versions to check. A linked one is None, and only makes the cycle longer."""
+        """List the versions whose directories the agent checks for changes, a few in each pass.
+
+        A version that a placed link points to is checked with that link. It appears here as None,
+        so that the remaining versions are not checked needlessly often.
+        """
         linked, found = self.contents(), self._versions.all()
         return [*sorted(found - linked), *(None for _ in found & linked)]
 

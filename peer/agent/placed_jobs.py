@@ -22,15 +22,16 @@ from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.structs import dataclass
 
 RETRY_S: Final = 10.0
-"""After a failure. Doubled each time: an origin may be large, and its hash wrong."""
+"""The pause after a failed read. It doubles each time, because an origin may be large and its hash
+wrong."""
 RETRY_MAX_S: Final = 300.0
 STALLED_S: Final = 15.0
 """An attempt without a new byte for this long lets another one begin."""
 ATTEMPTS_MAX: Final = 32
-"""At a time, with those that have stalled."""
+"""The most attempts that run at once, including the stalled ones."""
 
 OnProgress = Callable[[int, int], None]
-"""Gets the bytes that are here, and all bytes."""
+"""A progress callback, which receives the bytes that have arrived and the total."""
 Work = Callable[[str, Cancel, OnProgress], object]
 
 
@@ -42,9 +43,10 @@ class _Placed:
     retries: int = 0
     failure: str = ""
     percent: int | None = 0
-    """None: it is done."""
+    """How much of the name has been read, in percent. None means that it is done."""
     is_outdated: bool = False
-    """The running attempt may have missed a loss."""
+    """Whether a part of the name was lost while the current attempt ran, so that another attempt
+    must follow."""
 
 
 class _Attempt(Job[None]):
@@ -58,10 +60,11 @@ class _Attempt(Job[None]):
 
 
 class PlacedJobs:
-    """Until ``scope`` closes. Any thread; no method blocks.
+    """Runs ``work`` for each placed name, and repeats it until ``scope`` closes. Any thread may
+    call the methods, and none blocks.
 
-    ``work`` gets one name. ``at_once``: attempts at a time. ``again_s``: the pause after a success.
-    ``on_change`` is called when :meth:`reports` or :meth:`done` have another result.
+    ``at_once`` is the number of attempts at a time, and ``again_s`` is the pause after a success.
+    ``on_change`` is called when the result of :meth:`reports` or :meth:`done` changes.
     """
 
     def __init__(
@@ -82,7 +85,7 @@ class PlacedJobs:
         self._loop = scope.every(name, self._step, first_s=None)
 
     def assign(self, names: Collection[str]) -> None:
-        """Get these names, and no others any more."""
+        """Set the names to work on, and end the attempts for all others."""
         with self._lock:
             before = self._placed
             self._placed = {name: before.get(name) or _Placed(name) for name in names}
@@ -94,7 +97,7 @@ class PlacedJobs:
             self._loop.wake()
 
     def lost(self, name: str) -> None:
-        """A part of it is gone: it is not done, and is fetched again."""
+        """Record that a part of ``name`` has left the store, so that the name is fetched again."""
         with self._lock:
             if (placed := self._placed.get(name)) is None:
                 return
@@ -106,7 +109,7 @@ class PlacedJobs:
         self._on_change()
 
     def reports(self) -> list[AgentReport]:
-        """One for each name that is not done."""
+        """Return a report of progress or failure for each name that is not done."""
         with self._lock:
             return [
                 AgentReport(mark_of(name), FetchState.FAILED, message=one.failure)

@@ -48,10 +48,12 @@ AT_ONCE_MAX: Final = 4
 SILENT_AFTER_S: Final = 0.25
 """A fetch that has no peer after this time no longer counts against :data:`AT_ONCE_MAX`."""
 GIVE_WAY_S: Final = 2.0
-"""Such a fetch fails after this time if all slots are taken and others may be waiting for one."""
+"""The time after which a fetch without a peer fails, if all slots are taken and other fetches may
+be waiting."""
 SLOW_AFTER_S: Final = 30.0
 SLOW_BYTES_S: Final = 1_000_000
-"""A fetch below this rate after :data:`SLOW_AFTER_S` no longer counts against the limit either."""
+"""The rate below which a fetch counts as slow after :data:`SLOW_AFTER_S`. A slow fetch does not
+count against :data:`AT_ONCE_MAX`."""
 SLOW_MAX: Final = 28
 """This many slow or silent fetches may run beside the others. Local programs need slots too."""
 WRITES_MAX: Final = 8
@@ -64,13 +66,15 @@ class Duty(NamedTuple):
     reference: str
     record: FileRecord
     is_placed: bool
-    """If this is false, the host only keeps a copy of the version."""
+    """Whether jobs on this host use the version. If not, the host only keeps a copy."""
     mark: bytes
-    """This is its :func:`~tracker_raft.protocol.copies.ready_mark`."""
+    """The id of this reference together with this version
+    (:func:`~tracker_raft.protocol.copies.ready_mark`)."""
     refusal: str = ""
     """This says why the host refuses the version. It is empty if the host accepts it."""
     has_link: bool = True
-    """This is false for a preheat beside a paced rollout, because no link may run ahead of that."""
+    """Whether the host moves a link to this version. It is false for a fetch-only placement beside
+    a paced rollout, because no link may run ahead of that rollout."""
 
 
 class Action(Enum):
@@ -84,7 +88,8 @@ class Task(NamedTuple):
     action: Action
     content: bytes
     reference: str = ""
-    """Only a preparation or a switch has a reference and a mark."""
+    """The reference that the task prepares or switches. Fetches and syncs have no reference and no
+    mark."""
     mark: bytes = b""
 
 
@@ -149,9 +154,9 @@ class Memory:
     """Holds what the agent knows from earlier passes. Each plan drops what is no longer true."""
 
     switched: Mapping[str, bytes] = field(default_factory=dict)
-    """This maps each reference to the mark of the duty for which its link was switched."""
+    """The assigned version to which each reference's link was switched, as a :attr:`Duty.mark`."""
     prepared: frozenset[bytes] = frozenset()
-    """The versions of the duties with these marks are durable and have paths."""
+    """The assigned versions that are durable and have paths, each as a :attr:`Duty.mark`."""
     repairs: Mapping[bytes, str] = field(default_factory=dict)
     """The agent fetches these damaged, lost or pinned contents, even without a duty. Each maps to
     one of its names, or to an empty string."""
@@ -187,13 +192,16 @@ class Observed:
     links: Mapping[str, bytes | None] = field(default_factory=dict)
     """This maps each switched reference to the content of its link. Broken links are left out."""
     held: Container[bytes] = ()
-    """The duties with these marks need a turn before their links may move."""
+    """The assigned versions that need the trackers' permission before their links may move, each as
+    a :attr:`Duty.mark`."""
     in_use: Mapping[bytes, Collection[bytes]] = field(default_factory=dict)
-    """This maps the mark of each held duty to the contents that its name runs or may return to."""
+    """The contents that a name runs or may return to while it waits for a turn, by
+    :attr:`Duty.mark`."""
     obstacles: Mapping[bytes, str] = field(default_factory=dict)
     """This says why stored contents do not count as copies."""
     excused: Collection[bytes] = ()
-    """These contents are left out of the obstacles only because the trackers had an outage."""
+    """The contents whose swarms do not list this host, possibly because the trackers had an outage.
+    They are not reported as failed."""
     running: Mapping[Task, Running] = field(default_factory=dict)
     failures: Mapping[Task, Failure] = field(default_factory=dict)
     succeeded: Container[Task] = ()
@@ -210,10 +218,10 @@ class Plan:
     give_way: list[Task] = field(default_factory=list)
     """These fetches fail now, because they have no source and others need their slots."""
     ready: dict[bytes, bytes] = field(default_factory=dict)
-    """This maps the mark of each placed name that jobs can use now to its content."""
+    """The content of each placed name that jobs can use now, by :attr:`Duty.mark`."""
     reports: list[AgentReport] = field(default_factory=list)
     memory: Memory = field(default_factory=Memory)
-    """The next pass starts from this."""
+    """The facts that this plan passes on to the reconciler's next pass."""
     is_settled: bool = False
     """If this is true, the plan stays the same until something on the host changes."""
 

@@ -8,8 +8,9 @@ from peer.store import ContentStore
 
 
 def previous_version(store: ContentStore, name: str) -> Scanned | None:
-    """Of the contents that were asked for by ``name``, with whatever version or tag, the one that
-    is most likely its predecessor. It is not held: where room is short, it goes for the new one."""
+    """Return the stored version of ``name``, under any number or tag, that is most likely the
+    predecessor of a new one. It is not held, so the store may evict it to make room for the new
+    version."""
     bare = name.partition("@")[0]
     if not bare:
         return None

@@ -28,9 +28,9 @@ from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.own_files import is_locked
 
 STOP_GRACE_S: Final = 30.0
-"""Between SIGTERM and SIGKILL."""
+"""How long an agent may take to end after SIGTERM before it gets SIGKILL."""
 UNIT_VARIABLE: Final = "INVOCATION_ID"
-"""systemd sets it for the processes of a unit."""
+"""The environment variable that systemd sets for the processes of a unit."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +48,7 @@ class Unit:
 
 @dataclass(frozen=True, slots=True)
 class AgentProcess:
-    """A running agent of this user. ``unit``: the service whose main process it is."""
+    """A running agent of this user. ``unit`` is the systemd service whose main process it is."""
 
     mark: ProcessMark
     store: Path
@@ -59,7 +59,7 @@ class AgentProcess:
         return self.mark.pid
 
     def stop(self, grace_s: float = STOP_GRACE_S) -> bool:
-        """Return when the agent has ended; False if that took SIGKILL. Raises
+        """Stop the agent, and wait until it has ended. Return False if that took SIGKILL. Raises
         :class:`LocalError`."""
         self._signal(signal.SIGTERM)
         self._signal(signal.SIGCONT)
@@ -94,8 +94,8 @@ class AgentProcess:
 
 
 def served_stores(named: str | None) -> Iterator[Path]:
-    """The stores of the agents that listen at this user's sockets, also of agents that hang.
-    ``named``: the setting ``agent``."""
+    """Yield the stores of the agents that listen at this user's sockets, even of agents that hang.
+    ``named`` is the setting ``agent``."""
     for place in sockets_of(named):
         with suppress(OSError, AgentFailed):
             connect(place).close()
@@ -143,8 +143,11 @@ def _unit(pid: int) -> Unit | None:
 
 
 def unit_of(pid: int, environment: Mapping[str, str], cgroups: str, parent: str) -> Unit | None:
-    """The service whose main process this is. A terminal or a CI runner is a service too, but does
-    not restart what was started in it. ``parent``: the name of the parent process. Pure."""
+    """Return the systemd service whose main process is ``pid``, or None.
+
+    A terminal or a CI runner is a service too, but does not restart what was started in it.
+    ``parent`` is the name of the parent process. The function is pure.
+    """
     main = environment.get("SYSTEMD_EXEC_PID")  # since systemd 248
     if not (main == str(pid) if main else parent == "systemd" and UNIT_VARIABLE in environment):
         return None

@@ -100,7 +100,8 @@ class Parts:
 
 
 class Reconciler:
-    """Runs as a loop of ``scope``. Other threads only call :meth:`assign` or set its wake-up."""
+    """The loop in ``scope`` that brings the store and the links in line with the assignments. Other
+    threads only call :meth:`assign` or wake it."""
 
     def __init__(
         self,
@@ -113,7 +114,8 @@ class Reconciler:
         self._courses = courses
         self._scope, self._parts, self._wakeups, self._on_event = scope, parts, wakeups, on_event
         self._assigned: Assigned | None = None
-        """This is None until the trackers have answered."""
+        """The latest assignments of this host. None means that the trackers have not answered
+        yet."""
         self._acted_on: Assigned | None = None
         self._begun: dict[Task, _Begun] = {}
         self._failures: dict[Task, Failure] = {}

@@ -30,15 +30,20 @@ def progress_report(content: bytes, moment: Progress) -> AgentReport:
 
 
 def failure_report(content: bytes, reason: str, retries: int = 0) -> AgentReport:
-    """It has another text after each attempt, so that those who wait see that one was made."""
+    """Build the report that ``content`` has failed. Its text counts the attempts, so that a waiting
+    client sees each new one."""
     count = f" (attempt {retries + 1})" if retries else ""
     message = cut_message(reason, MESSAGE_BYTES_MAX - len(count)) + count
     return AgentReport(content, FetchState.FAILED, message=message)
 
 
 def cut_message(message: str, bytes_max: int = MESSAGE_BYTES_MAX) -> str:
-    """Its first sentences, as far as there is room, and a short last one, which is usually the
-    cure. Dots mark each cut. The trackers would refuse a whole report for one control character."""
+    """Shorten ``message`` to ``bytes_max``, and replace its control characters, for which the
+    trackers would refuse a whole report.
+
+    The result keeps the first sentences that fit, and a short last one, which is usually the
+    remedy. Dots mark each cut.
+    """
     message = _NOT_PRINTABLE.sub(" ", message)
     if _bytes(message) <= bytes_max:
         return message
@@ -60,7 +65,8 @@ def cut_message(message: str, bytes_max: int = MESSAGE_BYTES_MAX) -> str:
 
 
 def _without_middle(sentence: str, bytes_max: int) -> str:
-    """A sentence ends with the cause."""
+    """Shorten ``sentence`` to ``bytes_max`` by cutting out its middle, because its end names the
+    cause."""
     data, joint = sentence.encode(), f" {_CUT} "
     if len(data) <= bytes_max:
         return sentence
@@ -80,8 +86,8 @@ def failures_of(reports: Sequence[AgentReport]) -> list[AgentReport]:
 def in_turn(
     reports: Sequence[AgentReport], sent: Mapping[bytes, float], limit: int
 ) -> list[AgentReport]:
-    """Up to ``limit`` of them. Failures come first, and take turns if they are too many. ``sent``:
-    when the failure of each content was last reported."""
+    """Choose up to ``limit`` of ``reports`` for one heartbeat. Failures come first, and take turns
+    if there are too many. ``sent`` says when the failure of each content was last reported."""
     failures = failures_of(reports)
     if len(failures) > limit:
         failures.sort(key=lambda one: (one.content in sent, sent.get(one.content, 0.0)))
@@ -91,14 +97,15 @@ def in_turn(
 def to_report(
     counted: Set[bytes], held: Set[bytes], first: Container[bytes]
 ) -> tuple[list[bytes], list[bytes]]:
-    """What the next report adds to the ``counted`` copies, and what it takes from them. ``first``:
-    contents that somebody waits for."""
+    """Return the copies that the next report adds and removes, so that the ``counted`` ones match
+    those ``held``. The contents in ``first`` are awaited, and are added first."""
     added = sorted(held - counted, key=lambda one: (one not in first, one))
     return added[:CONTENTS_MAX], sorted(counted - held)[:CONTENTS_MAX]
 
 
 def with_zone(labels: Mapping[str, str], zone: str) -> dict[str, str]:
-    """The zone of the peer is also the label by which copies spread, unless that one is given."""
+    """Return ``labels`` with the peer's zone as the label by which copies spread, unless that label
+    is given."""
     value = re.sub(r"[^A-Za-z0-9._:/+-]", "-", zone).lstrip("._:/+-")
     is_possible = value and len(labels) < LABELS_MAX
     return {ZONE_LABEL: value, **labels} if is_possible else dict(labels)

@@ -17,7 +17,8 @@ from tracker_raft.protocol.records import FileRecord
 
 
 class RunningVersions:
-    """Any thread. The methods raise nothing."""
+    """Determines which version of each placed reference this host runs. Any thread may call the
+    methods, and they raise nothing."""
 
     def __init__(
         self, paths: PlacedPaths, journal: Journal, commands: SwitchCommands | None
@@ -27,7 +28,8 @@ class RunningVersions:
         """The version of each link, so that it is not read from the store each time."""
 
     def of(self, reference: str, wanted: FileRecord | None = None) -> Running:
-        """``wanted``: the assigned version. A link to its files counts as that version."""
+        """Return the version of ``reference`` that this host runs, and whether its server is down.
+        ``wanted`` is the assigned version; a link to the same files counts as that version."""
         entry = self._journal.get(reference)
         if entry is not None and self._commands and self._commands.command_for(reference):
             version = 0 if entry.good is None else entry.good.version

@@ -22,10 +22,11 @@ from peer.tasks import Scope
 from tracker_raft.errors import NotFound, OutcomeUnknown, P2PError, Unavailable
 
 LOOK_S: Final = 2.0
-"""Between two looks at the store, and after a failure."""
+"""The interval at which the loop compares the store with what is served, and retries failures."""
 TASKS_MAX: Final = 4
 PRIVATE_MARK: Final = "-private"
-"""It ends the name ``oci://REGISTRY/REPO#HEX`` of a private layer that was stored to be shared."""
+"""The suffix of the name ``oci://REGISTRY/REPO#HEX`` that marks a private image layer, which was
+stored to be shared."""
 
 _log = logging.getLogger(__name__)
 
@@ -42,7 +43,8 @@ def is_withheld(names: Sequence[str], shared: Sequence[str]) -> bool:
 
 
 class StoreServing:
-    """A loop of ``scope``, which :meth:`look` wakes for the first time. Any thread."""
+    """A loop in ``scope`` that serves the store's contents to other peers. It starts with the first
+    call of :meth:`look`. Any thread may call its methods."""
 
     def __init__(
         self, scope: Scope, store: ContentStore, transfers: Transfers, wakeups: Wakeups
@@ -54,19 +56,21 @@ class StoreServing:
         self._due: dict[bytes, None] = {}
         """Contents that may have come or gone, the earliest one first."""
         self._suspects: set[bytes] = set()
-        """Those that must be hashed before they are served again."""
+        """The contents that may be damaged, and must be hashed before they are served again."""
         self._first: Set[bytes] = frozenset()
         self._busy: set[bytes] = set()
         self._arriving: set[bytes] = set()
         self._failed: dict[bytes, str] = {}
-        """With the reason; empty: the trackers did not answer."""
+        """The contents that could not be served, each with the reason. An empty reason means that
+        the trackers did not answer."""
         self._tasks = 0
         self._shared: tuple[str, ...] = ()
         self._compared: tuple[int, tuple[str, ...]] | None = None
         """The revision of the store and the shared prefixes at the last comparison."""
         self._retry_at_s = 0.0
         self._is_paused = False
-        """The trackers did not answer, so the others need not try."""
+        """Whether attempts to serve more contents pause until the next retry, because the trackers
+        did not answer."""
         self._loop = scope.every("agent-serving", self._step, first_s=None)
 
     def served_of(self, contents: Set[bytes]) -> set[bytes]:
@@ -85,11 +89,12 @@ class StoreServing:
             self._loop.wake()
 
     def prefer(self, contents: Set[bytes]) -> None:
-        """Somebody waits for these."""
+        """Serve these contents before the others, because a rollout or a push waits for them."""
         self._first = contents
 
     def look(self, contents: Iterable[bytes] = ()) -> None:
-        """These have gone, or have other files. Does not use the store."""
+        """Wake the loop to check ``contents``, which have left the store or have changed. This call
+        does not use the store."""
         with self._changed:
             for content in contents:
                 self._served.discard(content)
@@ -98,13 +103,14 @@ class StoreServing:
         self._wakeups.copies.set()
 
     def serve(self, scanned: Scanned, content: bytes) -> None:
-        """Serve a content that has just arrived. Raises nothing: it is tried again."""
+        """Serve a content that has just arrived. A failure raises nothing, and is retried later."""
         with self._alone(content):
             self._attempt(content, partial(self._serve, scanned, content))
 
     @contextmanager
     def arriving(self, content: bytes) -> Iterator[None]:
-        """A download serves the pieces that it has during the block, and is not withdrawn."""
+        """Keep the loop from withdrawing ``content`` during the block, while its download serves
+        the pieces that it has."""
         with self._alone(content):
             if content not in self._store.snapshot().stored:
                 self._withdraw(content)
@@ -216,8 +222,8 @@ class StoreServing:
         self._transfers.withdraw(content)
 
     def _withdrawn(self, content: bytes, reason: str) -> None:
-        """A peer got wrong bytes, or a file was written to. The store hashes it again, and what it
-        lacks then is fetched."""
+        """Mark ``content`` as suspect after a peer got wrong bytes or a file was modified. The
+        store hashes it again, and the agent fetches what is damaged."""
         cause = reason.partition("; ")[0]  # the rest is advice for those who share
         _log.warning("content %s is verified again: %s", content.hex()[:16], cause)
         self._suspects.add(content)

@@ -25,7 +25,8 @@ _log = logging.getLogger(__name__)
 
 
 def sharing_problem(trackers: TrackerClient) -> str:
-    """Return the warning, or empty text. Raises what trackers raise."""
+    """Return a warning if private layers are shared with all readers or with none, and otherwise
+    empty text. Errors of the trackers pass through."""
     if trackers.identity is None:
         return NO_IDENTITY
     for one in trackers.namespaces(deadline_s=CALL_S):
@@ -39,7 +40,8 @@ def sharing_problem(trackers: TrackerClient) -> str:
 
 
 def warn_of_sharing(trackers: TrackerClient, _now_s: float) -> float:
-    """Make one step of a loop, and return the time until the next one."""
+    """Log the warning of :func:`sharing_problem`, if any, and return the time until the next
+    check."""
     try:
         if problem := sharing_problem(trackers):
             _log.warning("%s", problem)

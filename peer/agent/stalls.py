@@ -1,6 +1,6 @@
-"""Reports the assignments as failed that wait while a call to the disk hangs.
+"""Reports waiting assignments as failed while a call to the disk hangs.
 
-Such a call raises nothing, and may hold up any other loop. So this one takes no lock of the store,
+Such a call raises nothing, and may hold up any other loop. So this loop takes no lock of the store,
 leaves the disk to a task, and asks the trackers itself what is assigned.
 """
 
@@ -26,17 +26,21 @@ from tracker_raft.protocol.placed_repos import mark_of
 
 LOOK_S: Final = 2.5
 HANG_S: Final = 45.0
-"""A call hangs after this time, counted from when the disk was last busy."""
+"""The time after which a call to the disk counts as hanging, measured from when the disk was last
+busy."""
 BUSY_BYTES: Final = 1 << 20
-"""Written between two looks. A busy disk may take minutes to sync a large file."""
+"""The bytes that a disk must write between two checks to count as busy and not as hanging. A busy
+disk may take minutes to sync a large file."""
 STILL_S: Final = 15.0
-"""An assignment fails only after so long without progress: the call may be another name's."""
+"""How long an assignment must make no progress before a hanging disk call fails it. The call may
+belong to another name."""
 PROBE_S: Final = 5.0
-"""Between two probes of the disk, while a fetch shows no progress."""
+"""The interval at which the disk is probed while a fetch shows no progress."""
 
 
 class Stalls:
-    """A loop of ``scope``."""
+    """A loop in ``scope`` that notices a hanging disk, and reports the assignments that wait for it
+    as failed."""
 
     def __init__(
         self,
@@ -51,7 +55,8 @@ class Stalls:
         self._scope, self._peer, self._store, self._trackers = scope, peer, store, trackers
         self._transfers, self._heartbeat, self._copies = transfers, heartbeat, copies
         self._calls_s: dict[object, float] = {}
-        """When each call was first seen. The next two hold the same for reports and contents."""
+        """When each unfinished call to the disk was first seen. The next two fields hold the same
+        for reports and contents."""
         self._progress_s: dict[AgentReport, float] = {}
         self._awaited_s: dict[bytes, float] = {}
         self._probing: Future[None] | None = None
@@ -87,7 +92,7 @@ class Stalls:
         return LOOK_S
 
     def _awaited(self) -> Collection[bytes]:
-        """What is assigned and not ready, as reports name it."""
+        """Return the ids by which reports name the assignments that are not ready yet."""
         try:
             found = self._trackers.assignments(self._peer, None, CALL_S)
         except P2PError:  # the other loops say so
@@ -100,7 +105,8 @@ class Stalls:
         ]
 
     def _probe(self) -> None:
-        """A download writes without the seam to the disk. If it hangs there, so do these calls."""
+        """Touch and sync the store's directory, to show whether the disk hangs. A download's own
+        writes are not watched, but if they hang, so do these calls."""
         with suppress(OSError):  # an error is an answer
             self._store.disk.set_time(self._store.directory)
             self._store.disk.sync(self._store.directory)

@@ -107,7 +107,8 @@ class Switches:
         on_event: Callable[[str], object],
     ) -> None:
         self.held = set[bytes]()
-        """The duties with these marks need a turn before their links may move, so none is ready."""
+        """The assigned versions that are not ready because their links may move only with a turn,
+        each as a :attr:`Duty.mark`."""
         self.reports = list[AgentReport]()
         self.is_idle = True
         """This is true while no step is running or left to do."""
@@ -140,7 +141,8 @@ class Switches:
         return is_same(entry.target, duty.record) or is_same(entry.good, duty.record)
 
     def gave_up(self, duty: Duty) -> bool:
-        """Return whether the last ask for a duty has found it stale, or has met a local fault."""
+        """Return whether the last request for a turn found the duty's version stale, or met a local
+        fault."""
         is_stale = is_same(self._steps.stale.get(duty.reference), duty.record)
         return is_stale or self._fault(Name(duty.reference, wanted=duty.record)) is not None
 

@@ -27,7 +27,8 @@ from tracker_raft.protocol.commands import FileRecord
 
 
 class PeerTransfers:
-    """The :class:`~peer.agent.interfaces.Transfers` of a real agent."""
+    """Fetches and serves contents for an agent over the real network. It implements
+    :class:`~peer.agent.interfaces.Transfers`."""
 
     def __init__(self, peer: AgentPeer, fetcher: Fetcher, store: ContentStore) -> None:
         self._peer, self._fetcher, self._store = peer, fetcher, store

@@ -21,7 +21,7 @@ class Wakeup:
         self._is_set = False
 
     def attach(self, loop: Loop, delay_s: float = 0.0) -> None:
-        """From now on, :meth:`set` wakes ``loop``. Changes within ``delay_s`` share one pass."""
+        """Make :meth:`set` wake ``loop`` from now on. Changes within ``delay_s`` share one pass."""
         self._delay_s = delay_s
         self._loop = loop
 
@@ -45,4 +45,5 @@ class Wakeups:
         self.reconciler = Wakeup()
         """A part sets this when it has changed something that the reconciler observes."""
         self.copies = Wakeup()
-        """A part sets this when other copies may count, or other names may be ready."""
+        """Wakes the loop that reports to the trackers, when this host's copies or ready names may
+        have changed."""

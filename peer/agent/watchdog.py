@@ -1,4 +1,5 @@
-"""Finds out that an agent has lost something without which it only seems to work."""
+"""Notices when an agent has lost its store, socket, threads or identity, and so only seems to
+work."""
 
 from __future__ import annotations
 
@@ -31,7 +32,7 @@ class Watchdog:
             self._places = {place: place.stat() for place in places}
 
     def check(self) -> None:
-        """Raises :class:`LocalError` for what is lost."""
+        """Raise :class:`LocalError` if the socket, a part of the store or a thread is gone."""
         for place, own in self._places.items():
             try:
                 why = "" if os.path.samestat(own, place.stat()) else "it was replaced"
@@ -43,8 +44,8 @@ class Watchdog:
             raise LocalError(f"the agent has lost its thread {lost[0]!r}; start it again")
 
     def check_identity(self) -> None:
-        """Raises :class:`LocalError` if the host has joined again, as after a restore of the
-        trackers. The peer id of an agent belongs to its key."""
+        """Raise :class:`LocalError` if the host has a new key because it has joined again, as after
+        a restore of the trackers. The peer id of an agent belongs to its key."""
         if self._identity is None:
             return
         directory, key = self._identity

@@ -24,14 +24,15 @@ HOURS_MAX: Final = 999
 
 
 def bars_on_stderr() -> Progress:
-    """Its tasks need the field ``note``. Results stay on stdout, which may be a pipe."""
+    """Return a progress display that draws on stderr. Its tasks need the field ``note``. Results
+    stay on stdout, which may be a pipe."""
     console = Console(stderr=True)
     return Progress(Line(console), console=console, transient=True, redirect_stdout=False)
 
 
 class Remaining:
-    """The time left at the rate of the last :data:`WINDOW_S`. Pauses count, because hosts report
-    only every few seconds. Pure."""
+    """Estimates the remaining time from the rate of the last :data:`WINDOW_S` seconds. Pauses
+    count, because hosts report only every few seconds. Pure."""
 
     def __init__(self) -> None:
         self._samples = deque[tuple[float, float]]()
@@ -56,7 +57,7 @@ class Remaining:
 
 
 class Line(ProgressColumn):
-    """The whole line as one column, laid out for the present width of ``console``."""
+    """A rich column that draws the whole progress line, for the current width of ``console``."""
 
     def __init__(self, console: Console) -> None:
         super().__init__(Column(no_wrap=True))
@@ -78,7 +79,8 @@ class Line(ProgressColumn):
 
 
 def shortened(text: str, cells: int, *, keep_end: bool = False) -> str:
-    """``text`` in at most ``cells``. ``keep_end``: cut the middle, as names differ at the end."""
+    """Shorten ``text`` to at most ``cells`` terminal cells. ``keep_end`` cuts out the middle,
+    because names differ at the end."""
     if cell_len(text) <= cells:
         return text
     if (room := cells - len(CUT)) < 0:

@@ -1,4 +1,5 @@
-"""Checks of arguments, before anything is contacted: usage errors, exit status 2."""
+"""Checks command-line arguments before anything is contacted. A failure is a usage error, with exit
+status 2."""
 
 from __future__ import annotations
 
@@ -20,7 +21,8 @@ Callback = Callable[[click.Context, click.Parameter, Any], Any]
 
 
 def checked(*checks: Callable[[Any], object]) -> Callback:
-    """Turn a :class:`BadRequest` of ``checks`` into a usage error. Not for paths."""
+    """Return a click callback that runs ``checks`` on a value, and turns a :class:`BadRequest` into
+    a usage error. Do not use it for paths."""
 
     def callback(context: click.Context, parameter: click.Parameter, value: Any) -> Any:
         value = as_text(value) if isinstance(value, str) else value
@@ -47,7 +49,8 @@ def check_name_or_id(text: str) -> None:
 
 
 def check_shared_name(text: str) -> None:
-    """A name to publish, or an existing version or tag to serve again."""
+    """Raise :class:`BadRequest` unless ``text`` is a valid name to publish, or a version or tag to
+    serve again."""
     check_no_path(text)
     if "@" in text:
         split_reference(text)
@@ -56,8 +59,8 @@ def check_shared_name(text: str) -> None:
 
 
 def check_path_names_it(path: Path, name: str | None) -> None:
-    """Without ``name``, the last segment of ``path`` must be a valid name.
-    :class:`click.UsageError`. Raises :class:`LocalError` for a URL in the place of a path."""
+    """Raise :class:`click.UsageError` if ``name`` is None and the last segment of ``path`` is not a
+    valid name. Raise :class:`LocalError` if ``path`` is a URL."""
     if re.match(r"[a-z][a-z0-9+]+:/", str(path)) and not os.path.lexists(path):
         raise LocalError(
             "PATH is a URL, not a local file; nothing was published. For files at a URL, use "

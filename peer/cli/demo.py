@@ -36,11 +36,12 @@ CHUNK_BYTES = 1024 * 1024
 TRACKERS = 3
 FETCHERS = 3
 SEEDER_UP = "125M"
-"""1 Gbit/s, as if it was on another machine: so the peers take pieces from each other, too."""
+"""The seeder's upload limit: 1 Gbit/s, as if it were on another machine. This makes the peers take
+pieces from each other too."""
 NAME = "demo/file"
 POLL_S = 0.005
 KILL_AT_MOST = 0.4
-"""One peer with this fraction of the file triggers the kill, even if others have nothing."""
+"""The leader is killed once any peer has this fraction of the file, even if others have nothing."""
 WAIT_S = 30.0
 SEED_BYTES_S_MIN = 50e6
 """Time for hashing and fetching is allowed at this rate, in addition to :data:`WAIT_S`."""
@@ -48,20 +49,20 @@ SEED_BYTES_S_MIN = 50e6
 
 @dataclass
 class Report:
-    """The result; ``--json`` prints it."""
+    """The result of the demonstration, which ``--json`` prints."""
 
     bytes: int = 0
     sha256: str = ""
     leader_killed: str = ""
     new_leader: str = ""
     failover_ms: float | None = None
-    """From SIGKILL to the next acknowledged write of the attached client."""
+    """The milliseconds from the leader's SIGKILL to the next acknowledged write of its client."""
     mid_transfer: bool = False
     peers: list[dict[str, Any]] = field(default_factory=list)
     from_seeder: int = 0
     """Bytes that the three peers received from the seeder."""
     from_peers: int = 0
-    """Bytes that they received from each other."""
+    """The bytes that the fetching peers received from each other."""
     writes_acknowledged: int = 0
     writes_lost: int = 0
     problems: list[str] = field(default_factory=list)
@@ -85,7 +86,8 @@ class Timeline:
         return time.monotonic() - self._start_s
 
     def add(self, text: str, moment_s: float | None = None) -> None:
-        """``moment_s``: time of the event on the monotonic clock; None: now."""
+        """Record and print an event. ``moment_s`` is its time on the monotonic clock, and defaults
+        to now."""
         at_s = (time.monotonic() if moment_s is None else moment_s) - self._start_s
         self._report.timeline.append({"s": round(at_s, 3), "text": text})
         if not self._quiet:
@@ -212,14 +214,16 @@ class _Play:
         return killed_s
 
     def _parts(self) -> list[float]:
-        """The fraction of the file that each peer has; complete copies have their final name."""
+        """Return the fraction of the file that each peer has. A copy that has its final name is
+        complete."""
         return [
             1.0 if self._copy(number).exists() else peer.bytes_written / max(1, self._report.bytes)
             for number, peer in enumerate(self._fetchers, 1)
         ]
 
     def _wait_for_bytes(self) -> None:
-        """Wait until it is time to kill, or no peer is fetching."""
+        """Wait until the peers have enough data for the leader to be killed, or until none is
+        fetching."""
         total = self._report.bytes
         first = max(1, min(total, PIECE_BYTES))
         while running := [peer for peer in self._fetchers if peer.running]:
@@ -292,7 +296,8 @@ class _Play:
             )
 
     def _check_writes(self) -> None:
-        """Every write that was acknowledged before, during and after the kill must exist."""
+        """Stop the writers, and check that every acknowledged write has survived the leader's
+        death."""
         for writer in self._writers:
             writer.stop()
             if writer.error is not None:
@@ -310,7 +315,8 @@ class _Play:
 
 
 def _prepare(directory: Path, file: Path | None, report: Report, timeline: Timeline) -> Path:
-    """The file to copy, with its size and hash; created if none is given."""
+    """Return the file to copy, and record its size and hash in ``report``. Create a random file if
+    none is given."""
     report.bytes = RANDOM_BYTES if file is None else file.stat().st_size
     copies = FETCHERS + (file is None)
     free = shutil.disk_usage(directory).free

@@ -22,8 +22,8 @@ from tracker_raft.support.structs import dataclass
 PIECE_BYTES = 512 * 1024
 WRITES = "demo/writes/"
 WRITE_PAUSE_S = 0.002
-"""Between two writes: short enough to measure a failover, long enough to leave the CPU to the
-transfer."""
+"""The pause between two writes. It is short enough to measure a failover, and long enough to leave
+the CPU to the transfer."""
 
 
 class PeerProcess(CommandProcess):
@@ -34,7 +34,8 @@ class PeerProcess(CommandProcess):
 
     @property
     def bytes_written(self) -> int:
-        """Bytes written to files, which a peer has verified; 0 after its end."""
+        """The verified bytes that the peer has written to files, or 0 once its process has
+        ended."""
         try:
             return int(psutil.Process(self.pid).io_counters().write_chars)
         except (psutil.Error, OSError):
@@ -47,9 +48,9 @@ class Acknowledged:
 
     name: str
     at_s: float
-    """On the monotonic clock."""
+    """The time of the acknowledgement, on the monotonic clock."""
     endpoint: str
-    """The tracker that acknowledged it."""
+    """The address of the tracker that acknowledged the write."""
 
 
 class WritingClient:
@@ -74,18 +75,19 @@ class WritingClient:
         self.stop()
 
     def stop(self) -> None:
-        """End after the present write. Idempotent."""
+        """Stop writing after the current write, and disconnect. A second call does nothing."""
         self._scope.close()
         self._client.close()
 
     @property
     def attached_to(self) -> str | None:
-        """The connected tracker; None while it looks for one."""
+        """The address of the connected tracker, or None while the client looks for one."""
         endpoint = self._client.endpoint
         return None if endpoint is None else str(endpoint)
 
     def first_after(self, moment_s: float, victim: str) -> Acknowledged | None:
-        """The first write after ``moment_s`` that another tracker than ``victim`` acknowledged.
+        """Return the first write after ``moment_s`` that a tracker other than ``victim``
+        acknowledged.
 
         A reply that the victim sent before it was killed does not count.
         """

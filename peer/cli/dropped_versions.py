@@ -13,7 +13,8 @@ from tracker_raft.support.output.printing import echo
 from tracker_raft.support.output.units import first_few
 
 ASK_S = 2.0
-"""Trackers that do not answer delay the command by no more than this."""
+"""The time limit for asking the trackers about dropped versions, so that silent trackers delay the
+command little."""
 
 
 @contextmanager
@@ -49,7 +50,8 @@ def announce_retention(client: TrackerClient, records: Sequence[FileRecord]) -> 
 
 
 def _kept(client: TrackerClient, name: str) -> list[str] | None:
-    """None if the name is new or the trackers do not answer."""
+    """Return the versions of ``name`` that the trackers keep, or None if the name is new or they do
+    not answer."""
     try:
         return [record.versioned for record in client.versions(name, deadline_s=ASK_S)]
     except P2PError:

@@ -21,7 +21,8 @@ _Function = TypeVar("_Function", bound=Callable[..., Any])
 
 
 def mirror_options(function: _Function) -> _Function:
-    """``hf`` and ``hf_names``, for :func:`mirror_meant`."""
+    """Add the options ``--hf`` and ``--hf-names`` to a command. :func:`mirror_meant` reads their
+    values."""
     function = click.option(
         "--hf-names",
         multiple=True,

@@ -107,7 +107,8 @@ def _time(record: FileRecord) -> str:
 
 
 def _metadata(record: FileRecord) -> str:
-    """Quotes keep a value with a space from looking like two pairs."""
+    """Format a version's metadata as ``key=value`` pairs. Quotes keep a value with a space from
+    looking like two pairs."""
     return " ".join(f"{key}={shlex.quote(value)}" for key, value in record.meta.items())
 
 
@@ -116,11 +117,12 @@ _ABOUT: dict[str, Callable[[FileRecord], str]] = {
     "by": lambda record: record.publisher,
     "metadata": _metadata,
 }
-"""The further columns of ``--versions``. One that is empty in all rows is left out."""
+"""The extra columns of ``ls --versions``, by heading. A column that is empty in all rows is left
+out."""
 
 
 class _Releases:
-    """How the latest release of each version ended, under each placed reference."""
+    """Tells ``ls`` how the latest rollout of each version ended, under each placed reference."""
 
     def __init__(self, histories: Histories) -> None:
         self._by_name: dict[str, dict[str, Sequence[Release]]] = {}
@@ -131,7 +133,8 @@ class _Releases:
         return latest_releases(self._by_name.get(record.name, {}), record.version)
 
     def cell(self, record: FileRecord) -> str:
-        """``canary: complete, stable: undone``. The state under the bare name has no label."""
+        """Return a version's cell in the column ``release``, such as ``canary: complete, stable:
+        undone``. The state under the bare name has no label."""
         return ", ".join(
             ": ".join(filter(None, [reference.partition("@")[2], one.state.replace("_", " ")]))
             for reference, one in self._of(record).items()
@@ -143,7 +146,8 @@ class _Releases:
 
 
 class _Copies:
-    """What listed records lack. Without ``each_version``, a row stands for older versions too."""
+    """Tells ``ls`` which versions have no copy, or too few. Without ``each_version``, a row covers
+    the older versions of its name too."""
 
     def __init__(
         self,
@@ -174,14 +178,16 @@ class _Copies:
             yield f"{older}{one.held} of {one.wanted} copies"
 
     def json(self, record: FileRecord) -> dict[str, Any]:
-        """Only the keys that have something to report."""
+        """Return the JSON keys ``no_copy`` and ``missing_copies`` for a version, omitting one that
+        has nothing to report."""
         missing = [asdict(one) for one in self._of(record)]
         found = {"no_copy": record.content in self._unserved, "missing_copies": missing}
         return {key: value for key, value in found.items() if value}
 
 
 def _versions(client: TrackerClient, name: str, level: Level) -> list[FileRecord]:
-    """Each version with its own tags; empty if the name was removed meanwhile."""
+    """Return all versions of ``name``, each with only its own tags. The list is empty if the name
+    was removed meanwhile."""
     try:
         kept = client.versions(name, level=level)
     except NotFound:
@@ -194,7 +200,8 @@ def own_tags(record: FileRecord) -> list[tuple[str, int]]:
 
 
 def _notes(record: FileRecord) -> str:
-    """Tags, and for how long no peer has served the file."""
+    """Return the notes that ``ls`` shows for a version: its tags, and how long no peer has served
+    it."""
     notes = [f"{tag}=v{version}" for tag, version in record.tags]
     if record.unseeded_ms:
         notes.append(f"unseeded for {record.unseeded_ms // 1000} s")
@@ -284,7 +291,7 @@ def rm(name: str, yes: bool, trackers: str | None, as_json: bool) -> None:
 
 
 def _placed(client: TrackerClient, name: str) -> list[tuple[Placement, Rollout]]:
-    """The placements of a name, each with the rollout of its reference."""
+    """Return the placements of a name, each with the rollout of its reference."""
     try:
         found = [one for one in client.placements(name) if one.name.partition("@")[0] == name]
         return [(one, client.rollout(one.name)) for one in found]
@@ -293,7 +300,8 @@ def _placed(client: TrackerClient, name: str) -> list[tuple[Placement, Rollout]]
 
 
 def uses(version: int | None, rollouts: Sequence[Rollout]) -> list[str]:
-    """How these rollouts depend on a version; None: on any version. Pure."""
+    """Return sentences that say where ``version`` runs, or is the last good version. None stands
+    for every version. Pure."""
     found = []
     for one in {one.name: one for one in rollouts}.values():
         live = [host for host in one.hosts if host.runs and host.state is not RolloutState.GONE]
@@ -322,7 +330,8 @@ def _confirm(name: str, reasons: Sequence[str]) -> None:
 def removal_warnings(
     removed: Sequence[FileRecord], placed: Sequence[tuple[Placement, Rollout]], *, is_whole: bool
 ) -> Iterator[str]:
-    """What a removal has taken from those who use tags and placements. Pure."""
+    """Yield a warning for each tag and placement that the removal of these versions affects.
+    Pure."""
     for record in removed:
         for tag, _ in own_tags(record):
             yield f"the tag {record.name}@{tag} is gone; jobs that ask for it now fail"

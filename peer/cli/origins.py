@@ -162,7 +162,8 @@ def _push(settings: Settings, name: str, meta: Metadata, path: Path) -> Pushed:
 
 
 def bound_names(client: TrackerClient, prefix: str, level: Level) -> list[OriginState]:
-    """None of them with trackers that know no origins."""
+    """Return the names below ``prefix`` that are bound to an origin. Trackers too old to support
+    origins give an empty list."""
     try:
         return [*client.origins(prefix, level=level)]
     except UnknownOperation:
@@ -170,7 +171,7 @@ def bound_names(client: TrackerClient, prefix: str, level: Level) -> list[Origin
 
 
 def origin_row(state: OriginState) -> tuple[str, str, str, str, str]:
-    """A row of ``ls`` with notes."""
+    """Return the ``ls`` row of a name that is bound to an origin, including the column of notes."""
     if is_repo(state.name):
         return repo_url(state.name), "-", "-", "-", "only for placements; 'rollout' shows its hosts"
     if state.reason:
@@ -186,7 +187,8 @@ def origin_row(state: OriginState) -> tuple[str, str, str, str, str]:
 
 
 def origin_json(state: OriginState) -> dict[str, Any]:
-    """As a record with version 0."""
+    """Return the ``ls --json`` object of a name that is bound to an origin. It looks like a record
+    with version 0."""
     done = {"pieces": state.pieces, "pieces_read": state.known, "reason": state.reason}
     return {
         "name": state.name,
@@ -199,7 +201,7 @@ def origin_json(state: OriginState) -> dict[str, Any]:
 
 
 def unbound(client: TrackerClient, name: str) -> bool:
-    """Whether ``name`` was bound to an origin, which it is not any more."""
+    """Remove the binding of ``name`` to its origin, and return whether there was one."""
     try:
         client.unbind_origin(name)
     except (NotFound, BadRequest):  # also a version, and trackers that know no origins

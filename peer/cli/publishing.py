@@ -1,5 +1,5 @@
-"""What ``share`` and ``push`` have in common: the options that select files, ``--dry-run`` and
-``--meta``."""
+"""The options that ``share`` and ``push`` have in common: those that select files, ``--dry-run``
+and ``--meta``."""
 
 from __future__ import annotations
 
@@ -60,12 +60,14 @@ def selection_options(function: _Function) -> _Function:
 def print_dry_run(
     path: Path, follow_links: bool, selection: Selection | None, as_json: bool
 ) -> None:
-    """Raises as :func:`peer.files.listing.list_path`."""
+    """Print the files that publishing ``path`` would include. The errors are those of
+    :func:`peer.files.listing.list_path`."""
     print_listing(list_path(path, follow_links, selection), as_json)
 
 
 def print_listing(listing: Listing, as_json: bool, prefix: str = "") -> None:
-    """``prefix`` comes before the path of each file."""
+    """Print the files, links and total size of a dry run. ``prefix`` comes before the path of each
+    file."""
     files = [
         (prefix + (path or Path(listing.top).name), file.source.size)
         for path, file in sorted(listing.files.items())

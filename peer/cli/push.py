@@ -177,7 +177,8 @@ def push(
 
 
 def _wait(job: Push, pushed: Pushed, as_json: bool, *, undoes: bool) -> None:
-    """The result is printed however the wait ends, because the push stands."""
+    """Wait for the rollouts of a push, showing their progress. Print the result however the wait
+    ends, because the version stays published."""
     undone: list[Undone] = []
     way_back: tuple[Rollout, ...] = ()
     is_restored = False
@@ -216,7 +217,8 @@ def _wait(job: Push, pushed: Pushed, as_json: bool, *, undoes: bool) -> None:
 
 @contextmanager
 def _rollout_display(pushed: Pushed, as_json: bool) -> Iterator[Callable[[Rollout], None]]:
-    """On a terminal one bar for all placements, and otherwise lines."""
+    """Yield a callback that shows the progress of rollouts: one bar for all placements on a
+    terminal, and otherwise lines."""
     if as_json or not sys.stderr.isatty():
         yield _rollout_progress(as_json)
         return
@@ -231,7 +233,8 @@ def _rollout_display(pushed: Pushed, as_json: bool) -> Iterator[Callable[[Rollou
 
 
 def rollout_share(rollouts: Iterable[Rollout]) -> tuple[int, int, str]:
-    """The work done, all work, and a note. A host's switch counts as much as its fetch."""
+    """Return the finished work, the total work and a note, for the progress bar of ``rollouts``. A
+    host's switch counts as much as its fetch."""
     hosts = [host for one in rollouts for host in one.awaited]
     done = sum(host.state is RolloutState.HAS for host in hosts)
     fetched = sum(host.percent for host in hosts if host.state is not RolloutState.HAS)
@@ -239,7 +242,8 @@ def rollout_share(rollouts: Iterable[Rollout]) -> tuple[int, int, str]:
 
 
 def _rollout_progress(as_json: bool) -> Callable[[Rollout], None]:
-    """Prints a line when the counts of hosts have changed, at most every few seconds."""
+    """Return a callback that prints a line when a rollout's counts of hosts change, at most every
+    few seconds."""
     shown, shown_s = "", time.monotonic()
 
     def show(found: Rollout) -> None:
@@ -256,7 +260,8 @@ def _rollout_progress(as_json: bool) -> Callable[[Rollout], None]:
 
 
 class _Display:
-    """Shows the hashing, then the copies. ``ends`` removes the bar."""
+    """Shows the progress of a push: first the hashing, then the copying. Closing ``ends`` removes
+    the bar."""
 
     def __init__(self, ends: ExitStack, path: Path, as_json: bool) -> None:
         self._ends = ends
@@ -318,7 +323,7 @@ def lines(pushed: Pushed) -> Iterator[str]:
 
 
 def too_few_hosts(pushed: Pushed) -> str:
-    """What the default number of copies came to, if that is less than usual."""
+    """Return a warning if the push made fewer copies than the default, else the empty string."""
     if len(pushed.holders) >= COPIES:
         return ""
     there = "no other host" if pushed.is_local else "only one other host"
@@ -326,6 +331,7 @@ def too_few_hosts(pushed: Pushed) -> str:
 
 
 def _hosts(hosts: tuple[RolloutHost, ...]) -> str:
-    """Several agents of one host are told apart by their peer ids, which begin with its name."""
+    """Return the hosts' names, separated by commas. Several agents of one host appear by their peer
+    ids, which begin with its name."""
     names = [one.host for one in hosts]
     return ", ".join(sorted(one.peer if names.count(one.host) > 1 else one.host for one in hosts))

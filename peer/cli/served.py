@@ -42,7 +42,8 @@ class ServedContents:
             self._ended.set()
 
     def wait(self, seconds: float | None = None) -> bool:
-        """Raises :class:`LocalError` when all were withdrawn; False after ``seconds``."""
+        """Wait up to ``seconds`` while files are served, and then return False. Raise
+        :class:`LocalError` once all are withdrawn."""
         if not self._ended.wait(seconds):
             return False
         with suppress(KeyboardInterrupt):

@@ -28,7 +28,7 @@ from tracker_raft.support.system.own_files import open_own
 from tracker_raft.support.system.process_start import start_time, wall_clock_start_s
 
 INTERVAL_S = 0.5
-"""Shortest time between two writes of one file."""
+"""The shortest time between two writes of a download's status file."""
 BIRTH_TOLERANCE_S = 1.0
 
 _log = logging.getLogger(__name__)
@@ -42,10 +42,10 @@ class Running:
     name: str
     path: str
     state: str
-    """``fetching`` or ``seeding``."""
+    """The state of the download: ``fetching`` or ``seeding``."""
     bytes_done: int
     bytes_total: int
-    """0 until the manifest has arrived."""
+    """The size of the download, which is 0 until the manifest has arrived."""
     rate_bytes_s: float
     peers: int
     pid: int
@@ -54,16 +54,15 @@ class Running:
 
 
 def place_of(name: str, output: str | None) -> str:
-    """Where a fetch of ``name`` with this ``--output`` writes, for the listing."""
+    """Return the absolute path to which a fetch of ``name`` with this ``--output`` writes, for
+    ``downloads`` to show."""
     last = name.rpartition("/")[2]
     return os.path.abspath(last if output is None else place_in(output, last))  # noqa: PTH100
 
 
 class StatusFile:
-    """The file of one download of this process. A context manager that removes it.
-
-    ``directory``: None if there is no place for it.
-    """
+    """A context manager for the file that reports one download's progress to the command
+    ``downloads``. The file is removed at the end. If ``directory`` is None, nothing is written."""
 
     def __init__(self, directory: Path | None, name: str, path: str) -> None:
         own = f"{os.getpid()}-{next(_numbers)}@{start_time(os.getpid()) or ''}.json"
@@ -87,7 +86,7 @@ class StatusFile:
             _log.info("%s was not removed: %s", self._file, error)
 
     def update(self, moment: Progress) -> None:
-        """Record the progress; written at most twice a second."""
+        """Record the progress. The file is written at most twice a second."""
         self._last = moment
         now_s = time.monotonic()
         if now_s - self._written_s >= INTERVAL_S:
@@ -95,7 +94,7 @@ class StatusFile:
             self._write("fetching")
 
     def seeding(self) -> None:
-        """The download is complete and is served from now on."""
+        """Record that the download is complete and is now served."""
         self._write("seeding")
 
     def _write(self, state: str) -> None:
@@ -125,7 +124,8 @@ class StatusFile:
 
 
 def running(directory: Path) -> list[Running]:
-    """The running downloads, oldest process first. Files of ended processes are removed."""
+    """Return the running downloads, oldest process first, and remove the status files of ended
+    processes."""
     found = []
     for file in sorted(directory.glob("*.json")):
         status = _read(file)
@@ -146,7 +146,8 @@ def _read(file: Path) -> Running | None:
 
 
 def _lives(status: Running, start: str) -> bool:
-    """``start`` is empty for a file of an earlier release, which has only the wall clock."""
+    """Return whether the process that wrote a status file still runs. ``start`` is its start time
+    since boot. It is empty for a file of an earlier release, which has only the wall clock."""
     try:
         if start:
             return start == start_time(status.pid)

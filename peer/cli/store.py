@@ -34,12 +34,13 @@ from tracker_raft.support.system.streams import as_text
 from tracker_raft.support.values import hex_digits, size_of, text_of
 
 ID_CHARS = 16
-"""Shown of a content id. The start of one is enough to name a content."""
+"""The number of digits of a content id that are printed. A prefix is enough to select a version."""
 ID_CHARS_MIN = 8
 BARE_BYTES_MIN = 1_000_000
-"""A smaller limit without a unit was not meant in bytes."""
+"""The smallest ``gc --limit`` that needs no unit. A smaller number was probably not meant in
+bytes."""
 STAYING_SHOWN_MAX = 5
-"""Contents that ``gc`` names for each reason."""
+"""The most versions that ``gc`` lists under each reason for keeping them."""
 REASONS = {
     Stays.PINNED: "pinned; see 'store unpin'",
     Stays.PLACED: "placed on this host; see 'unplace'",
@@ -55,7 +56,7 @@ _Choice = Callable[[str, Sequence[StoredContent]], Sequence[StoredContent]]
 
 
 class _Versions:
-    """Which versions the stored contents are, by the bindings of the store."""
+    """Maps stored contents to their names, versions and tags, using the store's bindings."""
 
     def __init__(self, store: ContentStore) -> None:
         bindings = Bindings(store.directory, store.disk)
@@ -68,22 +69,27 @@ class _Versions:
                 self._present[one.reference] = content
 
     def versions(self, one: StoredContent) -> list[str]:
-        """Each as ``NAME@vN``."""
+        """Return the versions that a stored content is published as, each as ``NAME@vN``."""
         return [*self._versions.get(one.content, ())]
 
     def current(self, one: StoredContent) -> list[str]:
-        """The names and tags that mean it now, as far as this host knows."""
+        """Return the names and tags that now point to a stored content, as far as this host
+        knows."""
         return sorted(text for text, content in self._present.items() if content == one.content)
 
     def shown(self, one: StoredContent) -> str:
-        """Without the names and tags that have moved on to another stored content."""
+        """Return the versions, names and tags to print for a stored content. Names and tags that
+        have moved to another stored content are left out."""
         unknown = [name for name in one.names if name not in self._present]
         return " ".join(dict.fromkeys([*self.versions(one), *self.current(one), *unknown]))
 
     def named(self, text: str, among: Sequence[StoredContent]) -> list[StoredContent]:
-        """The content that :meth:`shown` has a tag for. Else all that ``text`` means or has meant,
-        the one that it means now first. A name that was only fetched with a tag or version means
-        all of those."""
+        """Return the stored contents that the reference ``text`` selects.
+
+        A known tag selects only its current content. Any other reference selects all that it means
+        or has meant, the current one first. A name that was only fetched with a tag or version
+        selects all of those.
+        """
         now = self._present.get(text)
         if now is not None and "@" in text:
             return [one for one in among if one.content == now]
@@ -205,7 +211,8 @@ def rm(contents: tuple[str, ...], store: Path | None, as_json: bool) -> None:
 
 
 def _gc_limit(value: str) -> int:
-    """A plain 1, the smallest limit, is how scripts empty a store."""
+    """Parse ``gc --limit``, refusing a small number without a unit. A plain 1 is allowed, because
+    scripts use it to empty a store."""
     limit, text = size_of(value), text_of(value)
     if limit < BARE_BYTES_MIN and text[-1].isdigit() and text != "1":
         raise BadRequest(
@@ -342,7 +349,8 @@ def verify(contents: tuple[str, ...], store: Path | None, as_json: bool) -> None
 
 
 def _open(store: Path | None) -> ContentStore:
-    """Raises :class:`LocalError` if there is none: a mistyped directory is not created."""
+    """Open the given store, or else this host's. Raise :class:`LocalError` if it does not exist, so
+    that a mistyped directory is not created."""
     directory = store or _of_the_agent() or find_store(settings_given().agent) or default_store()
     if not StoreLayout(directory).exists():
         raise LocalError(f"there is no store in {directory}; 'p2p-cluster agent' creates one")
@@ -350,7 +358,7 @@ def _open(store: Path | None) -> ContentStore:
 
 
 def _of_the_agent() -> Path | None:
-    """The store of the agent that runs here for this user."""
+    """Return the store directory of this user's running agent, or None if no agent runs."""
     if (place := find_socket(settings_given().agent)) is None:
         return None
     try:
@@ -401,8 +409,9 @@ def _only(text: str, found: Sequence[StoredContent]) -> Sequence[StoredContent]:
 def _chosen(
     contents: Sequence[StoredContent], known: _Versions, texts: Sequence[str], choose: _Choice
 ) -> list[StoredContent]:
-    """The contents that ``texts`` name; ``choose`` selects among those that had the same name.
-    Raises :class:`NotFound`, :class:`BadRequest`; nothing was done then."""
+    """Return the contents that the names or ids in ``texts`` select. ``choose`` picks among
+    contents that had the same name. Raises :class:`NotFound` or :class:`BadRequest` before anything
+    is changed."""
     chosen = dict[bytes, StoredContent]()
     for text in map(as_text, texts):
         if named := known.named(text, contents):

@@ -64,7 +64,7 @@ from tracker_raft.support.system.stopping import stopped_by_signals
 from tracker_raft.support.system.user_dirs import user_state
 
 LEAVING_S = 0.5
-"""For the trackers to say whether others have a copy."""
+"""The time limit for asking the trackers whether other peers have a copy, when ``share`` stops."""
 
 # -- share ----------------------------------------------------------------------------------------
 
@@ -218,7 +218,8 @@ def _warn_of_only_copies(peer: Peer, shared: list[Shared]) -> None:
 
 
 def _check_each(path: Path, name: str | None, each: bool, prefix: str, copies: int | None) -> None:
-    """Raises :class:`click.UsageError` for options that exclude each other."""
+    """Raise :class:`click.UsageError` if the arguments of ``share`` conflict with ``--each``, or
+    need it."""
     if not each:
         if prefix:
             raise click.UsageError("--prefix needs --each; --name names a single PATH")

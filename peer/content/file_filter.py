@@ -56,7 +56,7 @@ class FileSelection:
     """The selected part of a content."""
 
     files: Sequence[int]
-    """Indexes in ``manifest.files``, in order."""
+    """The indexes of the selected files in ``manifest.files``, in order."""
     directories: Sequence[str]
     links: Sequence[Symlink]
     pieces: Ranges
@@ -111,7 +111,7 @@ def select_files(
 
 
 def compile_patterns(patterns: Sequence[str]) -> re.Pattern[str]:
-    """One expression for all patterns; use ``fullmatch`` with a path. Raises
+    """Compile glob patterns into one expression, for ``fullmatch`` with a path. Raises
     :class:`BadRequest`."""
     if len(patterns) > PATTERNS_MAX:
         raise BadRequest(f"{len(patterns)} patterns, limit {PATTERNS_MAX}")

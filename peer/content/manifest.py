@@ -83,7 +83,8 @@ class Manifest:
     directories: tuple[str, ...] = ()
     links: tuple[Symlink, ...] = ()
     pieces: PieceMap = field(init=False, compare=False, repr=False)
-    """Numbers the pieces of all files, in order."""
+    """The map from piece numbers, which run through all files in order, to positions in the
+    files."""
 
     def __post_init__(self) -> None:
         _check_shape(self)
@@ -96,21 +97,23 @@ class Manifest:
 
     @property
     def size(self) -> int:
-        """Bytes of all files together."""
+        """The total size of all files, in bytes."""
         return self.pieces.size
 
     def number_of(self, path: str) -> int | None:
-        """The index of a file, by binary search; None: there is none."""
+        """Return the index of the file ``path``, by binary search, or None if there is no such
+        file."""
         number = bisect_left(self.files, path, key=lambda entry: entry.path)
         return number if number < len(self.files) and self.files[number].path == path else None
 
     def hash_of(self, file: int, piece_of_file: int) -> bytes:
-        """The SHA-256 of one piece, by file index and the position of the piece in that file."""
+        """Return the SHA-256 of one piece, by file index and the position of the piece in that
+        file."""
         start = piece_of_file * HASH_BYTES
         return self.files[file].hashes[start : start + HASH_BYTES]
 
     def encode(self) -> bytes:
-        """The canonical encoding. Raises :class:`TooLarge` beyond the limit."""
+        """Return the canonical encoding. Raises :class:`TooLarge` beyond the limit."""
         packed: bytes = msgpack.packb(
             {
                 "format": FORMAT,
@@ -133,19 +136,21 @@ class Manifest:
 
 
 def content_id(encoded: bytes | bytearray) -> bytes:
-    """The content id of an encoded manifest: 32 bytes."""
+    """Return the content id of an encoded manifest: 32 bytes."""
     return hashlib.sha256(encoded).digest()
 
 
 def check_encoded_size(size: int) -> int:
-    """Raises :class:`TooLarge` if a manifest of ``size`` bytes exceeds the limit."""
+    """Return ``size``, or raise :class:`TooLarge` if a manifest of that many bytes exceeds the
+    limit."""
     if size > LIMITS.manifest_bytes_max:
         raise TooLarge(f"manifest of {size} bytes, limit {LIMITS.manifest_bytes_max}")
     return size
 
 
 def piece_bytes_for(largest_file_bytes: int) -> int:
-    """512 KiB, doubled while the largest file has more than 4,096 pieces, up to 4 MiB."""
+    """Choose the piece size: 512 KiB, doubled while the largest file has over 4,096 pieces, up to 4
+    MiB."""
     piece_bytes = 512 * 1024
     while piece_bytes < LIMITS.piece_bytes_max and largest_file_bytes > 4096 * piece_bytes:
         piece_bytes *= 2
@@ -262,7 +267,7 @@ def _check_paths(manifest: Manifest) -> None:
 
 
 def parents_of(paths: Iterable[str]) -> set[str]:
-    """All directories above ``paths``; each is visited once."""
+    """Return all directories above ``paths``. Each is visited only once."""
     parents: set[str] = set()
     for path in paths:
         parent = path.rpartition("/")[0]

@@ -11,11 +11,12 @@ from collections.abc import Iterator, Sequence
 from heapq import merge
 
 FEWER = 4
-"""One bisection costs about as much as this many steps of a walk."""
+"""The ratio of two sets' numbers of ranges above which their intersection uses bisection. One
+bisection costs about this many steps of a linear walk."""
 
 
 class Ranges:
-    """Numbers as half-open ranges, sorted and never adjacent."""
+    """A set of integers, stored as sorted half-open ranges that never touch."""
 
     def __init__(self, *ranges: tuple[int, int]) -> None:
         self._starts: list[int] = []
@@ -26,8 +27,8 @@ class Ranges:
 
     @classmethod
     def from_bitmap(cls, bitmap: bytes, count: int) -> Ranges:
-        """Number i is bit ``7 - i % 8`` of byte ``i // 8``; numbers from ``count`` on are
-        ignored."""
+        """Make a set from a bitmap, in which number i is bit ``7 - i % 8`` of byte ``i // 8``.
+        Numbers from ``count`` on are ignored."""
         ranges = cls()
         start: int | None = None
         for number in range(min(count, len(bitmap) * 8)):
@@ -42,7 +43,8 @@ class Ranges:
         return ranges
 
     def to_bitmap(self, count: int) -> bytes:
-        """The reverse of :meth:`from_bitmap`, ``ceil(count / 8)`` bytes."""
+        """Return the set as a bitmap of ``ceil(count / 8)`` bytes, in the format of
+        :meth:`from_bitmap`."""
         bitmap = bytearray((count + 7) // 8)
         for start, end in self:
             for number in range(start, min(end, count)):
@@ -55,7 +57,7 @@ class Ranges:
         self.count += end - start
 
     def add(self, start: int, end: int) -> None:
-        """Add ``start`` to ``end - 1``."""
+        """Add the numbers from ``start`` to ``end - 1``."""
         if start >= end:
             return
         starts, ends = self._starts, self._ends
@@ -80,7 +82,7 @@ class Ranges:
         ends[left:right] = [end]
 
     def remove(self, start: int, end: int) -> None:
-        """Remove ``start`` to ``end - 1``."""
+        """Remove the numbers from ``start`` to ``end - 1``."""
         if start >= end:
             return
         left = bisect_right(self._ends, start)
@@ -102,7 +104,8 @@ class Ranges:
         return sum(self._ends[left:right]) - sum(self._starts[left:right])
 
     def at(self, number: int) -> tuple[int, int] | None:
-        """From ``number`` to the end of its range; None if it is not in the set."""
+        """Return ``number`` and the end of the range that holds it, or None if it is not in the
+        set."""
         ends = self._ends
         place = bisect_right(ends, number)
         if place == len(ends) or number < self._starts[place]:
@@ -110,7 +113,7 @@ class Ranges:
         return number, ends[place]
 
     def after(self, number: int) -> tuple[int, int] | None:
-        """The first part at or after ``number``; None if there is none."""
+        """Return the first range of the set from ``number`` on, or None if there is none."""
         ends = self._ends
         place = bisect_right(ends, number)
         if place == len(ends):
@@ -119,7 +122,7 @@ class Ranges:
         return (start if start > number else number), ends[place]
 
     def within(self, start: int, end: int) -> list[tuple[int, int]]:
-        """The parts between ``start`` and ``end``."""
+        """Return the set's ranges between ``start`` and ``end``, cut to those bounds."""
         left = bisect_right(self._ends, start)
         right = bisect_left(self._starts, end)
         return [
@@ -128,14 +131,14 @@ class Ranges:
         ]
 
     def covers(self, start: int, end: int) -> bool:
-        """Whether the set has all of ``start`` to ``end - 1``."""
+        """Return whether the set has all of ``start`` to ``end - 1``."""
         if start >= end:
             return True
         place = bisect_right(self._ends, start)
         return place < len(self._ends) and self._starts[place] <= start and end <= self._ends[place]
 
     def gaps(self, start: int, end: int) -> list[tuple[int, int]]:
-        """The parts between ``start`` and ``end`` that are missing."""
+        """Return the ranges between ``start`` and ``end`` that are not in the set."""
         found: list[tuple[int, int]] = []
         for first, after in self.within(start, end):
             if start < first:
@@ -152,11 +155,12 @@ class Ranges:
         return twin
 
     def nth(self, place: int) -> tuple[int, int]:
-        """The range with this index, 0 to ``len(self) - 1``."""
+        """Return the range with this index, 0 to ``len(self) - 1``."""
         return self._starts[place], self._ends[place]
 
     def overlap(self, other: Ranges) -> Ranges:
-        """The intersection: one walk over both sets, or bisection if one has far fewer ranges."""
+        """Return the intersection: one walk over both sets, or bisection if one has far fewer
+        ranges."""
         both = Ranges()
         few, many = (self, other) if len(self) < len(other) else (other, self)
         if len(few) * FEWER < len(many):
@@ -185,7 +189,7 @@ class Ranges:
         return both
 
     def minus(self, other: Ranges) -> Ranges:
-        """The difference, in one walk over both sets."""
+        """Return the difference, in one walk over both sets."""
         left = Ranges()
         theirs = bisect_right(other._ends, self._starts[0]) if self._starts else 0
         theirs_max = len(other._starts)
@@ -203,7 +207,7 @@ class Ranges:
         return left
 
     def plus(self, other: Ranges) -> Ranges:
-        """The union, in one walk over both sets."""
+        """Return the union, in one walk over both sets."""
         both = Ranges()
         for start, end in merge(self, other):
             if both._ends and start <= both._ends[-1]:
@@ -221,7 +225,7 @@ class Ranges:
         return zip(self._starts, self._ends, strict=True)
 
     def __len__(self) -> int:
-        """Number of ranges; :attr:`count` is the number of elements."""
+        """Return the number of ranges. :attr:`count` is the number of elements."""
         return len(self._starts)
 
     def __eq__(self, other: object) -> bool:
@@ -232,7 +236,7 @@ class Ranges:
     __hash__ = None  # type: ignore[assignment]  # mutable
 
     def __str__(self) -> str:
-        """``0-4, 7, 9-11``, the first eight ranges."""
+        """Format the first eight ranges, as in ``0-4, 7, 9-11``."""
         shown = [f"{a}-{b - 1}" if b - a > 1 else f"{a}" for a, b in list(self)[:8]]
         more = len(self) - len(shown)
         return ", ".join(shown) + (f" and {more} more ranges" if more > 0 else "")
@@ -242,7 +246,8 @@ class Ranges:
 
 
 def first_common(sets: Sequence[Ranges], start: int, end: int) -> tuple[int, int] | None:
-    """The first part between ``start`` and ``end`` that is in all ``sets``, as long as possible.
+    """Return the first part between ``start`` and ``end`` that is in all ``sets``, as long as
+    possible.
 
     It jumps from range to range by bisection and builds no set, so finding one piece among millions
     takes microseconds.

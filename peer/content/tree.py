@@ -9,15 +9,16 @@ from peer.content.pieces import HASH_BYTES
 from tracker_raft.protocol.commands import FileRecord
 
 LINKS_MAX: Final = 40
-"""Followed for one path, as by Linux."""
+"""The most symbolic links that are followed for one path, as in Linux."""
 
 
 class FileTree:
-    """``""`` is the top: a directory, or the file of a content that is one."""
+    """The directory structure of a manifest. The path ``""`` is the top directory, or the only file
+    of a single-file content."""
 
     def __init__(self, manifest: Manifest) -> None:
         self.sizes = {entry.path: entry.size for entry in manifest.files}
-        """By the path of each file."""
+        """The size of each file, by its path."""
         self.children: dict[str, list[str]] = {"": []} if manifest.kind is Kind.TREE else {}
         """The names in each directory."""
         self.links = {link.path: link.target for link in manifest.links}
@@ -34,7 +35,8 @@ class FileTree:
                 return
 
     def find(self, path: str) -> str | None:
-        """The file or directory that ``path`` leads to, without links; None: there is none."""
+        """Follow the links in ``path``, and return the file or directory that it leads to, or
+        None."""
         left, here, followed = path.split("/")[::-1], "", 0
         while left:
             name = left.pop()
@@ -53,9 +55,9 @@ class FileTree:
 
 
 def is_one_file(record: FileRecord) -> bool:
-    """Whether a content is a single file, without its manifest. The manifest of a directory of the
-    same size is longer: it has at least as many hashes, and a path. One without bytes may have no
-    file, but an empty file has only two possible ids."""
+    """Return whether a content is a single file, without its manifest. The manifest of a directory
+    of the same size is longer: it has at least as many hashes, and a path. One without bytes may
+    have no file, but an empty file has only two possible ids."""
     hashes = bytes(-(-record.size // record.piece_bytes) * HASH_BYTES)
 
     def alone(executable: bool) -> bytes:

@@ -28,6 +28,7 @@ Modules, in reading order
   :mod:`lapsed_links` decides whether the link of an ended agent still gives the answer.
 * :mod:`sources` is step 2, and builds the download.
 * :mod:`through_agent` replaces steps 3 and 4 by a copy from the store, which the agent fills.
+  :mod:`early_copy` lets the copy of many files keep pace with the agent.
 * :mod:`followed` finds out which files at the destination a follower may replace, and
   :mod:`follower` is the iterator that ``follow`` returns.
 * :mod:`catching_up` decides when a follower gives up a fetch, and :mod:`superseded` asks the

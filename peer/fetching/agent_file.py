@@ -1,4 +1,4 @@
-"""A file of a content as a file object, through the agent of this machine."""
+"""Reads one file of a content through this machine's agent, as a file object."""
 
 from __future__ import annotations
 
@@ -26,7 +26,8 @@ if TYPE_CHECKING:
     from http.client import HTTPResponse
 
 SKIP_BYTES_MAX: Final = 1024 * 1024
-"""Read and dropped for a seek forward, instead of another request."""
+"""The longest forward seek that is done by reading and dropping bytes, instead of by another
+request."""
 
 _log = logging.getLogger(__name__)
 
@@ -41,11 +42,12 @@ def open_through(
     on_demand: bool = False,
     late: Cancel | None = None,
 ) -> VersionFile:
-    """The file ``path`` of a content. ``direct`` opens it without the agent, given the time that
-    was spent waiting for the agent. ``late`` ends the wait for the file to open.
+    """Open the file ``path`` of a content through the agent. ``direct`` opens it without the agent,
+    given the time that was spent waiting for the agent. ``late`` ends the wait for the file to
+    open.
 
-    If the store of the agent has it, it is read there: it can be mapped, and stays readable when
-    the store removes it. ``on_demand``: the agent is not made to fetch the whole content.
+    If the agent's store has the file, it is read there. It can then be mapped, and stays readable
+    when the store removes it. With ``on_demand``, the agent is not made to fetch the whole content.
     """
     began_s = time.monotonic()
     try:
@@ -82,7 +84,8 @@ class AgentFile(SeekableFile):
         on_demand: bool = False,
         late: Cancel | None = None,
     ) -> None:
-        """Raises :class:`AgentFailed` if the agent cannot fetch it."""
+        """Request the file from the agent. Raises :class:`AgentFailed` if the agent cannot fetch
+        it."""
         super().__init__()
         self._agent = agent
         self._place = f"/content/{content.hex()}"
@@ -101,7 +104,8 @@ class AgentFile(SeekableFile):
         self._ask(0, late)
 
     def _stop(self) -> None:
-        """The agent then stops fetching, unless others want the content."""
+        """Close the request and any direct reader. The agent then stops fetching, unless others
+        want the content."""
         self._request.close()
         if self._own is not None:
             self._own.close()
@@ -131,7 +135,8 @@ class AgentFile(SeekableFile):
         return self._own.readinto(view) or 0  # it never has nothing for now
 
     def _receive(self, view: memoryview) -> int:
-        """Raises what shows that the agent has failed."""
+        """Read from the agent's response into ``view``, and return the count. Raises
+        :class:`AgentFailed` or a connection error if the agent has failed."""
         ahead = self._position - self._next
         if self._response is None or not 0 <= ahead <= SKIP_BYTES_MAX:
             self._request.close()

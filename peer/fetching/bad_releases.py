@@ -13,13 +13,15 @@ from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import Level
 
 ASK_S: Final = 0.25
-"""The files are there already, so a slow tracker costs the warning and little time."""
+"""The time limit for asking whether the fetched version is a bad release. The files are already
+there, so a slow tracker costs only the warning and little time."""
 
 _log = logging.getLogger(__name__)
 
 
 def warn_of_bad_release(trackers: Trackers, request: FetchRequest, fetched: Fetched) -> None:
-    """Ask one tracker, which needs no majority. A fetch that did without trackers asks none."""
+    """Log a warning if the release of the fetched version has halted or was undone. This asks one
+    tracker, which needs no majority. A fetch that did without trackers asks none."""
     record = fetched.record
     if record is None or request.name.partition("@")[0] != record.name:
         return  # a content id

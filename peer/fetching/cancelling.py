@@ -1,4 +1,5 @@
-"""The ``cancel=`` argument of the public functions, as the token that all steps of a fetch use."""
+"""Turns the ``cancel=`` argument of the public functions into the token that all steps of a fetch
+use."""
 
 from __future__ import annotations
 
@@ -20,8 +21,9 @@ OnProgress = Callable[[Progress], None]
 def cancellable(
     event: threading.Event | None, progress: Callable[[Progress], object] | None = None
 ) -> Iterator[tuple[Cancel | None, OnProgress | None]]:
-    """A token that follows ``event``, and the callback to use for ``progress``. If that sets the
-    event, the token is set when it returns. A generator may be suspended in the block."""
+    """Yield a cancellation token that follows ``event``, and a wrapper for ``progress``. If
+    ``progress`` sets the event, the token is set by the time the wrapper returns. A generator may
+    be suspended in the block."""
     stack = ExitStack()
     cancel = None if event is None else stack.enter_context(cancelled_by(event))
 

@@ -19,31 +19,35 @@ from tracker_raft.protocol.changes import REMOVED, VERSION_REMOVED, Change
 from tracker_raft.protocol.commands import FileRecord, split_reference
 
 STALLED_S: Final = 1.0
-"""The first patience with a fetch that has no peer."""
+"""How long a follower's fetch without a peer may receive nothing before it counts as stalled. The
+time doubles after each stall."""
 SILENT_PEERS_S: Final = 5.0
-"""The first patience with peers that send nothing."""
+"""How long a follower's fetch with peers may receive nothing before it counts as stalled. The time
+doubles after each stall."""
 DOUBLINGS_MAX: Final = 16
 DELIVERED_MAX: Final = 64
 
 
 class Pace:
-    """What a follower remembers from one fetch to the next."""
+    """The state with which a follower decides whether to give up a fetch for a newer version."""
 
     def __init__(self) -> None:
         self.delivered: deque[bytes] = deque(maxlen=DELIVERED_MAX)
-        """The contents that it has delivered, the newest one last."""
+        """The contents that the follower has delivered, the newest one last."""
         self._is_behind = False
         self._stalls = 0
 
     def gives_up(self, silent_s: float, peers: int) -> bool:
-        """Tell whether a superseded fetch ends, which has received nothing for ``silent_s``."""
+        """Return whether to give up the fetch of a superseded version, which has received nothing
+        for ``silent_s``."""
         return not self._is_behind or self.is_stalled(silent_s, peers)
 
     def is_stalled(self, silent_s: float, peers: int) -> bool:
         return silent_s >= (SILENT_PEERS_S if peers else STALLED_S) * (1 << self._stalls)
 
     def gave_up(self, present: bytes | None, *, stalled: bool) -> None:
-        """Note a fetch that was given up. ``present``: what the name means; None: nothing."""
+        """Record that a fetch was given up. ``present`` is the content that the name stands for
+        now, or None if it has none."""
         self._stalls = min(self._stalls + stalled, DOUBLINGS_MAX)
         self._is_behind = present is not None and present not in list(self.delivered)[-1:]
 

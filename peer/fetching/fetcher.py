@@ -1,4 +1,5 @@
-"""Runs the steps of a fetch, which :mod:`peer.fetching` lists.
+"""Takes one fetch from a name to its destination: it resolves the name, chooses a source, runs the
+transfer and delivers the files. :mod:`peer.fetching` describes these steps.
 
 :class:`peer.node.Peer` and the agent both build a request and hand it to the :class:`Fetcher`. The
 fetcher also deals with other processes that write to the same destination, and with a partial that
@@ -48,16 +49,19 @@ if TYPE_CHECKING:
     from peer.transfer.origin.given import GivenOrigin
 
 REPAIRS_MAX: Final = 2
-"""How often a transfer is resumed because its partial was changed."""
+"""The most times that a transfer is resumed because another program has changed its partial
+files."""
 
 _log = logging.getLogger(__name__)
 
 PublishRead = Callable[[str, "Read", Scanned, Callable[[str], object] | None], None]
-"""See :meth:`peer.node.Peer.publish_read`."""
+"""A callback that serves and publishes what was read from an origin
+(:meth:`peer.node.Peer.publish_read`)."""
 
 
 class Fetcher:
-    """The fetches of one peer. Any thread. See the methods of :class:`~peer.node.Peer`."""
+    """Runs the fetches of one peer. Any thread may call the methods, which :class:`~peer.node.Peer`
+    documents."""
 
     def __init__(self, resolver: Resolver, sources: Sources, publish_read: PublishRead) -> None:
         self.resolver, self.sources, self._publish_read = resolver, sources, publish_read
@@ -108,7 +112,7 @@ class Fetcher:
         """Whether the version is a single file, and the destination a directory that takes it."""
         place, name = request.destination, asked_name(request.name)
         if request.will_move or request.options.local is not None:
-            return False  # an agent names exact places
+            return False  # an agent always passes the exact destination
         if name is None and request.record is not None:
             name = asked_name(request.record.name)
         if request.follows:
@@ -128,7 +132,8 @@ class Fetcher:
         return written
 
     def _follow(self, request: ResolvedRequest) -> tuple[Scanned | None, Fetched]:
-        """As :meth:`_obtain`, but it replaces only files that a version has brought."""
+        """Bring the content to a follower's destination, and replace only files that an earlier
+        version wrote. The result is that of :meth:`_obtain`."""
         place, written = request.destination, self._written(request.destination)
         request = replace(request, options=replace(request.options, written=written))
 
@@ -149,7 +154,8 @@ class Fetcher:
         return files, fetched
 
     def _resolve(self, request: FetchRequest) -> tuple[FetchRequest, Resolved]:
-        """After a binding has replaced the trackers, the rest of the request does without them."""
+        """Resolve the request's name, and return the updated request with the result. If the host's
+        saved answer stood in for the trackers, the rest of the request runs offline."""
         asked, trackers = request, self.sources.trackers
         limit_s = for_trackers(request.stall_timeout_s, request.left_s, trackers.config.deadline_s)
         if limit_s is not None and trackers.endpoints:  # a caller's own client may take no limit
@@ -169,7 +175,8 @@ class Fetcher:
         return request, found
 
     def _find(self, request: ResolvedRequest, copy: LocalCopy) -> tuple[Scanned, Fetched] | None:
-        """The content, if the destination has it. Links to the store are not read."""
+        """Return the files and the result if the destination already has the content, and otherwise
+        None. Hard links to the store are not hashed."""
         if request.link and not request.verify and not request.seed:
             store = self.sources.host.store_with(request.content)
             if store and (there := already_linked(store, request.content, request.destination)):
@@ -210,7 +217,7 @@ class Fetcher:
                 return store.scanned() if store and store.selected.whole else None, fetched
 
     def resolved(self, request: FetchRequest) -> ResolvedRequest:
-        """Only the first step, for a request without a destination."""
+        """Resolve the name of a request that has no destination, and fetch nothing."""
         request, found = self._resolve(request)
         return request.resolved(found.content, found.record, Path())
 
@@ -255,7 +262,8 @@ class Fetcher:
         return self._list(self.resolved(request))
 
     def _manifest(self, request: ResolvedRequest) -> Manifest:
-        """The files of the request's content, without its callbacks and its side effects."""
+        """Return the manifest of the request's content, without the request's callbacks and side
+        effects."""
         options = DownloadOptions(until_s=request.options.until_s)
         return self._list(replace(request, options=options, seed=False, on_start=None))
 

@@ -28,7 +28,8 @@ def recognise_earlier(
     trackers: Trackers,
     manifest_of: Callable[[FileRecord], Manifest | None],
 ) -> None:
-    """Record the earlier versions of the name that may be at a destination without a record."""
+    """Add to ``written`` the earlier versions of the name whose files may be at the destination.
+    This is needed only if the destination has no such record yet."""
     place = request.destination
     if written.manifests or request.record is None or request.offline:
         return

@@ -19,7 +19,8 @@ from tracker_raft.support.unused import Reminder
 _Owner = TypeVar("_Owner")
 
 Versions = Callable[[_Owner, Cancel, Fetched | None], Generator[Fetched, None, None]]
-"""Gives the versions that come after the given one, until the token is set."""
+"""A generator function that yields each version of a name after the given one, until the
+cancellation token is set."""
 
 
 class Following(AsyncIteration[Fetched], Generator[Fetched, None, None]):
@@ -112,7 +113,8 @@ def _steps(
     cancel: threading.Event | None,
     control: _Control,
 ) -> Generator[Fetched | None, None, None]:
-    """Give each version, and None for each pause. After a pause, a new run continues."""
+    """Yield each fetched version, and None when ``control`` pauses the follower. After a pause, a
+    new run of ``versions`` continues from the last version."""
     last: Fetched | None = None
     with owner() as peer, cancelled_by(cancel, control.closed) as ended:
 

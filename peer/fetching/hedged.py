@@ -22,8 +22,9 @@ HEAD_START: Final = 0.2
 
 
 def hedged_lookup(scope: Scope, client: Trackers, name: str, deadline_s: float) -> FileRecord:
-    """As :meth:`TrackerClient.lookup`. The first record or refusal counts. The other look-ups go
-    on until their deadline or the end of ``scope``, so that the client learns who is dead."""
+    """Look up ``name``, and ask all trackers at once if the answer is late. The first record or
+    refusal counts. The other look-ups go on until their deadline or the end of ``scope``, so that
+    the client learns which trackers are dead."""
     cancel = Cancel(scope.cancel, interrupting() or scope.cancel)
     results: queue.SimpleQueue[FileRecord | Exception] = queue.SimpleQueue()  # gevent replaces it
 

@@ -1,4 +1,5 @@
-"""What this host has for one peer: a store, and the bindings of the peer's cluster in it."""
+"""Gives a peer access to this host's store, and to the versions that it records for the names of
+the peer's cluster."""
 
 from __future__ import annotations
 
@@ -30,18 +31,21 @@ from tracker_raft.support.system import real_time as time
 
 PROBE_MIN_S: Final = 0.1
 ASK_S: Final = 1.0
-"""The trackers get this time for each question about the link of an ended agent."""
+"""The time limit for each question to the trackers about a link that an ended agent has left."""
 VERDICT_S: Final = 5.0
-"""The verdict on a link holds for this time, because a job may read many files by name."""
+"""How long the decision whether an ended agent's link still counts is cached, because a job may
+read many files by name."""
 
 _log = logging.getLogger(__name__)
 
 
 class Host:
-    """Any thread. The methods raise nothing: without a usable store, the host has nothing.
+    """A peer's view of this host's store, bindings and links. Any thread may call the methods. They
+    raise nothing: without a usable store, the host has nothing.
 
-    ``agent``: the setting. ``trackers``: the peer's client. ``bypassed``: the setting before the
-    caller turned the agent off. Such a peer uses no store, but still follows the agent's links.
+    ``agent`` is the setting of that name, and ``trackers`` is the peer's client. ``bypassed`` is
+    the setting from before the caller turned the agent off. Such a peer uses no store, but still
+    follows the agent's links.
     """
 
     def __init__(self, agent: str | None, trackers: Trackers, bypassed: str | None = None) -> None:
@@ -50,12 +54,13 @@ class Host:
         self.own: ContentStore | None = None
         """The store of this peer, if it is the agent."""
         self._unrecorded: dict[str, Binding] = {}
-        """What no disk has taken, by reference."""
+        """The trackers' answers that could not be written to any disk, by reference."""
         self._lapsed: dict[str, tuple[bool, float]] = {}
         """This says whether the link of each reference has lapsed, and until when that holds."""
 
     def _directory(self) -> Path | None:
-        """Looked for each time: an agent may start while this peer lives."""
+        """Return the directory of the host's store, or None. It is looked up each time, because an
+        agent may start while this peer lives."""
         return find_store(self._agent) if self.own is None else self.own.directory
 
     def _bindings(self) -> Bindings | None:
@@ -66,7 +71,8 @@ class Host:
         return DISK if self.own is None else self.own.disk
 
     def cluster(self) -> list[str]:
-        """Which cluster a binding is of."""
+        """Return the ids by which bindings name this peer's cluster: its authorities, or else its
+        trackers' addresses."""
         if (identity := self._trackers.identity) is not None:
             return [authority.hex() for authority in identity.clusters]
         return [str(one) for one in self._trackers.endpoints] or [""]
@@ -83,7 +89,7 @@ class Host:
         return None
 
     def starting_with(self, digits: str) -> set[bytes]:
-        """The stored contents whose id begins so."""
+        """Return the stored contents whose hexadecimal id begins with ``digits``."""
         with suppress(OSError, LocalError):
             if (directory := self._directory()) is not None:
                 stored = StoreLayout(directory, self._disk).all_stored()
@@ -95,8 +101,12 @@ class Host:
         return None if store is None else LinkHistory(store, self._disk)
 
     def linked(self, reference: str, *, named: FileRecord | None = None) -> FileRecord | None:
-        """The version that its link gives now, if it is placed here with a limit. If no agent runs,
-        this asks the trackers whether that is still so, unless they have ``named`` that version."""
+        """Return the version that the link of ``reference`` leads to, if its hosts take turns to
+        switch, and otherwise None.
+
+        If no agent runs, this asks the trackers whether the link still counts, unless they have
+        just ``named`` that version.
+        """
         return self._unless_lapsed(reference, self.last_linked(reference), named)
 
     def _unless_lapsed(
@@ -127,14 +137,16 @@ class Host:
         return ""
 
     def last_linked(self, reference: str) -> FileRecord | None:
-        """As :meth:`linked`, by what the agent knew last. It asks no tracker."""
+        """Return the version that the link of ``reference`` leads to, if its hosts took turns when
+        the agent last knew. This asks no tracker."""
         with suppress(OSError, LocalError, BadRequest):
             if (history := self._history()) is not None:
                 return history.linked(reference, self.cluster())
         return None
 
     def as_linked(self, records: Iterable[FileRecord]) -> Iterator[FileRecord]:
-        """A listing of names, with the :meth:`linked` version of each name that has one."""
+        """Yield ``records``, each replaced by the version that this host's link gives
+        (:meth:`linked`), if there is one."""
         history, cluster = None, self.cluster()
         with suppress(OSError):
             if (found := self._history()) is not None and found.keys():
@@ -147,14 +159,16 @@ class Host:
             yield self._unless_lapsed(record.name, linked, record) or record
 
     def last_answer(self, reference: str) -> Binding | None:
-        """What the trackers said last, whether its content is here or not. None after a refusal."""
+        """Return the trackers' last answer for ``reference``, whether its content is here or not.
+        The result is None after a refusal."""
         with suppress(OSError, LocalError):
             if (bindings := self._bindings()) is not None:
                 return self._unrecorded.get(reference) or bindings.newest(reference, self.cluster())
         return None
 
     def binding(self, reference: str) -> Binding | None:
-        """The last one whose content is here. The :meth:`linked` version takes its place."""
+        """Return the trackers' last answer for ``reference`` whose content is stored here. If the
+        reference has a :meth:`linked` version, that takes its place."""
         if (linked := self.last_linked(reference)) and (answer := self.last_answer(reference)):
             return answer._replace(record=linked)
         with suppress(OSError, LocalError):
@@ -167,7 +181,8 @@ class Host:
         return None
 
     def _is_intact(self, content: bytes) -> bool:
-        """A power cut may have taken the data of a content that was not synced."""
+        """Return whether the store has ``content`` undamaged. A power cut may have lost the data of
+        a content that was not synced."""
         if (store := self.store_with(content)) is None:
             return False
         entry = StoreLayout(store.directory, self._disk).stored(content)
@@ -180,7 +195,8 @@ class Host:
         return None
 
     def remember(self, reference: str, record: FileRecord) -> None:
-        """A failure is a warning: the caller has its answer, and needs no write to use it."""
+        """Record that ``reference`` stands for ``record``, for use without trackers. A failure only
+        logs a warning, because the caller needs no write to use its answer."""
         if (bindings := self._bindings()) is None:
             return
         try:

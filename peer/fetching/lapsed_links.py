@@ -1,4 +1,5 @@
-"""Decides whether the link that an ended agent has left still gives the host's one answer.
+"""Decides whether a link that an ended agent has left still determines which version this host
+uses.
 
 Only an agent moves or removes its links. So after a machine has retired its agent, a link would
 stand for its reference for ever. The link has *lapsed* once the trackers show that the reference

@@ -52,7 +52,8 @@ class Opener:
         *,
         on_demand: bool,
     ) -> VersionFile:
-        """See :meth:`peer.node.Peer.open`."""
+        """Open the file ``path`` of the resolved version for reading. See
+        :meth:`peer.node.Peer.open`."""
         try:
             file = self._open(request, path, on_close, on_demand)
         except (NothingSelected, NotFound) as error:
@@ -115,7 +116,8 @@ class Opener:
         )
 
     def _direct(self, request: ResolvedRequest, path: str, on_demand: bool) -> SeekableFile:
-        """The download of a directory lingers, because its next file usually follows."""
+        """Open a file without the agent. The download of a directory stays open for a while
+        afterwards, because its next file usually follows."""
         with ExitStack() as ends:
             with self._lock:
                 self._users += 1
@@ -128,7 +130,8 @@ class Opener:
         return file
 
     def release(self) -> None:
-        """The peer calls it once, and so does each file."""
+        """Drop one user of the opener, and close it after the last. The peer calls this once, and
+        so does each file."""
         with self._lock:
             self._users -= 1
             is_last = not self._users

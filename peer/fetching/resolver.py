@@ -3,11 +3,11 @@
 Rules
 -----
 * An id that the store has needs no tracker.
-* A name is asked of the trackers. Each verified answer is recorded
+* A name is looked up at the trackers. The host records each verified answer as a *binding*
   (:mod:`peer.store.local.bindings`).
 * If the store has what a name meant last, the trackers get little time. Without an answer that
   binding is used, with a warning.
-* A refusal is an answer. It is raised, and ends the binding.
+* If the trackers refuse a name, the resolver raises their error and removes the binding.
 * A reference that is placed on this host with a limit means what its link gives
   (:mod:`peer.store.local.link_history`), unless the request is ``fresh`` or the link has lapsed
   (:mod:`peer.fetching.lapsed_links`).
@@ -49,15 +49,18 @@ from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.user_dirs import user_state
 
 REPLACED_MAX: Final = 3
-"""Versions that may appear while a name is looked up and verified."""
+"""The most times that a name is looked up again because a new version appeared while it was
+verified."""
 LOOKUP_MIN_S: Final = 0.001
 PATIENCE_S: Final = 1.0
-"""For the trackers, if a binding can replace their answer. A command then ends within 2 s."""
+"""How long a look-up waits for the trackers if this host has a saved answer to fall back on. A
+command then ends within 2 s."""
 OUTAGE_S: Final = 10.0
 OUTAGE_PATIENCE_S: Final = 0.25
-"""The same for :data:`OUTAGE_S` after they did not answer: a job may read many files by name."""
+"""The shorter wait for the trackers that applies for :data:`OUTAGE_S` after they did not answer,
+because a job may read many files by name."""
 WARN_S: Final = 60.0
-"""Between two warnings about one version."""
+"""The shortest time between two warnings about one version."""
 
 _log = logging.getLogger(__name__)
 
@@ -70,7 +73,8 @@ _NO_ANSWER: Final = Unavailable, OutcomeUnknown, _Expired
 
 
 class Resolver:
-    """The first step of a fetch. ``signed_by`` applies to requests that name no signer."""
+    """Resolves names to content ids and checks their signatures, as the first step of a fetch.
+    ``signed_by`` applies to requests that name no signer."""
 
     def __init__(
         self, trackers: Trackers, signed_by: str | Sequence[str], host: Host, scope: Scope
@@ -78,12 +82,13 @@ class Resolver:
         self._scope = scope
         self._trackers, self._signed_by, self._host = trackers, signed_by, host
         self._silent_s = -math.inf
-        """When the trackers last let all of :data:`PATIENCE_S` pass."""
+        """When the trackers last failed to answer within :data:`PATIENCE_S`."""
         self._warned_s: dict[tuple[object, ...], float] = {}
 
     def resolve(self, request: FetchRequest) -> Resolved:
-        """Raises :class:`NotFound` for an unknown name, :class:`NotTrusted`, and what trackers
-        raise."""
+        """Resolve the request's name, content id or short id to a verified version. Raises
+        :class:`NotFound` for an unknown name, :class:`NotTrusted`, and the errors of the
+        trackers."""
         if (content := parse_content_hex(request.name)) is not None:
             return self._by_id(request, content)
         if digits := short_ids.digits_of(request.name):
@@ -91,7 +96,7 @@ class Resolver:
         return self.first(request, [request.name])
 
     def first(self, request: FetchRequest, names: Sequence[str]) -> Resolved:
-        """The first of these ``names`` that exists, in place of that of the ``request``."""
+        """Resolve the first of ``names`` that exists, in place of the name in ``request``."""
         known = {} if _needs_trackers(request) else {one: self._host.binding(one) for one in names}
         if request.offline:
             return self._last_known(request, [*known.values()], "offline")
@@ -121,7 +126,9 @@ class Resolver:
         raise refusal
 
     def _answered(self, request: FetchRequest, name: str, until_s: float | None) -> Resolved:
-        """The link is read after the trackers have answered, because it may move meanwhile."""
+        """Resolve ``name`` at the trackers, but prefer the version of this host's link if that
+        decides. The link is read after the trackers have answered, because it may move
+        meanwhile."""
         record, distrust = self._look_up(name, until_s), None
         try:
             record = self._verified(record, name, request.signed_by, until_s)
@@ -138,7 +145,8 @@ class Resolver:
     def _by_link(
         self, request: FetchRequest, reference: str, linked: FileRecord, named: FileRecord
     ) -> Resolved:
-        """The ``linked`` version, in place of the one that the trackers have ``named``."""
+        """Verify and return the version that this host has ``linked``, in place of the one that the
+        trackers have ``named``."""
         signed_as = reference if linked.pointer else linked.versioned
         self._check(linked, signed_as, request.signed_by, earlier=True, is_stored=True)
         found = Resolved(reference, linked.content, linked, tag_version=named.version)
@@ -177,7 +185,7 @@ class Resolver:
             limited = replace(request, signed_by=signers)
             found = self._by_link(limited, reference, record, answer.record)
         else:
-            # As a version it may have any age: a newer one may have been seen that did not arrive.
+            # Checked as NAME@vN, it may be older than a version that was seen but never arrived.
             record = record if linked is None else replace(answer.record, publishers_ms=0)
             self._check(record, reference if signers else record.versioned, signers, is_stored=True)
         if self._is_warning_due(record.name, record.version):
@@ -200,7 +208,7 @@ class Resolver:
         return Resolved(asked, content, self.record_of(request, content))
 
     def record_of(self, request: FetchRequest, content: bytes) -> FileRecord | None:
-        """What the trackers know of an id."""
+        """Return the trackers' record of a content id, or None if no name has that content."""
         try:
             found = self._trackers.lookup(content, **_limit(request.options.until_s))
         except NotFound:
@@ -208,8 +216,11 @@ class Resolver:
         return checked_record(found, content.hex())
 
     def _by_name_or_digits(self, request: FetchRequest, digits: str) -> Resolved:
-        """A name that looks like the id of another content is ambiguous: whoever may publish it
-        could catch those who mean that id."""
+        """Resolve text that may be a name or the start of a content id.
+
+        A name that looks like the id of another content is refused as ambiguous. Its publisher
+        could otherwise mislead the users who mean that id.
+        """
         text, named = request.name, None
         contents = self._host.starting_with(digits)
         try:
@@ -250,21 +261,25 @@ class Resolver:
     # -- answers of the trackers ------------------------------------------------------------------
 
     def verify(self, record: FileRecord, asked: str, signed_by: str | Sequence[str]) -> None:
-        """Raises :class:`NotTrusted` unless ``record``, which the trackers have just returned, is
-        signed as the name ``asked`` must be. Otherwise it is the binding from now on."""
+        """Check that ``record``, which the trackers have just returned, is signed as the name
+        ``asked`` requires. Then save it as this host's binding of that name. Raises
+        :class:`NotTrusted`."""
         self._check(record, asked, signed_by)
         self._host.remember(asked, record)
 
     def check_unsigned(self, record: FileRecord, signed_by: str | Sequence[str]) -> None:
-        """As :meth:`verify`, for a name that is not published yet. Nothing is recorded."""
+        """Check that this host accepts the unsigned record of a name that is not published yet.
+        This records nothing. Raises :class:`NotTrusted`."""
         self._check(record, record.name, signed_by)
 
     def check_staged(self, record: FileRecord) -> None:
-        """As :meth:`verify`, for a version that may never be published. Nothing is recorded."""
+        """Check the signature of a staged version, which may never be published. This records
+        nothing. Raises :class:`NotTrusted`."""
         self._check(record, record.versioned, (), remember=False)
 
     def check_earlier(self, record: FileRecord, asked: str) -> None:
-        """As :meth:`verify`, for what ``asked`` meant before. It records only the signers."""
+        """Check the signature of a version that ``asked`` stood for earlier. This records only the
+        signers. Raises :class:`NotTrusted`."""
         self._check(record, asked, (), earlier=True)
 
     def _check(
@@ -292,7 +307,8 @@ class Resolver:
     def verified(
         self, record: FileRecord, asked: str, signed_by: str | Sequence[str]
     ) -> FileRecord:
-        """See :meth:`peer.node.Peer.verified`."""
+        """Verify and return ``record``, or a newer one if the name has moved on meanwhile. See
+        :meth:`peer.node.Peer.verified`."""
         return self._verified(record, asked, signed_by, None)
 
     def _verified(
@@ -336,7 +352,8 @@ class Resolver:
 
     @cached_property
     def _verification(self) -> Verification | None:
-        """None: the cluster has no identity, so nothing is signed."""
+        """The checker of signatures. None means that the cluster has no identity, so nothing is
+        signed."""
         credentials, lists = self._trackers.identity, self._trackers.publisher_lists
         return None if credentials is None else Verification(credentials, user_state(), lists)
 

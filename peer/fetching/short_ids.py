@@ -13,19 +13,20 @@ from tracker_raft.errors import BadRequest, NotFound
 from tracker_raft.support.values import hex_digits
 
 SHOWN_CHARS: Final = 16
-"""What ``ls`` prints. A content whose id begins with fewer given digits can be made."""
+"""The number of digits of a content id that ``ls`` prints, and the fewest that are accepted. With
+fewer, somebody could craft a content whose id matches."""
 NAMES_MAX: Final = 10_000
 HISTORIES_MAX: Final = 500
-"""Names whose older versions are searched. Each takes a call."""
+"""The most names whose older versions are searched for a short id. Each takes a call."""
 
 
 class TooManyNames(NotFound):
-    """The search was given up."""
+    """The search for a short content id was given up, because the cluster has too many names."""
 
 
 def digits_of(text: str) -> str | None:
-    """The digits of the id that ``text`` may mean, although it is a valid name: too few of them, in
-    upper case, or after ``sha256:``."""
+    """Return the hexadecimal digits if the name ``text`` may also be a content id: shortened, in
+    upper case, or after ``sha256:``. Otherwise return None."""
     digits = hex_digits(text)
     return digits if digits is not None and len(digits) >= SHOWN_CHARS else None
 
@@ -50,7 +51,8 @@ def published(trackers: TrackerClient, deadline_s: float | None) -> Iterator[byt
 
 
 def only(text: str, contents: Collection[bytes]) -> bytes | None:
-    """The one among the ``contents`` that ``text`` may mean. Raises :class:`BadRequest`."""
+    """Return the single content that ``text`` may mean, or None if ``contents`` is empty. Raises
+    :class:`BadRequest` if there are several."""
     if len(contents) > 1:
         ids = " or ".join(sorted(content.hex() for content in contents))
         raise BadRequest(f"{text} is ambiguous: it may mean {ids}; give one. Nothing was fetched")

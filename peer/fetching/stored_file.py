@@ -32,15 +32,17 @@ _FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
 class StoredFileReader(io.FileIO):
-    """It stays readable when the store removes it, and in a forked process.
+    """A file object that verifies what it reads from a stored file. It stays readable when the
+    store removes the file, and in a forked process.
 
     The agent fetches a damaged file again, and reads go on in the new one. They raise
     :class:`Damaged` if that fails.
     """
 
     def __init__(self, agent: LocalAgent | ContentStore, content: bytes, path: str) -> None:
-        """``agent``: a store if none runs. Raises :class:`AgentFailed` or :class:`OSError` if the
-        store does not have it; without an agent, :class:`NotFound`."""
+        """Open the file ``path`` of a stored content. ``agent`` is the store itself if no agent
+        runs. If the store lacks the file, this raises :class:`AgentFailed` or :class:`OSError`, and
+        without an agent :class:`NotFound`."""
         self._agent, self._content, self._path = agent, content, path
         if isinstance(agent, ContentStore):
             place, self._file = _file_in(agent, content, path)

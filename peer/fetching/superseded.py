@@ -26,11 +26,13 @@ from tracker_raft.support.system import real_time as time
 LOOK_S: Final = 1.0
 """A fetch looks up its name at this interval."""
 ASK_S: Final = 2.0
-"""The time for one such look, during which the fetch reports no progress."""
+"""The time limit for one look-up of the followed name, during which the fetch reports no
+progress."""
 OUTAGE_S: Final = 5.0
-"""The interval while the trackers do not answer."""
+"""The interval between look-ups of the followed name while the trackers do not answer."""
 CONFIRM_S: Final = 10.0
-"""The time for the last look. Without an answer, the version is delivered."""
+"""The time limit for the last look-up before a version is delivered. Without an answer, it is
+delivered anyway."""
 
 
 class History:
@@ -60,8 +62,8 @@ class History:
 
 
 class CancelWhenSuperseded(Cancel):
-    """The ``cancel`` and the ``progress`` of one fetch of a follower. It ends the fetch when the
-    follower ends or gives up the version.
+    """A cancellation token that is also the progress callback of one fetch of a follower. It ends
+    the fetch when the follower ends or gives up the version.
 
     ``record`` is None for a read at an origin, which is given up only if it is stalled. ``linked``
     gives the version of this host's link, if that decides.
@@ -85,7 +87,7 @@ class CancelWhenSuperseded(Cancel):
         self._progress, self._clock, self._linked = progress, clock, linked
         self._pace, self._history = pace, history
         self.present = None if record is None else record.content
-        """What the name meant at the last look; None: nothing."""
+        """The content that the name stood for at the last look-up, or None if it had none."""
         self._earlier: set[bytes] | None = None
         self._is_taken_back = self._was_taken_back = False
         self._bytes_done = 0

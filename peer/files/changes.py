@@ -12,10 +12,10 @@ from tracker_raft.errors import LocalError, P2PError
 
 
 def change_since(listing: Listing, manifest: Manifest) -> str:
-    """How the selected files and links differ now; empty if they do not.
+    """Describe how the listed files and links have changed, or return "" if they have not.
 
-    ``manifest``: the result of hashing ``listing``. A file with its old size and new times is read
-    again, so one that was only touched is no change.
+    ``manifest`` is the result of hashing ``listing``. A file with its old size and new times is
+    read again, so one that was only touched is no change.
     """
     try:
         now = walk(listing.top, listing.follow_links, listing.selection)
@@ -37,7 +37,7 @@ def change_since(listing: Listing, manifest: Manifest) -> str:
 
 
 def was_written_to(listing: Listing) -> bool:
-    """Whether a listed file was changed or removed since. Reads no file."""
+    """Return whether a listed file was changed or removed since. Reads no file."""
     try:
         for file in listing.files.values():
             file.source.check(Path(file.source.path).stat())

@@ -18,8 +18,8 @@ _log = logging.getLogger(__name__)
 
 
 def deleted_by(part: Path, destination: Path, only: Collection[str] | None = None) -> list[str]:
-    """The sorted paths in ``destination`` that ``part`` lacks. ``only`` limits the update to these
-    entries. A directory is listed, with a final slash, only if it is empty or unreadable."""
+    """Return the sorted paths in ``destination`` that ``part`` lacks. ``only`` limits the update to
+    these entries. A directory is listed, with a final slash, only if it is empty or unreadable."""
     if not is_directory(destination):
         return []
     if only is None:
@@ -63,7 +63,8 @@ def _is_directory(place: str) -> bool:
 
 
 def _entries(directory: str) -> dict[str, bool]:
-    """For each name, whether it is a directory. An unreadable directory has no names."""
+    """Map each name in ``directory`` to whether it is a directory. An unreadable one gives no
+    names."""
     try:
         with os.scandir(directory) as listed:
             return {entry.name: entry.is_dir(follow_symlinks=False) for entry in listed}

@@ -9,16 +9,17 @@ from peer.content.pieces import HASH_BYTES
 from peer.content.ranges import Ranges
 
 PIECE_BYTES_MIN = 32 * 1024
-"""Leaving out a smaller piece splits a request, which costs more than the piece."""
+"""The smallest piece that is copied from an equal one instead of being requested. Leaving out a
+smaller piece splits a request, which costs more than the piece."""
 
 
 class EqualPieces:
-    """Groups of equal pieces among ``files``, of which some are not ``here``. One thread at a
-    time."""
+    """The groups of equal pieces in ``files`` of which some pieces are not ``here``. One thread at
+    a time may use it."""
 
     def __init__(self, manifest: Manifest, files: Iterable[int], here: Ranges) -> None:
         self._groups: dict[int, list[int]] = {}
-        """By each of their pieces."""
+        """The group of equal pieces that each piece belongs to."""
         self._members = Ranges()
         self.copies = Ranges()
         """The pieces that need no request: an equal one is here, or is requested."""
@@ -31,7 +32,8 @@ class EqualPieces:
                 self._members.add(piece, piece + 1)
 
     def take(self, first: int, end: int) -> list[tuple[int, list[int]]]:
-        """These pieces have arrived. Returns each one that has equals, with them; a group once."""
+        """Return each of these newly arrived pieces that has duplicates, with the list of them.
+        Each group is returned only once."""
         found = []
         for start, stop in self._members.within(first, end):
             for piece in range(start, stop):
@@ -42,8 +44,8 @@ class EqualPieces:
         return found
 
     def give_up(self, first: int, end: int) -> list[tuple[int, int]]:
-        """The :attr:`copies` in this range that still wait for an equal piece. The caller requests
-        them after all."""
+        """Stop waiting to copy the pieces in this range, and return those that the caller must now
+        request."""
         waiting = Ranges()
         for start, stop in self.copies.within(first, end):
             self.copies.remove(start, stop)

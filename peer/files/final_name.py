@@ -18,11 +18,12 @@ RENAME_NOREPLACE = 1
 RENAME_EXCHANGE = 2
 _UNSUPPORTED = (errno.ENOSYS, errno.EINVAL, errno.EOPNOTSUPP)
 KEPT = ("lost+found",)
-"""Entries of a mounted volume that stay."""
+"""The entries of a mounted volume that an update never removes."""
 
 
 def give_name(part: Path, destination: Path, *, update: bool) -> bool:
-    """Move ``part`` to ``destination`` in one step; True if the old content is now at ``part``.
+    """Move ``part`` to ``destination`` in one step. Return True if the old content is now at
+    ``part``.
 
     Raises :class:`LocalError` if the destination exists and must not be replaced, :class:`OSError`.
     """
@@ -65,7 +66,8 @@ def _exchange(part: Path, destination: Path) -> None:
 
 
 def _move_into(part: Path, destination: Path) -> None:
-    """Fill an empty directory. It keeps its mode, and processes that work in it see the files."""
+    """Move the entries of ``part`` into an empty directory. That keeps its mode, and processes that
+    work in it see the files."""
     for name in sorted(os.listdir(part)):  # noqa: PTH208
         _move_to_new(part / name, destination / name)
     os.rmdir(part)  # noqa: PTH106
@@ -88,7 +90,7 @@ def _fill(part: Path, destination: Path) -> None:
 
 
 def _move_to_new(part: Path, destination: Path) -> None:
-    """Move to a name that does not exist, even if it appeared a moment ago."""
+    """Rename ``part``, but never replace ``destination``, even if that appeared a moment ago."""
     taken = False
     try:
         syscalls.rename_with_flags(part, destination, RENAME_NOREPLACE)

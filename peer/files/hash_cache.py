@@ -48,14 +48,15 @@ from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.user_dirs import user_cache
 
 ENVIRONMENT = "P2P_HASH_CACHE"
-"""The folder of the cache; ``off`` disables it."""
+"""The environment variable that names the folder of the cache. The value ``off`` disables it."""
 HEADER = b"p2p-cluster hashes 1\n"
 SUFFIX = ".hashes"
 
 CONTENT_BYTES_MIN = 8 * MIB
-"""Smaller contents are hashed faster than looked up."""
+"""The smallest content whose hashes are cached. Smaller ones are hashed faster than looked up."""
 FILE_BYTES_MAX = 128 * MIB
-"""One cached path: the largest manifest, and its stamps."""
+"""The largest cache file for one shared path. It fits the largest manifest and its files'
+stamps."""
 FOLDER_BYTES_MAX = 256 * MIB
 FOLDER_FILES_MAX = 4096
 
@@ -67,14 +68,16 @@ YOUNG_NS = 100_000_000
 
 _STAMPS = struct.Struct(">QqqQQ")
 LOOKUPS = {"hit": 0, "miss": 0}
-"""Files that this process looked up, for metrics. Threads may share it; it is then approximate."""
+"""The cache hits and misses of this process, for metrics. With several threads they are
+approximate."""
 
 _log = logging.getLogger(__name__)
 
 
 def stamps_of(status: os.stat_result) -> bytes:
-    """What must be unchanged for a file to match its hashes. Times outside 1678 to 2262, which some
-    file systems store, keep their lowest 64 bits."""
+    """Pack a file's size, times, inode and device, which must all be unchanged for its cached
+    hashes to count. Times outside 1678 to 2262, which some file systems store, keep their lowest 64
+    bits."""
     size, mtime_ns, ctime_ns = status.st_size, status.st_mtime_ns, status.st_ctime_ns
     try:
         return _STAMPS.pack(size, mtime_ns, ctime_ns, status.st_ino, status.st_dev)
@@ -94,7 +97,8 @@ def same_but_change_time(one: bytes, other: bytes) -> bool:
 
 
 def is_settled(stamps: bytes, now_ns: int) -> bool:
-    """Whether every write from ``now_ns`` on changes the stamps. On the wall clock."""
+    """Return whether a file's time stamps are so old that any write from ``now_ns`` on changes
+    them. ``now_ns`` is on the wall clock."""
     _, mtime_ns, ctime_ns, _, _ = _STAMPS.unpack(stamps)
     if ctime_ns % COARSE_NS:  # fine stamps: the change time is enough, and the other one can be set
         return bool(now_ns - ctime_ns > YOUNG_NS)
@@ -106,13 +110,13 @@ class Remembered:
     """The cached hashes of one path, loaded before any of its files is read."""
 
     files: dict[str, bytes]
-    """Stamps and joined hashes, by path inside the tree."""
+    """Each file's :func:`stamps_of` and joined piece hashes, by its path inside the tree."""
     piece_bytes: int
     read_from_ns: int
-    """Wall clock: no file was read for this share before."""
+    """The wall-clock time before which no file was read for this share."""
 
     def find(self, path: str, stamps: bytes) -> bytes | None:
-        """The joined piece hashes of an unchanged file, or None."""
+        """Return the joined piece hashes of an unchanged file, or None."""
         hashes = self._find(path, stamps)
         LOOKUPS["miss" if hashes is None else "hit"] += 1
         return hashes
@@ -140,7 +144,7 @@ def _check_own(what: str, status: os.stat_result) -> None:
 
 @contextlib.contextmanager
 def _own_folder(folder: Path) -> Iterator[int]:
-    """The descriptor of a folder that only this user writes. Raises OSError."""
+    """Open a folder that only this user may write, and yield its descriptor. Raises OSError."""
     fd = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         _check_own("its folder", os.fstat(fd))
@@ -178,9 +182,9 @@ def _write(folder: int, place: Path, data: bytes) -> None:
 
 
 class HashCache:
-    """The folder of all cached paths. Any thread, any number of processes.
+    """A cache on disk of the piece hashes of shared paths.
 
-    ``now_ns``: the wall clock.
+    Any thread, and any number of processes, may use it. ``now_ns`` is the wall clock.
     """
 
     def __init__(
@@ -197,7 +201,7 @@ class HashCache:
         self._folder_files_max = folder_files_max
 
     def recall(self, top: str, piece_bytes: int, *, rehash: bool = False) -> Remembered:
-        """The cached hashes of the absolute path ``top``; with ``rehash`` they are removed
+        """Return the cached hashes of the absolute path ``top``; with ``rehash`` they are removed
         first."""
         if rehash:
             with contextlib.suppress(OSError):  # a read-only folder is not ours
@@ -271,8 +275,8 @@ class HashCache:
 
 
 def from_environment() -> HashCache | None:
-    """The cache of this user, in the folder named by :data:`ENVIRONMENT`; None if it is disabled or
-    has no folder."""
+    """Return the cache of this user, in the folder named by :data:`ENVIRONMENT`, or None if it is
+    disabled or has no folder."""
     named = os.environ.get(ENVIRONMENT, "")
     if named == "off":
         return None
@@ -288,7 +292,8 @@ def _encode(top: str, files: dict[str, bytes]) -> bytes:
 
 
 def _decode(data: bytes, top: str) -> dict[str, bytes]:
-    """Raises ValueError, or what msgpack raises, if the file is of no use."""
+    """Decode the cache file of the path ``top``. Raises ValueError, or what msgpack raises, if the
+    file is of no use."""
     if len(data) > FILE_BYTES_MAX:
         raise ValueError(f"it is larger than {FILE_BYTES_MAX} bytes")
     if not data.startswith(HEADER):

@@ -33,7 +33,7 @@ _PAGE = bytes(PAGE_BYTES)
 
 @lru_cache(maxsize=256)
 def zero_hash(length: int) -> bytes:
-    """The SHA-256 of ``length`` zero bytes."""
+    """Return the SHA-256 of ``length`` zero bytes."""
     digest = hashlib.sha256()
     for start in range(0, length, len(_ZEROS)):
         digest.update(memoryview(_ZEROS)[: length - start])
@@ -41,14 +41,15 @@ def zero_hash(length: int) -> bytes:
 
 
 class ZeroPieces:
-    """The all-zero pieces of the sparse files among ``files``. False if there are none."""
+    """The all-zero pieces of the sparse files among ``files``. The object is false if there are
+    none."""
 
     def __init__(self, manifest: Manifest, files: Iterable[int]) -> None:
         self._pieces = manifest.pieces
         self._sizes: dict[int, int] = {}
         self._runs: dict[int, list[Run]] = {}
         self.made = self.made_bytes = 0
-        """Pieces created by :meth:`make`, and their bytes."""
+        """The number of zero pieces that :meth:`make` has created, and their total size."""
         piece_bytes = manifest.piece_bytes
         for file in files:
             entry = manifest.files[file]
@@ -105,7 +106,7 @@ def _zero_runs(hashes: bytes, size: int, piece_bytes: int) -> list[Run]:
 
 
 def next_data(fd: int, offset: int) -> int | None:
-    """The next byte from ``offset`` on outside a hole; None if there is none."""
+    """Return the next byte from ``offset`` on outside a hole, or None if there is none."""
     try:
         return os.lseek(fd, offset, os.SEEK_DATA)
     except OSError as error:
@@ -113,7 +114,7 @@ def next_data(fd: int, offset: int) -> int | None:
 
 
 def is_hole(fd: int, offset: int, length: int) -> bool:
-    """Whether these bytes, which are inside the file, are all in a hole."""
+    """Return whether these bytes, which are inside the file, are all in a hole."""
     data = next_data(fd, offset)
     return data is None or data >= offset + length
 
@@ -144,7 +145,7 @@ def write_sparse(fd: int, data: memoryview, offset: int) -> None:
 
 
 def _zero_pages(data: memoryview) -> Iterator[tuple[int, int]]:
-    """Start and end of each run of zero pages."""
+    """Yield the start and the end of each run of all-zero pages in ``data``."""
     first = -1
     for number, byte in enumerate(data[::PAGE_BYTES].tobytes()):
         place = number * PAGE_BYTES

@@ -28,11 +28,13 @@ _TOKEN: Final = re.compile(
 )
 _MEMBER: Final = re.compile(r"\\?(.)(?:-\\?(.))?")
 _JOINED_STARS: Final = re.compile(r"[^*?\[\\]*[^*?\[\\/]\*{2,}(/|$)")
-"""Versions of Git differ on whether these stars, as in ``logs**/a``, match a slash."""
+"""The pattern of ``**`` directly after a name, as in ``logs**/a``. Versions of Git differ on
+whether such stars match a slash."""
 
 
 class IgnoreFile:
-    """The patterns in the file at ``place``. ``inside``: its directory's path in the tree.
+    """The patterns of the ``.p2pignore`` file at ``place``. ``inside`` is its directory's path in
+    the tree.
 
     Raises :class:`BadRequest`, :class:`TooLarge` and :class:`OSError`.
     """
@@ -51,7 +53,8 @@ class IgnoreFile:
         self._spec = GitIgnoreSpec(patterns)
 
     def ignores(self, path: str, is_directory: bool) -> bool | None:
-        """For a path in the tree. None: no pattern matches it."""
+        """Return whether the patterns ignore a path in the tree, or None if none of them matches
+        it."""
         below = _letters(os.fsencode(path[self._skipped :]))
         return self._spec.check_file(below + (_DIRECTORY if is_directory else _OTHER)).include
 
@@ -74,14 +77,14 @@ def _text(place: str) -> str:
 
 
 def _lines(text: str) -> list[str]:
-    """A carriage return alone ends a line only in a file without line feeds, and never that of
-    ``Icon[\\r]``, which names a file of macOS."""
+    """Split an ignore file into lines. A carriage return alone ends a line only in a file without
+    line feeds, and never that of ``Icon[\\r]``, which names a file of macOS."""
     return re.split(r"\r?\n|\r\Z" if "\n" in text else r"\r(?!\])", text)
 
 
 def _exact(line: str) -> str:
-    """The pattern that matches what ``line`` names, and nothing below it; empty for a comment.
-    Raises :class:`ValueError`."""
+    """Return the pattern that matches what ``line`` names, and nothing below it; empty for a
+    comment. Raises :class:`ValueError`."""
     if line.startswith("#"):
         return ""
     body = line.rstrip(" ")
@@ -107,7 +110,8 @@ def _exact(line: str) -> str:
 
 
 def _translated(token: re.Match[str]) -> str:
-    """A class, a wildcard or a character, for the library. Raises :class:`ValueError`."""
+    """Translate one class, wildcard or character of a pattern for ``pathspec``. Raises
+    :class:`ValueError`."""
     text = token[0]
     if token["members"]:
         return _class(token["members"], is_negated=bool(token["negated"]))
@@ -119,7 +123,8 @@ def _translated(token: re.Match[str]) -> str:
 
 
 def _class(members: str, *, is_negated: bool) -> str:
-    """Raises :class:`ValueError`."""
+    """Translate a character class, such as ``[a-z]``, for ``pathspec``. Raises
+    :class:`ValueError`."""
     if not members.isascii():
         raise ValueError("Git would match single bytes of a character")
     named = set[int]()

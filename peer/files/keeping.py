@@ -66,7 +66,8 @@ def recover(destination: Path, manifest: Manifest, written: WrittenVersions) -> 
 
 
 class _Switch:
-    """One delivery. Paths are relative to the destination, which is ``""``."""
+    """One switch of a follower's destination to a new version. Paths are relative to the
+    destination, which is ``""``."""
 
     def __init__(self, destination: Path, written: WrittenVersions, new: Manifest) -> None:
         self._top, self._new = destination, new
@@ -77,7 +78,8 @@ class _Switch:
         self.changed: set[Path] = set()
 
     def recover(self) -> None:
-        """Empty the tree that an exchange has left, and bring its foreign entries back."""
+        """Clear the old tree that an exchange of directories has left. Entries that the follower
+        did not write move back to the destination."""
         if is_directory(self._spare) and self._spare.lstat().st_uid == os.geteuid():
             self._prune(self._spare, "")
             if exists(self._spare):
@@ -123,7 +125,7 @@ class _Switch:
         failpoints.reach("merge.moved")
 
     def prune_lacking(self, path: str) -> None:
-        """Remove the known entries that the new version lacks."""
+        """Remove the entries that the follower wrote and that the new version lacks."""
         place = self._top / path
         if not self._is_needed(path):
             self._prune(place, path)
@@ -148,7 +150,7 @@ class _Switch:
             return False
 
     def _prune(self, place: Path, path: str) -> None:
-        """Remove the known entries at and below ``place``."""
+        """Remove the entries at and below ``place`` that the follower wrote."""
         if not is_directory(place):
             if self._known.has(path, place):
                 place.unlink(missing_ok=True)

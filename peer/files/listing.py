@@ -51,22 +51,27 @@ class SourceFile:
     path: str
     size: int
     mtime_ns: int | None
-    """None: set by the first :meth:`check`."""
+    """The file's modification time when it was hashed. If it is None, the first :meth:`check` sets
+    it."""
     stamps: bytes | None = None
-    """At hashing (:func:`peer.files.hash_cache.stamps_of`); None as above."""
+    """The file's size, times, inode and device when it was hashed
+    (:func:`peer.files.hash_cache.stamps_of`). If it is None, the first :meth:`check` sets it."""
     linked: bool = False
-    """It was reached through a link when it was shared."""
+    """Whether the file was reached through a symbolic link when it was shared."""
 
     @property
     def flags(self) -> int:
-        """To open it. A link or a pipe that has replaced it is neither followed nor waited for."""
+        """The ``os.open`` flags for the file. A link or pipe that has replaced it is neither
+        followed nor waited for."""
         flags = os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK | os.O_NOCTTY
         return flags if self.linked else flags | os.O_NOFOLLOW
 
     def check(self, found: os.stat_result) -> None:
-        """Raises :class:`LocalError` if ``found`` is not the hashed file. Device and inode must
-        match, so that no link can lead to another file, and the change time, which no program can
-        set back."""
+        """Raise :class:`LocalError` if ``found`` is not the status of the file as it was hashed.
+
+        Device and inode must match, so that no link can lead to another file. So must the change
+        time, which no program can set back.
+        """
         if self.mtime_ns is None:
             self.mtime_ns = found.st_mtime_ns
         if self.stamps is None:
@@ -91,7 +96,8 @@ class ListedFile(NamedTuple):  # faster to create than a dataclass; there may be
 
 @dataclass(slots=True)
 class Listing:
-    """The result of a walk, by path inside the tree. A single file has the empty path."""
+    """The files, links and directories found at a path, by path inside the tree. A single file has
+    the empty path."""
 
     top: str
     follow_links: bool
@@ -99,15 +105,16 @@ class Listing:
     kind: Kind = Kind.TREE
     files: dict[str, ListedFile] = field(default_factory=dict)
     directories: list[str] = field(default_factory=list)
-    """The empty ones."""
+    """The paths of the empty directories."""
     links: list[Symlink] = field(default_factory=list)
     left_out: int = 0
-    """Entries that are not selected; a directory counts once."""
+    """The number of entries that are not selected. A directory counts once."""
     incomplete: list[str] = field(default_factory=list)
     suspects: set[str] = field(default_factory=set)
-    """See :func:`peer.files.mistakes.suspect`."""
+    """The paths that look like Git data or virtual environments
+    (:func:`peer.files.mistakes.suspect`)."""
     warnings: list[str] = field(default_factory=list)
-    """Those about the selection that :func:`list_path` has logged."""
+    """The warnings about the selected files that :func:`list_path` has logged."""
 
     @property
     def size(self) -> int:
@@ -120,8 +127,8 @@ class Listing:
 def list_path(
     path: str | os.PathLike[str], follow_links: bool, selection: Selection | None
 ) -> Listing:
-    """As :func:`walk`, and log the warnings. Raises :class:`BadRequest` also for patterns on a
-    single file, and if the selection leaves nothing."""
+    """List ``path`` as :func:`walk` does, and log warnings about likely mistakes. Raises
+    :class:`BadRequest` also for patterns on a single file, and if the selection leaves nothing."""
     found = walk(path, follow_links, selection)
     for place in found.incomplete:
         _log.warning("%s is an incomplete fetch; it is not shared", place)
@@ -167,9 +174,9 @@ def _check_selected(found: Listing, selection: Selection) -> None:
 def walk(path: str | os.PathLike[str], follow_links: bool, selection: Selection | None) -> Listing:
     """List ``path``, a file or a directory. If ``path`` itself is a link, it is followed.
 
-    ``follow_links``: replace links inside a directory by their targets. ``selection``: None lists
-    everything, whatever ``.p2pignore`` says. Raises :class:`BadRequest` for what a manifest
-    cannot hold, :class:`LocalError` for what cannot be read.
+    ``follow_links`` replaces links inside a directory by their targets. Without a ``selection``
+    everything is listed, whatever ``.p2pignore`` says. Raises :class:`BadRequest` for what a
+    manifest cannot hold, and :class:`LocalError` for what cannot be read.
     """
     top = absolute(path)  # it is read again later, when the working directory may be another one
     found = Listing(top, follow_links, selection)
@@ -200,7 +207,7 @@ class _Directory(NamedTuple):
     place: str
     above: frozenset[tuple[int, int]]
     ignore_files: tuple[IgnoreFile, ...]
-    """The nearest comes first."""
+    """The ``.p2pignore`` files that apply to this directory, the nearest first."""
 
 
 def _read(found: Listing, directory: _Directory) -> Iterator[_Directory]:
@@ -286,7 +293,7 @@ def _inside(parent: str, entry: os.DirEntry[str]) -> str:
 
 
 def _require_utf8(name: str) -> None:
-    """Raises :class:`BadRequest` if Python uses another encoding for file names."""
+    """Raise :class:`BadRequest` if Python would not encode the file name ``name`` as UTF-8."""
     if not names_are_utf8(name):
         raise BadRequest(f"names of files are {sys.getfilesystemencoding()} here; {UTF8_HINT}")
 
@@ -313,7 +320,8 @@ def _link(top: str, path: str, place: str) -> Symlink:
 
 
 def _cure_above(top: str, path: str) -> str:
-    """Sentences to append to an error about ``path``; empty if it lies in nothing suspect."""
+    """Return advice to append to an error if ``path`` lies in Git data or a virtual environment, or
+    else ""."""
     if above := mistakes.suspect_above(top, path):
         return f". {above} is {mistakes.described(above)}. {mistakes.cure(above)}"
     return ""

@@ -1,4 +1,5 @@
-"""What is already at the place where a content is to go: the content itself, or another fetch."""
+"""Finds out whether a destination already holds the content, or another fetch is writing it
+there."""
 
 from __future__ import annotations
 
@@ -26,17 +27,19 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class LocalCopy:
-    """The place ``path`` of one content. ``record``: what the trackers know of it, if anything."""
+    """Checks whether ``path`` already holds a content. ``record`` is the trackers' record of it, if
+    any."""
 
     path: Path
     content: bytes
     record: FileRecord | None
     stopped: Callable[[], bool]
-    """Ends hashing and waiting soon after it says so."""
+    """A function that returns True when hashing and waiting should stop."""
     progress: Callable[[Progress], None] | None = None
 
     def find(self) -> tuple[Scanned, Fetched] | None:
-        """What is there, if it is this very content."""
+        """Hash what is at the path. If it is the wanted content, return its scan and the result of
+        the fetch."""
         started_s = time.monotonic()
         there = self._scan()
         if there is None:

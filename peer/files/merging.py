@@ -30,9 +30,11 @@ from tracker_raft.errors import LocalError
 def deliver(
     part: Path, destination: Path, include: Sequence[str], *, update: bool, durable: bool
 ) -> bool:
-    """As :func:`give_name`, for a ``part`` that has the entries which match ``include``. Returns
-    whether something is left at ``part``. ``durable``: sync the directories that change in place.
-    A warning names the files that were deleted.
+    """Move the fetched entries in ``part``, which match ``include``, to ``destination``.
+
+    It works as :func:`give_name` does, and returns whether something is left at ``part``.
+    ``durable`` syncs the directories that change in place. A warning names the files that were
+    deleted.
     """
     if not (update and is_directory(destination)):
         return give_name(part, destination, update=update)
@@ -73,12 +75,13 @@ def _replace_whole(part: Path, destination: Path) -> bool:
 
 
 def _takes_whole(selection: Selection, destination: Path, path: str) -> bool:
-    """A matching directory may hold excluded entries, which must stay."""
+    """Return whether the entry ``path`` can be replaced as a whole. A matching directory may hold
+    excluded entries, which must stay."""
     return selection.takes(path) and not (selection.exclude and is_directory(destination / path))
 
 
 def _survey(destination: Path, selection: Selection) -> tuple[set[str], bool]:
-    """The topmost matching paths in ``destination``, and whether it has anything else."""
+    """Return the topmost matching paths in ``destination``, and whether it has anything else."""
     matching: set[str] = set()
     has_others, pending = False, [""]
     while pending:
@@ -101,7 +104,7 @@ def _survey(destination: Path, selection: Selection) -> tuple[set[str], bool]:
 
 
 def _arrivals(part: Path, destination: Path, selection: Selection) -> list[str]:
-    """The topmost paths in ``part`` that match, or that ``destination`` lacks.
+    """Return the topmost paths in ``part`` that match, or that ``destination`` lacks.
 
     Raises :class:`LocalError` if an entry that must stay has the name of a new directory.
     """

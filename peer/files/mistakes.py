@@ -1,4 +1,5 @@
-"""Recognises what is rarely meant when a directory is published, and names the cure."""
+"""Recognises what is usually published by mistake, such as Git data, and says how to leave it
+out."""
 
 from __future__ import annotations
 
@@ -12,17 +13,19 @@ from typing import Final
 IGNORE_FILE: Final = ".p2pignore"
 GIT: Final = ".git"
 ENVIRONMENT_MARKS: Final = ("pyvenv.cfg", "conda-meta")
-"""Names at the top of a virtual environment."""
+"""The names whose presence marks a directory as a virtual environment."""
 SIGNS: Final = frozenset({GIT, *ENVIRONMENT_MARKS})
 
 
 def suspect(parent: str, name: str) -> str:
-    """The path that an entry with one of :data:`SIGNS` gives away; empty for the whole tree."""
+    """Return the path of the Git data or virtual environment that the entry ``name``, one of
+    :data:`SIGNS`, reveals. It is empty for the whole tree."""
     return str(PurePosixPath(parent, name)) if name == GIT else parent
 
 
 def suspect_above(top: str, path: str) -> str:
-    """The outermost repository data or environment below ``top`` that holds ``path``, or empty."""
+    """Return the outermost repository data or environment below ``top`` that holds ``path``, or
+    empty."""
     for above in reversed(PurePosixPath(path).parents[:-1]):
         marks = (Path(top, above, mark) for mark in ENVIRONMENT_MARKS)
         if above.name == GIT or any(map(os.path.lexists, marks)):
@@ -42,8 +45,8 @@ def cure(path: str) -> str:
 
 
 def patterns_from_outside(top: str, patterns: Sequence[str]) -> Iterator[str]:
-    """Warnings for patterns that are paths from the working directory, as a shell completes
-    them."""
+    """Yield a warning for each pattern that is a path from the working directory, as a shell
+    completes it, instead of from ``top``."""
     for pattern in patterns:
         if "/" not in pattern.rstrip("/") or not os.path.lexists(pattern):
             continue

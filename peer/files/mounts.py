@@ -1,4 +1,4 @@
-"""Properties of a place: its type, mount points, attributes that prevent a rename."""
+"""Inspects a path: its file type, mount points, and attributes that prevent a rename."""
 
 from __future__ import annotations
 
@@ -13,20 +13,20 @@ from pathlib import Path
 MOUNTS = Path("/proc/self/mountinfo")
 NO_MODES = (b"vfat", b"exfat", b"msdos", b"ntfs", b"ntfs3", b"fuseblk", b"cifs", b"smb3")
 IMMUTABLE, APPEND_ONLY = 0x10, 0x20
-"""Set by ``chattr +i`` and ``+a``."""
+"""The inode flags that ``chattr +i`` and ``chattr +a`` set."""
 _GET_FLAGS = 2 << 30 | struct.calcsize("l") << 16 | ord("f") << 8 | 1
-"""FS_IOC_GETFLAGS."""
+"""The number of the ioctl ``FS_IOC_GETFLAGS``, which reads a file's attributes."""
 _ESCAPED = re.compile(rb"\\([0-7]{3})")
 
 
 def mount_points() -> frozenset[bytes]:
-    """All mount points of this process, including single files; none if the system does not list
-    them."""
+    """Return all mount points of this process, including single files. The set is empty if the
+    system does not list them."""
     return frozenset(_mounts())
 
 
 def _mounts() -> dict[bytes, bytes]:
-    """The file system type at each mount point."""
+    """Return the file system type at each mount point."""
     try:
         lines = MOUNTS.read_bytes().splitlines()
     except OSError:
@@ -40,8 +40,7 @@ def _mounts() -> dict[bytes, bytes]:
 
 
 def keeps_modes(path: str) -> bool:
-    """Whether the file system there stores a mode for each file; False for those of other
-    systems."""
+    """Return whether the file system of ``path`` stores Unix modes. FAT, NTFS and SMB do not."""
     place, mounts = os.fsencode(os.path.realpath(path)), _mounts()
     above = [point for point in mounts if place.startswith(point.rstrip(b"/") + b"/")]
     return not above or mounts[max(above, key=len)] not in NO_MODES
@@ -52,8 +51,8 @@ def _unescape(text: bytes) -> bytes:
 
 
 def is_mount_point(path: Path) -> bool:
-    """Whether this place itself, not the target of a link, is a mount point. Mounts of the same
-    file system are found only in the list of the system."""
+    """Return whether this place itself, not the target of a link, is a mount point. Mounts of the
+    same file system are found only in the list of the system."""
     try:
         real = os.path.realpath(path.parent)
         place = os.fsencode(real.rstrip("/") + "/" + path.name)
@@ -65,15 +64,15 @@ def is_mount_point(path: Path) -> bool:
 
 
 def mount_below(path: Path) -> str | None:
-    """A mount point below this directory, if there is one."""
+    """Return a mount point below this directory, if there is one."""
     above = os.fsencode(os.path.realpath(path)).rstrip(b"/") + b"/"
     found = min((place for place in mount_points() if place.startswith(above)), default=None)
     return None if found is None else os.fsdecode(found)
 
 
 def keeps_names(path: Path) -> str:
-    """The attribute that prevents renaming this place or its entries, even by root; empty if there
-    is none or it is unknown."""
+    """Return the attribute that prevents renaming this place or its entries, even by root; empty if
+    there is none or it is unknown."""
     flags = bytearray(struct.calcsize("l"))
     try:
         fd = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
@@ -88,7 +87,7 @@ def keeps_names(path: Path) -> str:
 
 
 def type_name(mode: int) -> str:
-    """The type of something that is neither a file nor a directory."""
+    """Return the type of something that is neither a file nor a directory."""
     names = (
         (stat.S_ISLNK, "a link"),
         (stat.S_ISFIFO, "a named pipe"),

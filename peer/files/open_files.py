@@ -1,4 +1,4 @@
-"""A bounded cache of open descriptors, and reading, writing and reserving with one."""
+"""Caches open file descriptors, and has helpers that read, write and sync files."""
 
 from __future__ import annotations
 
@@ -19,7 +19,8 @@ SHARE_OF_LIMIT = 8
 
 
 class OpenFiles:
-    """Descriptors by key; the least recently used one is closed first. Any thread.
+    """A cache of open descriptors by key, which closes the least recently used first. Any thread
+    may use it.
 
     A descriptor in use is never closed, so the limit may be exceeded by those in use.
     """
@@ -37,7 +38,7 @@ class OpenFiles:
 
     @contextmanager
     def use(self, key: Hashable, opener: Callable[[], int]) -> Iterator[int]:
-        """The descriptor of ``key``, opened by ``opener`` if needed; it stays open inside the
+        """Yield the descriptor of ``key``, opened by ``opener`` if needed; it stays open inside the
         ``with``.
 
         Raises what ``opener`` raises. ``opener`` runs under the lock of the cache, so no file is

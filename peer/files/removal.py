@@ -21,7 +21,8 @@ _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
 def remove(path: str | Path) -> bool:
-    """Remove a file or a tree as far as possible; whether nothing is left. Raises nothing."""
+    """Remove a file or a tree as far as possible, and return whether nothing is left. It raises
+    nothing."""
     try:
         try:
             if stat.S_ISDIR(os.lstat(path).st_mode):
@@ -61,7 +62,8 @@ def _clear(top: str) -> None:
     make_writable(top)
     fd = os.open(top, _DIRECTORY)
     above: list[tuple[str, list[str], os.stat_result]] = []
-    """Of each directory above: the name that leads down, those not looked at, which it is."""
+    """The stack of parent directories. Each entry has the name of the child that was entered, the
+    subdirectories still to visit, and the parent's status."""
     try:
         below = _clear_files(fd)
         while True:
@@ -97,7 +99,8 @@ def _clear(top: str) -> None:
 
 
 def _clear_files(fd: int) -> list[str]:
-    """Remove everything but directories; return their names."""
+    """Remove all entries of the directory ``fd`` except its subdirectories, and return their
+    names."""
     below = []
     with os.scandir(fd) as entries:
         for entry in entries:
@@ -110,14 +113,15 @@ def _clear_files(fd: int) -> list[str]:
 
 
 def files_below(top: str) -> Iterator[os.DirEntry[str]]:
-    """Everything below a directory except directories. Unreadable ones are skipped."""
+    """Yield every entry below ``top`` that is not a directory. Unreadable directories are
+    skipped."""
     for directory in directories_below(top):
         with contextlib.suppress(OSError), os.scandir(directory) as entries:
             yield from (entry for entry in entries if not entry.is_dir(follow_symlinks=False))
 
 
 def directories_below(top: str) -> Iterator[str]:
-    """A directory and all below it, parents first."""
+    """Yield ``top`` and all directories below it, parents first."""
     pending = [top]
     while pending:
         directory = pending.pop()

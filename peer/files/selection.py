@@ -1,4 +1,4 @@
-"""Which entries of a directory are published, by ``--include`` and ``--exclude``. Pure.
+"""Decides which entries of a directory are published, by ``--include`` and ``--exclude``. Pure.
 
 The patterns are those of :mod:`peer.content.file_filter`. ``exclude`` wins over ``include``.
 """
@@ -12,7 +12,8 @@ from peer.content.file_filter import compile_patterns
 
 
 class Selection:
-    """A text counts as one pattern. Raises :class:`BadRequest` for invalid patterns."""
+    """The ``include`` and ``exclude`` patterns that choose the entries of a directory. A string
+    counts as one pattern. Raises :class:`BadRequest` for invalid patterns."""
 
     def __init__(
         self, include: str | Sequence[str] = (), exclude: str | Sequence[str] = ()
@@ -28,13 +29,13 @@ class Selection:
         return bool(self.include or self.exclude)
 
     def takes(self, path: str) -> bool:
-        """Whether a file, a link or an empty directory is published."""
+        """Return whether a file, a link or an empty directory is published."""
         return not self._excluded.fullmatch(path) and (
             not self.include or bool(self._included.fullmatch(path))
         )
 
     def enters(self, directory: str) -> bool:
-        """Whether a directory can hold anything that is published."""
+        """Return whether a directory can hold anything that is published."""
         if self._excluded.fullmatch(directory):
             return False
         depth = directory.count("/") + 1
@@ -45,7 +46,7 @@ class Selection:
 
 
 def _start(pattern: str, depth: int) -> str:
-    """A pattern for the directories at ``depth`` that can lead to a match of ``pattern``."""
+    """Return a pattern for the directories at ``depth`` that can lead to a match of ``pattern``."""
     segments = [one for one in pattern.split("/") if one not in ("", ".")][:depth]
     if "**" in segments:
         del segments[segments.index("**") :]

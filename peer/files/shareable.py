@@ -12,11 +12,12 @@ from tracker_raft.errors import BadRequest, TooLarge
 from tracker_raft.protocol.commands import BATCH_FILES_MAX, check_new_name
 
 ENTRY_BYTES_MIN = 6
-"""Encoded size of a file without its path and hashes."""
+"""The fewest bytes that a file's entry takes in a manifest, without its path and hashes."""
 
 
 class ShareableFile(Protocol):
-    """:class:`peer.files.scan.SourceFile` implements it."""
+    """A local file that is checked before it is shared. :class:`peer.files.scan.SourceFile`
+    implements it."""
 
     path: str
     size: int
@@ -26,7 +27,8 @@ class ShareableFile(Protocol):
 
 
 def check_empty(source: ShareableFile) -> None:
-    """Raises :class:`BadRequest` for a file that reports no size but has data, :class:`OSError`."""
+    """Raise :class:`BadRequest` if a file reports a size of zero but has data. It may raise
+    :class:`OSError`."""
     try:
         fd = os.open(source.path, source.flags)
     except PermissionError:
@@ -51,7 +53,7 @@ def check_manifest_size(
     links: Sequence[Symlink],
     piece_bytes: int,
 ) -> None:
-    """Raises :class:`TooLarge` if the manifest would be too large.
+    """Raise :class:`TooLarge` if the estimated size of the manifest exceeds the limit.
 
     This is a lower bound, so nothing that fits is refused. A manifest that is slightly too large is
     refused when it is encoded.
@@ -69,7 +71,7 @@ def check_manifest_size(
 
 
 def check_each(prefix: str, kind: Kind, paths: Collection[str], links: Sequence[Symlink]) -> None:
-    """Raises :class:`BadRequest` unless one operation can publish each file under its own name."""
+    """Raise :class:`BadRequest` unless one operation can publish each file under its own name."""
     if kind is not Kind.TREE:
         raise BadRequest(
             "the path is a single file, expected a directory; nothing was shared. Omit --each"

@@ -19,7 +19,7 @@ from tracker_raft.errors import Busy, Damaged, LocalError
 from tracker_raft.support.system.descriptors import SHORT
 
 RENEWALS_MAX = 3
-"""Times that a file is hashed in a row while its times keep changing."""
+"""The most times in a row that a file is hashed again while its time stamps keep changing."""
 
 _log = logging.getLogger(__name__)
 
@@ -42,13 +42,13 @@ class Content(Protocol):
         """Whether every piece is present."""
 
     def has(self, first: int, count: int) -> bool:
-        """Whether these pieces are all present and verified."""
+        """Return whether these pieces are all present and verified."""
 
     def check(self, file: int) -> None:
-        """Raises :class:`Damaged` if a file no longer matches its manifest."""
+        """Raise :class:`Damaged` if a file no longer matches its manifest."""
 
     def open(self, file: int) -> AbstractContextManager[int]:
-        """The descriptor of a file, valid inside the ``with``. Raises :class:`Damaged`."""
+        """Return the descriptor of a file, valid inside the ``with``. Raises :class:`Damaged`."""
 
     def read(self, span: Span, view: memoryview) -> None:
         """Fill ``view``, which has the length of ``span``, with that piece. Raises :class:`Damaged`
@@ -129,15 +129,17 @@ class SharedFiles:
         return fd
 
     def renew(self, file: int, stopped: Callable[[], bool]) -> bool:
-        """Whether a file with other times or another inode (touched, linked, restored) still has
-        the shared bytes. It is read again, and its new times and inode are stored."""
+        """Hash a file again whose times or inode have changed, and return whether it still has the
+        shared bytes. If so, its new times and inode are stored. It may have been touched, linked or
+        restored."""
         for _ in range(RENEWALS_MAX):
             if (is_same := self._hash_again(file, stopped)) is not None:
                 return is_same
         return False
 
     def _hash_again(self, file: int, stopped: Callable[[], bool]) -> bool | None:
-        """As :meth:`renew`. None: it was touched meanwhile; a restore sets mode and times last."""
+        """Hash a file once, and return whether it still has the shared bytes. Return None if it was
+        touched meanwhile, since a restore sets mode and times last."""
         source, manifest = self._sources[file], self.manifest
         try:
             fd = os.open(source.path, source.flags)
@@ -169,7 +171,8 @@ class SharedFiles:
         self._open_files.forget(lambda key: key[0] is self)
 
     def _damage(self, file: int, error: Exception) -> Damaged:
-        """Other peers get the name of the file in the content, not its path on this machine."""
+        """Log ``error``, and return the error to send for a changed file. Other peers get the name
+        of the file in the content, not its path on this machine."""
         _log.info("not served: %s", error)  # the file monitor notifies the caller that shared it
         return Damaged(
             f"{self.manifest.files[file].path or 'the file'} changed since it was shared"

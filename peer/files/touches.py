@@ -22,16 +22,19 @@ from contextlib import contextmanager
 from tracker_raft.support.system.write_watch import WriteWatch
 
 WATCHED_BYTES_MIN = 32 * 1024 * 1024
-"""A smaller content is written in less time than it takes the kernel to end a watch."""
+"""The smallest content whose files are watched with inotify. A smaller content is written in less
+time than it takes the kernel to end a watch."""
 _COARSE_NS = 10**7
 
 
 class Touches:
-    """Files are named by their numbers in the manifest. Any thread."""
+    """Detects which files of a download another program may have written to. Files are named by
+    their numbers in the manifest. Any thread may use it."""
 
     def __init__(self, files: int, content_bytes: int) -> None:
         self._stamps = array("q", bytes(8 * files))
-        """0: the file is not known yet."""
+        """A hash of each file's last known inode, size and change time. 0 means that it is not
+        known yet."""
         self._sizes: dict[int, int] = {}
         self._writers = Counter[int]()
         self._doubted: set[int] = set()
@@ -39,14 +42,16 @@ class Touches:
         self._lock = threading.Lock()
 
     def note(self, file: int, status: os.stat_result) -> None:
-        """All of the file was just written, or is hashed next."""
+        """Remember ``status`` as the expected state of a file that was just written, or is hashed
+        next."""
         self._stamps[file] = _stamp(status)
 
     def doubt(self, file: int) -> None:
         self._doubted.add(file)
 
     def opened(self, file: int, fd: int) -> None:
-        """``fd`` is the descriptor for all writes to a file, until :meth:`close_file`."""
+        """Start watching a file for other writers. The fetch writes only through ``fd``, until
+        :meth:`close_file`."""
         with self._lock:
             if self._watch is not None and not self._watch.add(fd, file):
                 self.doubt(file)
@@ -59,7 +64,8 @@ class Touches:
 
     @contextmanager
     def writing(self, file: int, fd: int) -> Iterator[None]:
-        """The block changes a part of a file, and does not shorten it. Raises :class:`OSError`."""
+        """Wrap one of the fetch's own writes, so that it is not taken for another program's. The
+        block must not shorten the file. Raises :class:`OSError`."""
         with self._lock:
             if not self._writers[file] and self._stamps[file] not in (0, _stamp(os.fstat(fd))):
                 self.doubt(file)
@@ -76,7 +82,8 @@ class Touches:
                 self.note(file, status)
 
     def take_doubt(self, file: int, status: os.stat_result) -> bool:
-        """Whether the file must be hashed now. The next call reports only later changes."""
+        """Return whether the file may have been changed, and must be hashed again. The next call
+        reports only later changes."""
         before = self._stamps[file]
         self.note(file, status)
         if file in self._doubted:
@@ -85,7 +92,8 @@ class Touches:
         return before != self._stamps[file]
 
     def end_watch(self) -> None:
-        """The fetch writes no more, so times show every change from now on. Idempotent."""
+        """Stop watching with inotify. The fetch writes no more, so time stamps show every later
+        change. It is idempotent."""
         with self._lock:
             if self._watch is not None:
                 self._doubted.update(self._watch.close())
@@ -93,7 +101,8 @@ class Touches:
 
 
 def has_coarse_time(status: os.stat_result) -> bool:
-    """Whether the clock of its file system may give two writes the same time for long."""
+    """Return whether a file's time stamps are so coarse that two separate writes may get the same
+    one."""
     return status.st_ctime_ns % _COARSE_NS == 0
 
 

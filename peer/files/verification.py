@@ -19,7 +19,7 @@ from peer.files.resume import PossiblePiece, hash_candidates
 def count_damaged(
     manifest: Manifest, prefix: str, files: Iterable[int], on_piece: Callable[[], object]
 ) -> int:
-    """How many pieces of ``files`` are unreadable or have another hash.
+    """Return how many pieces of ``files`` are unreadable or have another hash.
 
     The path of a file follows ``prefix``. ``on_piece`` is called in this thread before each piece,
     and may raise. Sizes are not compared. Raises :class:`OSError`.
@@ -45,7 +45,8 @@ def count_damaged(
 
 
 def _pieces_to_read(manifest: Manifest, file: int, place: str) -> Iterator[tuple[int, int, bytes]]:
-    """Offset, length and hash of each piece, except for zeros that are a hole."""
+    """Yield the offset, length and hash of each piece of a file, except for zeros that are a
+    hole."""
     size, piece_bytes = manifest.files[file].size, manifest.piece_bytes
     for piece, offset in enumerate(range(0, size, piece_bytes)):
         length, digest = min(piece_bytes, size - offset), manifest.hash_of(file, piece)

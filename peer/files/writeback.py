@@ -15,12 +15,16 @@ if TYPE_CHECKING:
 
 INTERVAL_S = 0.1
 STEP_BYTES = 8 * 1024 * 1024
-"""Of one call, which waits while the queue of the disk is full."""
+"""The most bytes that one system call starts writing to disk. The call waits while the disk's queue
+is full."""
 
 
 def write_back(store: Store, cancel: Cancel) -> None:
-    """Run until ``cancel`` is set, in a thread of its own: a slow disk must not hold up the
-    connections. Files of one piece are left to the sync, and so are errors."""
+    """Start flushing verified pieces to disk as they arrive, until ``cancel`` is set.
+
+    Run it in a thread of its own, so that a slow disk does not hold up the connections. Files of
+    one piece are left to the final sync, and so are errors.
+    """
     pieces, piece_bytes, started = store.manifest.pieces, store.manifest.piece_bytes, Ranges()
     step = max(STEP_BYTES // piece_bytes, 1)
     files = store.selected.files

@@ -26,8 +26,8 @@ _log = logging.getLogger(__name__)
 
 
 class WrittenVersions:
-    """The versions whose files may be at ``destination``. It works from memory if the user's state
-    cannot be written."""
+    """The record of the versions whose files a follower may have left at ``destination``. It works
+    from memory if the user's state cannot be written."""
 
     def __init__(self, destination: Path) -> None:
         place = os.fsencode(destination.parent.resolve() / destination.name)
@@ -36,7 +36,7 @@ class WrittenVersions:
         self.manifests: dict[bytes, Manifest] = {}
 
     def load(self) -> None:
-        """Add what other processes have recorded."""
+        """Load the versions that other processes have recorded for this destination."""
         for file in self._files():
             with suppress(OSError, P2PError):
                 encoded = file.read_bytes()
@@ -100,7 +100,8 @@ class KnownFiles:
         self._verified: dict[str, tuple[int, ...]] = {}
 
     def has(self, path: str, place: Path) -> bool:
-        """Whether the file or link at ``place`` is that of ``path``. A file is hashed once."""
+        """Return whether the file or link at ``place`` equals the entry ``path`` of a known
+        version. An unchanged file is hashed only once."""
         try:
             status = place.lstat()
             if stat.S_ISLNK(status.st_mode):

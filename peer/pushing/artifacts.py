@@ -46,14 +46,16 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class PublishedArtifact(AsJson):
-    """An artifact was bound to a name, or pushed as its next version."""
+    """The result of publishing a registry artifact, which was bound to a name or pushed as its next
+    version."""
 
     url: str
     """The URL with the digest of the manifest."""
     created: bool
-    """False if the name already had this binding, or these files."""
+    """Whether the call changed anything. It is False if the name already had this binding or these
+    files."""
     pushed: Pushed | None = None
-    """The push, if the name was published before."""
+    """The result of the push if the name was published before, and otherwise None."""
 
 
 @with_peer_settings
@@ -112,7 +114,8 @@ def publish_pinned(
     readers: int = READERS,
     bytes_s: Rate = 0,
 ) -> PublishedArtifact:
-    """This is :func:`publish_artifact` for a caller that has a client, and a way to ``push``."""
+    """Publish a registry artifact by its digest, as :func:`publish_artifact` does, with the
+    caller's own ``client`` and ``push``."""
     check_new_name(name)
     checked_meta(meta)
     if not names_a_registry(check_new_url(url)):
@@ -163,7 +166,8 @@ def _has_other_artifact(client: TrackerClient, name: str, image: Image) -> bool:
 
 
 def _pinned(origin: ArtifactOrigin) -> str:
-    """A digest needs no access from this machine: the readers check the artifact too."""
+    """Return the artifact's URL with its digest. A URL that already has a digest needs no access
+    from this machine, because the readers check the artifact too."""
     try:
         origin.describe()
     except (OriginError, Interrupted) as error:
@@ -179,7 +183,8 @@ def _pinned(origin: ArtifactOrigin) -> str:
 
 
 def _push_if_current(origin: ArtifactOrigin, push: Callable[[Path], Pushed], path: Path) -> Pushed:
-    """A slow download must not put an older artifact after one that another job has published."""
+    """Push ``path``, or raise :class:`Conflict` if the registry's tag has moved meanwhile. A slow
+    download must not put an older artifact after one that another job has published."""
     if origin.has_moved():
         raise Conflict(
             f"{origin.image.url} moved during the download; nothing was published. Run 'publish' "

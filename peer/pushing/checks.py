@@ -1,5 +1,5 @@
-"""What a push finds out before it hashes. Each check only reads, and raises if the push is in
-vain."""
+"""The checks that a push makes before it hashes. Each only reads, and raises if the push would be
+in vain."""
 
 from __future__ import annotations
 
@@ -31,7 +31,8 @@ _log = logging.getLogger(__name__)
 
 
 def check_empty(peer: Peer, request: PushRequest, listing: Listing) -> None:
-    """A volume that is not mounted looks like a directory without files."""
+    """Refuse to replace a placed version by a directory without files, unless the request allows
+    it. A volume that is not mounted looks like such a directory."""
     if any(path.rpartition("/")[2] != IGNORE_FILE for path in listing.files):
         return
     if not request.allow_empty:
@@ -61,7 +62,7 @@ def _placed(client: TrackerClient, request: PushRequest) -> list[str]:
 
 
 def _has_files(peer: Peer, record: FileRecord) -> bool:
-    """In doubt it has."""
+    """Return whether the version has any files. If that cannot be found out, return True."""
     try:
         return bool(record.size or peer.list_files(record.content, deadline_s=MANIFEST_S).files)
     except Unavailable:
@@ -69,12 +70,12 @@ def _has_files(peer: Peer, record: FileRecord) -> bool:
 
 
 class Refusal(NamedTuple):
-    """What the hosts are expected to do with a new signer of the name."""
+    """A forecast of whether the hosts will refuse a new signer of a name."""
 
     is_certain: bool
     """No host would keep a copy, or no host of a placement would run the version."""
     is_likely: bool
-    """Some host would refuse it."""
+    """Whether at least one host would refuse the signer."""
 
 
 def refusal_of_stranger(client: TrackerClient, request: PushRequest) -> Refusal:
@@ -94,7 +95,8 @@ def refusal_of_stranger(client: TrackerClient, request: PushRequest) -> Refusal:
 
 
 def check_room(able: Sequence[AgentRecord], request: PushRequest, listing: Listing) -> None:
-    """Only by the limits of the stores: agents make room when they need it."""
+    """Raise :class:`NotPushed` if too few agents have a store that is large enough. Only the
+    stores' limits count, because agents make room when they need it."""
     small = too_small(able, request.copies, listing.size)
     if small:
         hosts = "; ".join(

@@ -1,4 +1,4 @@
-"""What a push is asked to do, and how it ends."""
+"""Defines the arguments, the result and the errors of a push."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from tracker_raft.support.structs import dataclass
 from tracker_raft.support.values import labels_of
 
 COPIES: Final = 2
-"""Without a number: on other hosts, or on as many as there are."""
+"""The default number of copies of a push. They go to other hosts, or to as many as there are."""
 COPIES_MAX: Final = 100
 
 
@@ -42,23 +42,25 @@ class Pushed(AsJson):
     holders: tuple[RolloutHost, ...]
     """The agents that keep a copy."""
     failed: tuple[RolloutHost, ...]
-    """Those that could not, each with the reason. Others took their place."""
+    """The agents that could not keep a copy, each with the reason. Others took their place."""
     is_local: bool
     """The agent of this machine has the only copy."""
     tag: str | None = None
-    """The first of :attr:`tags`."""
+    """The first tag that the push was given, or None. :attr:`tags` has all of them."""
     before: int = 0
-    """The version that had that tag until now; 0: none."""
+    """The version that :attr:`tag` pointed to before this push. 0 means none."""
     warning: str = ""
-    """That it was overtaken, or why hosts may refuse it; empty: neither."""
+    """A warning that a later push has overtaken this one, or that hosts may refuse the version. It
+    is empty otherwise."""
     bytes_sent: int = 0
-    """By this process. Less than the size where agents had an earlier version."""
+    """The bytes that this process has sent. They are fewer than the size where agents had an
+    earlier version."""
     tags: tuple[tuple[str, int], ...] = ()
     """Each tag that was given, with the version that had it until now."""
     rollouts: tuple[Rollout, ...] = ()
-    """After a wait: one for each placed name that the push has moved."""
+    """The rollout of each placed name that the push has moved, if it waited for them."""
     advice: str = ""
-    """How to get a base for deltas, if this push lacked one; empty: it did not."""
+    """Advice on how to get a base for deltas if this push lacked one, and otherwise empty text."""
 
     @property
     def version(self) -> int:
@@ -80,11 +82,12 @@ class NotRolledOut(RolloutFailed):
 
     code = "not_rolled_out"
     undone: tuple[Undone, ...] = ()
-    """With ``undo_on_failure``: one for each reference that went back."""
+    """The references that ``undo_on_failure`` has moved back, with one entry for each."""
     way_back: tuple[Rollout, ...] = ()
-    """The rollouts of those references, as the trackers last reported them."""
+    """The rollouts of the references that were moved back, as the trackers last reported them."""
     is_restored: bool = False
-    """Something was undone, and the hosts of those references run the good version again."""
+    """Whether the push undid a release, and all hosts of the undone references run the good version
+    again."""
 
     def __init__(
         self,
@@ -109,13 +112,15 @@ class PushRequest:
     follow_links: bool = False
     rehash: bool = False
     selection: Selection | None = field(default_factory=Selection)
-    """None takes every file, whatever ``.p2pignore`` says."""
+    """The patterns that choose the files to push. None takes every file, whatever ``.p2pignore``
+    says."""
     allow_empty: bool = False
     anew: bool = False
     ask_hosts: bool = False
     wait: bool = False
     meta: Meta | None = None
-    """The request keeps a checked copy, so the caller may change its dict meanwhile."""
+    """The metadata of the new version. The request keeps a checked copy, so the caller may change
+    its dict meanwhile."""
     undo_on_failure: bool = False
 
     def __post_init__(self) -> None:
@@ -147,7 +152,7 @@ class PushRequest:
 
     @property
     def tags(self) -> tuple[str, ...]:
-        """Each once, in the order given."""
+        """The tags to move, without duplicates and in the order given."""
         given = (self.tag,) if isinstance(self.tag, str) else self.tag or ()
         return tuple(dict.fromkeys(given))
 

@@ -69,7 +69,8 @@ class Shortage:
         self._tried = None if tried is None else {one.peer for one in tried}
 
     def next(self, agents: Sequence[AgentRecord]) -> Remedy:
-        """Call it after each answer that lacks hosts, with the agents as they are then."""
+        """Decide whether the push tries again, waits or gives up. Call it after each answer that
+        lacks hosts, with the current ``agents``."""
         live = {one.peer for one in takers(agents, self._on)}
         if live != self._tried:
             self._tried = live

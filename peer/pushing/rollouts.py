@@ -13,7 +13,8 @@ from tracker_raft.support.output.units import first_few
 
 
 def check_placed(client: TrackerClient, request: PushRequest) -> None:
-    """Raises :class:`NotPushed` if the push would have nothing to wait for."""
+    """Raise :class:`NotPushed` if the push moves no placed name, and so would have no rollout to
+    wait for."""
     name, references = request.bare_name, _references(request)
     placed = [one for one in client.placements(name) if split_reference(one.name)[0] == name]
     for one in placed:
@@ -37,13 +38,13 @@ def check_placed(client: TrackerClient, request: PushRequest) -> None:
 def moved(
     placed: Collection[str], request: PushRequest, record: FileRecord, is_newest: bool
 ) -> list[str]:
-    """Those of ``placed`` that the push has made refer to ``record``. Pure."""
+    """Return the references among ``placed`` that the push has pointed at ``record``."""
     references = dict.fromkeys([*_references(request), record.versioned])
     return [one for one in references if one in placed and (is_newest or one != record.name)]
 
 
 def movable(placed: Collection[str], request: PushRequest) -> list[str]:
-    """Those of ``placed`` that the push may move away from another version. Pure."""
+    """Return the references among ``placed`` that the push may move away from another version."""
     return [one for one in _references(request) if one in placed]
 
 

@@ -21,7 +21,8 @@ _log = logging.getLogger(__name__)
 
 
 class Transaction:
-    """A :class:`~peer.pushing.run.Release`. Needs cluster version 5."""
+    """Stages a push's version at the trackers, and publishes it with one commit. It implements
+    :class:`~peer.pushing.run.Release`, and needs cluster version 5."""
 
     left = "nothing was published"
 
@@ -56,7 +57,8 @@ class Transaction:
         return self.poll(now_s)
 
     def choose_again(self, apart: str, now_s: float) -> None:
-        """The new lease begins before the old one ends, so the hosts go on fetching."""
+        """Stage the version again, so that the trackers choose hosts anew. The new lease begins
+        before the old one ends, so the hosts go on fetching."""
         before = self._staged
         self._wish["apart"] = apart
         self._stage(now_s)
@@ -67,8 +69,9 @@ class Transaction:
         self._renew_at_s, self._is_void = now_s + renewal_s(self._staged.lease_s), False
 
     def poll(self, now_s: float) -> VersionCopies:
-        """A lease that has ended, as in an outage, is opened again. The push keeps its place in
-        the order."""
+        """Renew the staged version's lease if that is due, and return the state of its copies. A
+        lease that has ended, as in an outage, is opened again, and the push keeps its place among
+        other pushes."""
         assert self._staged is not None
         if self._is_void:
             self._stage(now_s)

@@ -45,7 +45,8 @@ class Undoing:
         """The references whose release the push began."""
         self.undone: list[Undone] = []
         self.said: list[str] = []
-        """A sentence on each reference: what was done, or why nothing."""
+        """The sentences for the user that say, for each reference, what was undone or why nothing
+        was."""
 
     def look_before(self, references: Collection[str]) -> None:
         """Read what the placed references name, just before the commit."""
@@ -57,7 +58,8 @@ class Undoing:
                 continue
 
     def committed(self, moved: Sequence[str], changed: Collection[str], record: FileRecord) -> None:
-        """``changed``: those of ``moved`` that the commit may have changed."""
+        """Record which releases this push has begun, and so may undo. ``changed`` are the
+        references among ``moved`` that the commit may have changed."""
         before = self._before
         self.own = [
             one
@@ -66,7 +68,7 @@ class Undoing:
         ]
 
     def failed(self, rollouts: Iterable[Rollout], record: FileRecord) -> list[Rollout]:
-        """Return those that show a failed release of this push."""
+        """Return the ``rollouts`` that show a failed release of this push."""
         own = (one for one in rollouts if one.name in self.own and ownership.names(one, record))
         return [*filter(ownership.has_failed, own)]
 
@@ -77,7 +79,8 @@ class Undoing:
         return f"Nothing was undone: {self._obstacle(found, record)}"
 
     def undo_all(self, moved: Sequence[str], record: FileRecord) -> None:
-        """Undo what may be undone. An error becomes a sentence, and the others go on."""
+        """Undo the release of each ``moved`` reference where that is allowed. An error becomes a
+        sentence in :attr:`said`, and the other references go on."""
         for reference in moved:
             try:
                 self._undo(reference, record)
@@ -128,7 +131,7 @@ class Undoing:
         self.said += filter(None, [described(done), done.warning and f"Warning: {done.warning}"])
 
     def _obstacle(self, found: Rollout, record: FileRecord) -> str:
-        """Why the push may not undo the present release; empty: it may."""
+        """Return why the push may not undo the present release, or empty text if it may."""
         name, version = found.name, record.version
         if not ownership.names(found, record):
             now = "no version" if found.file is None else f"v{found.file.version}"

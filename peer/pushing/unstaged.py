@@ -1,4 +1,5 @@
-"""A push that publishes first: to trackers before release 0.4.0, and of ``NAME@vN``."""
+"""Pushes without staging, so the version is published before its copies exist. This serves trackers
+before release 0.4.0, and pushes of ``NAME@vN``."""
 
 from __future__ import annotations
 
@@ -15,7 +16,8 @@ ASK_S: Final = 5.0
 
 
 class Unstaged:
-    """A :class:`~peer.pushing.run.Release`. ``version``: it exists already."""
+    """A :class:`~peer.pushing.run.Release` that publishes first, and moves the tags once the copies
+    exist. ``version`` is given if it exists already."""
 
     def __init__(
         self, client: TrackerClient, request: PushRequest, version: FileRecord | None
@@ -36,7 +38,7 @@ class Unstaged:
         return "no tag was moved" if tags else "the version stays published"
 
     def check(self) -> None:
-        """These trackers answer no such question."""
+        """Do nothing, because the trackers cannot check such a push beforehand."""
 
     def begin(self, file: NewFile, apart: str, now_s: float) -> VersionCopies:
         if self._record is None:
@@ -68,7 +70,8 @@ class Unstaged:
         return self._client.copies(self.what, deadline_s=ASK_S)
 
     def commit(self) -> tuple[FileRecord, dict[str, int], str]:
-        """Moves no tag if a newer release has overtaken this one at any of them."""
+        """Move the tags to the version. If a newer release has taken any of them meanwhile, move
+        none and raise :class:`Conflict`."""
         record, client = self._record, self._client
         assert record is not None
         now = self._tagged()
@@ -86,10 +89,10 @@ class Unstaged:
         return record, before, next(filter(None, warnings), "")
 
     def abort(self) -> None:
-        """The version stays, and a repeat continues with it."""
+        """Do nothing. The version stays published, and a repeated push continues with it."""
 
     def _tagged(self) -> dict[str, int]:
-        """The version that has each tag; 0: none."""
+        """Return the version that each of the push's tags points to now, or 0 for none."""
         tags = self._request.tags
         found = dict(self._client.lookup(self._request.bare_name).tags) if tags else {}
         return {tag: found.get(tag, 0) for tag in tags}

@@ -16,16 +16,19 @@ from tracker_raft.support.system.cancel import interrupting
 GRACE_S: Final = 10.0
 """A transfer outlasts its last reader by this time: clients read a file as a series of ranges."""
 REPLACEMENTS_MAX: Final = 2 * HEALS_MAX
-"""For one read. A repair takes two: from the store to a fetch, and back."""
+"""The most times that one read changes its source. A repair takes two changes: from the store to a
+fetch, and back."""
 
 
 def linger_s(is_likely: bool) -> float:
-    """How long a transfer outlasts a reader. ``is_likely``: whether another one follows."""
+    """Return how long a transfer goes on after its reader has left. ``is_likely`` says whether
+    another reader is expected."""
     return GRACE_S if is_likely else 0.0
 
 
 class Source(Protocol):
-    """Where the pieces of one file are. Subclasses inherit methods that do nothing."""
+    """A source of the pieces of one open file, such as the store or a download. Subclasses inherit
+    methods that do nothing."""
 
     size: int
     piece_bytes: int
@@ -37,8 +40,8 @@ class Source(Protocol):
         ...
 
     def replacement(self, error: P2PError, cancel: Cancel) -> Source:
-        """Where to go on after a read has failed with ``error``. Raises if there is no such place.
-        This source is closed afterwards."""
+        """Return the source in which to go on after a read has failed with ``error``, or raise if
+        there is none. This source is closed afterwards."""
         raise error
 
     def confirm(self, cancel: Cancel) -> None:
@@ -46,18 +49,22 @@ class Source(Protocol):
         return
 
     def leave(self, complete: bool) -> None:
-        """Give up the claim to a transfer, without waiting. ``complete``: the reader has what it
-        wanted. Any thread; only the first call counts."""
+        """Give up this reader's claim to the transfer, without waiting. ``complete`` means that the
+        reader has what it wanted. Any thread may call it, and only the first call counts."""
         return
 
     def close(self) -> None:
-        """Called once, after :meth:`leave`."""
+        """Release the source's resources. This is called once, after :meth:`leave`."""
         return
 
 
 class VerifiedFile:
-    """It owns ``source``, and replaces it when that fails. A context manager; any thread.
-    ``cancel`` ends its waits. The ambient token ends one read, and the file stays usable."""
+    """An open file that returns only verified bytes. It owns ``source``, and replaces that when it
+    fails. It is a context manager, and any thread may use it.
+
+    ``cancel`` ends its waits. The calling thread's own cancellation token ends one read, and the
+    file stays usable.
+    """
 
     def __init__(self, source: Source, cancel: Cancel | None = None) -> None:
         self.size = source.size
@@ -65,7 +72,7 @@ class VerifiedFile:
         self._pieces, self._ahead = PieceReader(source.size, source.piece_bytes), ReadAhead()
         self._left = Cancel() if cancel is None else Cancel(cancel)
         self._lock = threading.Lock()
-        """Held while the file is read or closed."""
+        """The lock that is held while the file is read or closed."""
         self._is_closed = False
 
     def read(self, position: int, count: int) -> memoryview:
@@ -98,17 +105,18 @@ class VerifiedFile:
             raise LocalError("the file is closed")
 
     def confirm(self) -> None:
-        """See :meth:`Source.confirm`. Raises as :meth:`read` does."""
+        """Wait for the source's check of the whole file, if it has one. Raises the errors of
+        :meth:`read`."""
         self._source.confirm(self._left)
 
     def leave(self, complete: bool) -> None:
-        """End the reads, without waiting. ``complete``: the caller has what it wanted, so a fetch
-        goes on for the next one."""
+        """End the reads, without waiting. ``complete`` means that the caller has what it wanted, so
+        a fetch goes on for the next reader."""
         self._source.leave(complete)
         self._left.set()
 
     def close(self) -> None:
-        """Idempotent. Waits for a read."""
+        """Close the file, after waiting for a running read. A second call does nothing."""
         self._left.set()
         with self._lock:
             if not self._is_closed:

@@ -41,7 +41,8 @@ class SeekableFile(io.RawIOBase):
         self._ends.push(after)
 
     def close(self) -> None:
-        """Idempotent. In a forked process it ends nothing of its parent."""
+        """Close the file. A second call does nothing, and a forked process ends nothing of its
+        parent."""
         if not self.closed:
             super().close()
             if self._process == os.getpid():
@@ -87,7 +88,8 @@ class SeekableFile(io.RawIOBase):
 
 
 class FileObject(SeekableFile):
-    """It owns ``file``. One thread at a time."""
+    """A seekable file object that reads from ``file``, and closes it at the end. Only one thread
+    may use it at a time."""
 
     def __init__(self, file: VerifiedFile) -> None:
         super().__init__()
@@ -108,11 +110,11 @@ class VersionFile(io.BufferedReader):
     """A read-only binary file of a version."""
 
     record: FileRecord | None = None
-    """The version that the file belongs to. None: no name is known for its content id."""
+    """The version that the file belongs to. None means that no name is known for its content id."""
 
 
 def buffered(file: SeekableFile, on_close: Callable[[], object] | None = None) -> VersionFile:
-    """``file`` for its readers. ``on_close`` is called when it is closed."""
+    """Wrap ``file`` in a buffered reader. ``on_close`` is called when it is closed."""
     if on_close is not None:
         file.on_close(on_close)
     return VersionFile(file, BUFFER_BYTES)

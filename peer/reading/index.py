@@ -22,11 +22,12 @@ _PATH: Final = attrgetter("path")
 class Listed(NamedTuple):
     path: str
     entry: FileEntry | None
-    """None: ``path`` is a beginning that files share."""
+    """The manifest's entry for the file. None means that ``path`` is a prefix that files share,
+    such as a directory."""
 
 
 class Index:
-    """Any thread."""
+    """Finds and lists the files of a manifest by path. Any thread may use it."""
 
     def __init__(self, manifest: Manifest) -> None:
         self.manifest = manifest
@@ -44,7 +45,7 @@ class Index:
         return number
 
     def file(self, path: str) -> FileEntry:
-        """Raises :class:`NotFound`."""
+        """Return the manifest's entry for ``path``, following links. Raises :class:`NotFound`."""
         return self.manifest.files[self.number(path)]
 
     def _find(self, path: str) -> int | None:
@@ -55,9 +56,9 @@ class Index:
         return number
 
     def walk(self, prefix: str = "", *, after: str = "", delimiter: str = "") -> Iterator[Listed]:
-        """The files whose path begins with ``prefix``, in order, as far as they sort behind
-        ``after``. Those with a ``delimiter`` behind the prefix appear once, as their path up to and
-        with it. A link to a file counts as a file; a link to a directory is not entered."""
+        """Yield in order the files whose path begins with ``prefix`` and sorts after ``after``.
+        Files with a ``delimiter`` after the prefix are grouped into one entry, which ends with that
+        delimiter. A link to a file counts as a file; a link to a directory is not entered."""
         files = self._with_links
         at = bisect_left(files, prefix, key=_PATH)
         if after:

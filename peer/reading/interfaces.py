@@ -56,7 +56,7 @@ class StoreFetch(Protocol):
 
     @property
     def done(self) -> Future[Fetched]:
-        """It completes when the content is in the store, or the fetch has failed."""
+        """A future that completes when the content is in the store, or the fetch has failed."""
 
     def download(self) -> Download | None:
         """Wait until the fetch has a download. Returns None if it ends without one."""
@@ -71,4 +71,4 @@ class StoreFetches(Protocol):
     def get(self, content: bytes) -> StoreFetch | None: ...
     def join(self, content: bytes, name: str) -> StoreFetch: ...
     def leave(self, fetch: Any, *, linger_s: float) -> None:
-        """``fetch`` is a result of :meth:`join`."""
+        """Record that the caller no longer needs ``fetch``, which :meth:`join` has returned."""

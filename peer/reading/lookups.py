@@ -19,15 +19,15 @@ AT_ONCE_MAX: Final = 4
 
 
 class Lookups:
-    """Any thread."""
+    """Resolves names, with a limit on how many look-ups run at once. Any thread may use it."""
 
     def __init__(self, backend: Backend, scope: Scope) -> None:
         self._backend, self._scope = backend, scope
         self._places = Slots(AT_ONCE_MAX)
         self._lock = threading.Lock()
         self._outage = Cancel(scope.cancel)
-        """Set if no tracker answered the last look-up. Then each waits for its time-out, so none
-        queues behind the others."""
+        """A token that is set if no tracker answered the last look-up. It lifts the limit, so that
+        no look-up queues behind the time-outs of others."""
 
     def first(self, names: Sequence[str], *, fresh: bool) -> Resolved:
         """Resolve the first of these names that exists."""

@@ -30,7 +30,8 @@ from tracker_raft.errors import LocalError, P2PError
 KEPT_BYTES_MAX: Final = 256 * 1024 * 1024
 DOWNLOADS_MAX: Final = 2048
 UNUSED_MAX: Final = 16
-"""Downloads that are kept for a next reader. Each has a temporary directory, and threads."""
+"""The most idle downloads that are kept for a later reader. Each has a temporary directory and
+threads."""
 
 _log = logging.getLogger(__name__)
 
@@ -39,7 +40,8 @@ Start = Callable[[Path, Demand], Download]
 
 
 class SharedDownload(Job[None]):
-    """Its data stays until nobody wants the job any more."""
+    """A download on demand into a temporary directory, which the readers of one content share. Its
+    data stays until no reader wants it."""
 
     def __init__(self, key: tuple[Hashable, int], start: Start) -> None:
         super().__init__()
@@ -50,7 +52,8 @@ class SharedDownload(Job[None]):
         """The files that were opened."""
         self._readers, self._lock = Counter[str](), threading.Lock()
         self.is_spoiled = False
-        """It has failed, or its data has changed on disk."""
+        """Whether the download has failed or its data has changed on disk, so that no new reader
+        may join."""
 
     def run(self) -> None:
         try:
@@ -67,7 +70,8 @@ class SharedDownload(Job[None]):
             remove(directory)
 
     def takes(self, path: str) -> bool:
-        """Whether a reader of this file should join."""
+        """Return whether a reader of the file ``path`` should join this download instead of
+        starting another."""
         download = self.began.result() if self.began.done() else None
         if self.is_spoiled or self.cancel.is_set() or (download and download.error):
             return False
@@ -79,7 +83,8 @@ class SharedDownload(Job[None]):
             self._readers[file.entry.path] += 1
 
     def exit(self, file: ArrivingFile) -> None:
-        """What was requested of a file is dropped with its last reader."""
+        """Record that a reader has closed ``file``. After its last reader, the requests for its
+        pieces are dropped."""
         with self._lock:
             self._readers[file.entry.path] -= 1
             if not self._readers[file.entry.path]:
@@ -87,7 +92,8 @@ class SharedDownload(Job[None]):
                 file.take_back()
 
     def download(self, cancel: Cancel) -> Download:
-        """Raises the reason why there is none."""
+        """Wait until the download has begun, and return it. Raises the error that kept it from
+        beginning."""
         wait_for([self.began, self.done], cancel)
         if not self.began.done():
             result_of(self.done, cancel)
@@ -95,7 +101,8 @@ class SharedDownload(Job[None]):
 
 
 class Downloads:
-    """Any thread, until ``scope`` closes."""
+    """The pool of on-demand downloads that readers share. Any thread may use it until ``scope``
+    closes."""
 
     def __init__(self, scope: Scope) -> None:
         self._jobs: Jobs[tuple[Hashable, int], SharedDownload] = Jobs(
@@ -104,8 +111,8 @@ class Downloads:
         self._lock, self._serials = threading.Lock(), itertools.count()
 
     def join(self, kind: Hashable, path: str, start: Start) -> SharedDownload:
-        """A download for the file ``path``. Readers of the same ``kind`` share it. Each call needs
-        one of :meth:`leave`."""
+        """Join or start a download for the file ``path``. Readers of the same ``kind`` share it.
+        Match each call with one of :meth:`leave`."""
         with self._lock:
             fit = [one for one in self._jobs.running() if one.key[0] == kind and one.takes(path)]
             best = max(fit, key=lambda one: path in one.paths, default=None)
@@ -115,15 +122,17 @@ class Downloads:
             return shared
 
     def leave(self, shared: SharedDownload, *, linger: bool) -> None:
-        """Without ``linger``, the last reader waits until the data is removed."""
+        """Record that a reader no longer needs ``shared``. Without ``linger``, the last reader
+        waits until the data is removed."""
         self._jobs.leave(shared, linger_s=linger_s(linger and not shared.is_spoiled))
         if not linger and shared.cancel.is_set():
             wait([shared.done])
 
 
 class DemandSource(Source):
-    """One file of a shared download. ``again`` opens it in another one. ``eager``: request all of
-    it at once. ``on_close`` leaves the download."""
+    """A source that reads one file from a shared on-demand download. ``again`` opens the file in
+    another download. With ``eager``, all of it is requested at once. ``on_close`` leaves the
+    download."""
 
     def __init__(
         self,

@@ -19,19 +19,21 @@ CHUNK_BYTES: Final = 128 * 1024
 RUN_BYTES: Final = 1024 * 1024
 """Small pieces are read together up to this size: each read costs a gateway a change of thread."""
 RUNS_SHARE: Final = 0.75
-"""Of the budget. The rest stays for readers that have no whole piece yet."""
+"""The share of the memory budget that reads of several pieces at once may use. The rest stays for
+readers that have no whole piece yet."""
 
 
 class Pieces(Protocol):
     """A file whose pieces have known hashes."""
 
     def fill(self, view: memoryview, position: int) -> None:
-        """Read without hashing. Raises :meth:`changed`."""
+        """Fill ``view`` with the bytes at ``position``, without hashing. A failure raises the error
+        of :meth:`changed`."""
 
     def hash_at(self, position: int) -> bytes: ...
 
     def changed(self) -> P2PError:
-        """The error for wrong bytes."""
+        """Return the error to raise when the file's bytes do not match their hashes."""
 
 
 class Budget:
@@ -42,7 +44,8 @@ class Budget:
         self.used_bytes = 0
 
     def take(self, count: int, share: float = 1.0) -> int:
-        """``count``, or 0 if more than this ``share`` of the budget would be in use."""
+        """Reserve ``count`` bytes and return that number, or return 0 if more than this ``share``
+        of the budget would be in use."""
         with self._lock:
             taken = count if self.used_bytes + count <= BUDGET_BYTES * share else 0
             self.used_bytes += taken
@@ -57,7 +60,8 @@ BUDGET: Final = Budget()
 
 
 class PieceReader:
-    """Reads a file of ``size`` bytes. One thread at a time, until :meth:`close`."""
+    """Reads a file of ``size`` bytes, and verifies each piece. One thread at a time may use it,
+    until :meth:`close`."""
 
     def __init__(self, size: int, piece_bytes: int) -> None:
         self._size, self._piece_bytes = size, piece_bytes
@@ -66,7 +70,8 @@ class PieceReader:
         """Where the piece begins that was hashed last."""
         self._piece = memoryview(b"")
         self._states: list[hashlib._Hash] = []
-        """In place of ``_piece``: its hash before each chunk, and after the last."""
+        """The states of the hash before each chunk of the last piece, and after its last chunk.
+        They verify later reads if the piece itself is not kept in memory."""
         self._buffers: list[bytearray] = []
 
     def read(self, file: Pieces, position: int, count: int) -> memoryview:
@@ -90,7 +95,8 @@ class PieceReader:
         return chunk[skipped : skipped + count]
 
     def read_run(self, file: Pieces, position: int, count: int) -> memoryview:
-        """As :meth:`read`, but it may go on into the next pieces, which must be there."""
+        """Return up to ``count`` verified bytes at ``position``. Unlike :meth:`read`, it may go on
+        into the next pieces, which must be there."""
         step, inside = self._piece_bytes, position % self._piece_bytes
         start = position - inside
         length = min((inside + count) // step * step, RUN_BYTES, self._size - start)
@@ -108,7 +114,8 @@ class PieceReader:
         return run[inside : inside + count]
 
     def _free_buffer(self) -> bytearray:
-        """One of the last two, if no view of it is left. New memory costs page faults."""
+        """Return a read buffer. One of the last two is reused if no view of it is left, because new
+        memory costs page faults."""
         for buffer in self._buffers:
             with suppress(BufferError):  # a bytearray with a view cannot change its size
                 buffer.append(buffer.pop())
@@ -136,7 +143,7 @@ class PieceReader:
             self._piece = buffer
 
     def close(self) -> None:
-        """Idempotent."""
+        """Free the buffers, and return their memory to the budget. A second call does nothing."""
         BUDGET.give_back(self._taken)
         self._buffers = []
         self._taken, self._start, self._piece = 0, -1, memoryview(b"")

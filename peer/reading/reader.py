@@ -44,10 +44,11 @@ from tracker_raft.protocol.commands import FileRecord, parse_content_hex
 from tracker_raft.support.structs import dataclass
 
 INDEXES_MAX: Final = 16
-"""Contents whose files are remembered. A data set may have a million, read one by one."""
+"""The most contents whose lists of files are cached. A data set may have a million files, which are
+read one by one."""
 LISTING_LOCKS: Final = 256
 REFUSED_S: Final = 60.0
-"""After the store could not take a directory, its files come from peers for this long."""
+"""How long the files of a directory are read from peers after the store could not take it."""
 
 _log = logging.getLogger(__name__)
 
@@ -69,7 +70,7 @@ class _Wanted:
 class _Known:
     index: Index
     store: ContentStore | None = None
-    """It had the content when it was asked last."""
+    """The store that had the content at the last check, or None."""
     refused_until_s: float = -math.inf
 
 
@@ -86,17 +87,19 @@ class Reader:
         self._lookups, self._downloads = Lookups(backend, scope), Downloads(scope)
         self._lock = threading.Lock()
         self._known: dict[bytes, _Known] = {}
-        """The one that was used last is last."""
+        """The cached index of each content, the most recently used last."""
         self._listing = [threading.Lock() for _ in range(LISTING_LOCKS)]
-        """By the first byte of the content id: simultaneous callers get a manifest once."""
+        """The locks that let simultaneous callers fetch a manifest only once, by the first byte of
+        the content id."""
         self._finding = [threading.Lock() for _ in range(LISTING_LOCKS)]
-        """The same for the store, which must not wait for peers."""
+        """The locks that let simultaneous callers search the store only once. They are separate
+        from ``_listing``, so that the search never waits for peers."""
 
     # -- names ------------------------------------------------------------------------------------
 
     def resolve(self, text: str, *, fresh: bool = False) -> tuple[Resolved, str]:
-        """The content and the path in it that ``NAME[@TAG][/PATH]`` or ``ID[/PATH]`` means.
-        ``fresh``: without trackers, fail rather than use the last known version."""
+        """Resolve ``NAME[@TAG][/PATH]`` or ``ID[/PATH]`` to a content and a path in it. With
+        ``fresh``, fail without trackers rather than use the last known version."""
         paths = meanings(text)
         for name, path in paths.items():
             if (content := parse_content_hex(name)) is not None:
@@ -111,17 +114,18 @@ class Reader:
         )
 
     def look_up(self, name: str, *, fresh: bool = False) -> Resolved:
-        """As :meth:`resolve`, for a name without a path."""
+        """Resolve a name without a path to its content. ``fresh`` works as in :meth:`resolve`."""
         return self._lookups.first([name], fresh=fresh)
 
     def as_linked(self, records: Iterable[FileRecord]) -> Iterator[FileRecord]:
-        """A listing of names, with the versions that :meth:`resolve` gives on this host."""
+        """Replace each record by the version that its name resolves to on this host."""
         return self._backend.as_linked(records)
 
     # -- contents ---------------------------------------------------------------------------------
 
     def index(self, content: bytes, request: FetchRequest | None = None) -> Index:
-        """The files of a content. At most its manifest is fetched. ``request``: its limits."""
+        """Return the index of a content's files. At most the manifest is fetched, within the limits
+        of ``request``."""
         if (known := self._recall(content)) is not None:
             return known.index
         with self._listing[content[0]]:
@@ -129,18 +133,20 @@ class Reader:
             return (known or self._remember(content, self._manifest(content, request))).index
 
     def is_here(self, content: bytes) -> bool:
-        """Whether it is in the store, or on its way there."""
+        """Return whether ``content`` is in the store, or is being fetched into it."""
         return self._is_fetched(content) or self._in_store(content) is not None
 
     def has_all_files(self, content: bytes) -> bool:
-        """Whether the agent's store has them, perhaps as parts of other contents."""
+        """Return whether the agent's store has all files of ``content``, perhaps as parts of other
+        contents."""
         manifest, store = self.index(content).manifest, self._backend.own_store
         return store is not None and all(
             store.pieces.find_file(entry, manifest.piece_bytes) for entry in manifest.files
         )
 
     def stored(self, content: bytes, path: str) -> tuple[SourceFile, PublishedFile] | None:
-        """Where a file is, and what it must contain. None: the content is not in the store."""
+        """Return where the store has a file, and what it must contain. None means that the content
+        is not in the store."""
         for _ in range(2):  # after a failure, the store has a closer look
             if (known := self._in_store(content)) is None or (store := known.store) is None:
                 break
@@ -151,7 +157,7 @@ class Reader:
         return None
 
     def removed(self, content: bytes) -> None:
-        """A content has left the store. This call does not use the store."""
+        """Record that ``content`` has left the store. This call does not use the store."""
         if (known := self._known.get(content)) is not None:
             known.store = None
 
@@ -215,13 +221,16 @@ class Reader:
         linger: bool = True,
         request: FetchRequest | None = None,
     ) -> VerifiedFile:
-        """The file ``path``; ``""`` for a content that is one file. Raises :class:`NotFound`.
+        """Open the file ``path``, which is ``""`` for a content that is one file. Raises
+        :class:`NotFound`.
 
-        ``keep``: an agent fetches the whole content into its store meanwhile, under ``name``. For
-        a directory it goes on to the end once a caller has read what it wanted. A directory
+        With ``keep``, an agent fetches the whole content into its store meanwhile, under ``name``.
+        For a directory it goes on to the end once a caller has read what it wanted. A directory
         that the store cannot take is read as without ``keep``.
-        ``eager``: request all of the file at once, not only what is read. ``linger``: the download
-        waits a while for a next reader. ``request``: its limits; the deadline is for opening.
+
+        With ``eager``, all of the file is requested at once, not only what is read. With
+        ``linger``, the download waits a while for another reader. ``request`` gives the limits, and
+        its deadline applies to opening.
         """
         request = request or self._request(content)
         wanted = _Wanted(content, path, keep, name, eager, linger, request)
@@ -234,7 +243,7 @@ class Reader:
             raise
 
     def source(self, content: bytes, path: str, cancel: Cancel) -> Source:
-        """What :meth:`open` with ``keep`` would read."""
+        """Return the source of a file's pieces that :meth:`open` would use with ``keep``."""
         request = self._request(content)
         return self._source(_Wanted(content, path, True, "", False, True, request), cancel)
 
@@ -275,7 +284,8 @@ class Reader:
         damage: P2PError,
         cancel: Cancel,
     ) -> Source:
-        """A stored file had wrong bytes. It leaves the store if a second look confirms that."""
+        """Fetch a stored file again after it gave wrong bytes, and return the new source. The file
+        leaves the store if a second check confirms the damage."""
         content = wanted.content
         if fetch is not None:
             result_of(fetch.done, cancel)  # it counts on that file, so another one must follow
@@ -311,7 +321,8 @@ class Reader:
     def _arriving(
         self, fetch: StoreFetch, wanted: _Wanted, leave: Callable[[bool], object], cancel: Cancel
     ) -> Source | None:
-        """None: the fetch ends without a manifest."""
+        """Return a source that reads the wanted file while ``fetch`` runs. None means that the
+        fetch has ended without a manifest."""
         if (download := fetch.download()) is None:
             return None
         try:
@@ -352,7 +363,8 @@ class Reader:
     def _download(
         self, content: bytes, request: FetchRequest, to: Path, demand: Demand
     ) -> Download:
-        """It outlasts the request that begins it, so it has neither its deadline nor its token."""
+        """Build an on-demand download of ``content``. It outlasts the request that begins it, so it
+        has neither that request's deadline nor its cancellation token."""
         record = request.record if isinstance(request, ResolvedRequest) else None
         if not isinstance(request, ResolvedRequest) and not request.offline:
             self._check_right(content)
@@ -369,7 +381,7 @@ class Reader:
 
 
 def _lasting(wanted: _Wanted) -> _Wanted:
-    """For a file that is open already: without the deadline."""
+    """Return ``wanted`` without its deadline, for a file that is already open."""
     request = wanted.request
     options = replace(request.options, until_s=None, silent_s=0.0)
     return replace(wanted, request=replace(request, options=options))

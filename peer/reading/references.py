@@ -14,12 +14,12 @@ from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.commands import parse_content_hex, split_reference
 
 DIVISIONS_MAX: Final = 16
-"""Without a tag, a name may have this many segments if a path follows it."""
+"""The most segments that a name without a tag may have if a file's path follows it."""
 
 
 def divisions(text: str) -> Iterator[tuple[str, str]]:
-    """What ``text`` may mean: a name or content id, and the path of a file in it. The first one
-    that exists is meant: the one with a tag or version, then the longest name."""
+    """Yield each way to split ``text`` into a name or content id, and the path of a file in it. The
+    preferred one comes first: the one with a tag or version, then the longest name."""
     first, _, rest = text.partition("/")
     if parse_content_hex(first) is not None:
         yield first, rest
@@ -36,7 +36,7 @@ def divisions(text: str) -> Iterator[tuple[str, str]]:
 
 
 def meanings(text: str) -> dict[str, str]:
-    """The :func:`divisions` with a valid name or id, as the path by the name."""
+    """Map each valid name or id with which ``text`` may begin to the file path that follows it."""
     found = {}
     for name, path in divisions(text):
         with suppress(BadRequest):

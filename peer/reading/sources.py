@@ -19,11 +19,13 @@ from peer.transfer.download.arriving import ArrivingFile
 from tracker_raft.errors import LocalError, P2PError
 
 Replace = Callable[[P2PError, Cancel], Source]
-"""See :meth:`~peer.reading.file.Source.replacement`."""
+"""A callback that returns another source after a read has failed
+(:meth:`~peer.reading.file.Source.replacement`)."""
 
 
 def open_stored(source: SourceFile) -> int | None:
-    """A descriptor. None: the file was removed, or somebody wrote to it through a hard link."""
+    """Open a stored file, and return its descriptor. None means that the file was removed, or that
+    somebody wrote to it through a hard link."""
     try:
         fd = os.open(source.path, source.flags)
     except FileNotFoundError:
@@ -39,7 +41,8 @@ def open_stored(source: SourceFile) -> int | None:
 
 
 class StoredPieces(NamedTuple):
-    """The :class:`~peer.reading.pieces.Pieces` of an open file of the store."""
+    """Gives the bytes and the piece hashes of an open file of the store. It implements
+    :class:`~peer.reading.pieces.Pieces`."""
 
     fd: int
     file: PublishedFile
@@ -59,8 +62,8 @@ class StoredPieces(NamedTuple):
 
 
 class StoredSource(Source):
-    """It owns ``fd``, which stays readable if the store removes the file. ``on_leave`` gets the
-    argument of the first :meth:`leave`."""
+    """A source that reads a complete file of the store. It owns ``fd``, which stays readable if the
+    store removes the file. ``on_leave`` gets the argument of the first :meth:`leave`."""
 
     is_complete = True
 
@@ -93,8 +96,9 @@ class StoredSource(Source):
 
 
 class ArrivingSource(Source):
-    """A file of a fetch into the store, which ends with ``done``. Reads wait for their pieces,
-    which come first. ``stored`` opens the file afterwards."""
+    """A source that reads a file while it is fetched into the store. Reads wait for their pieces,
+    which are fetched first. ``done`` completes when the fetch ends, and ``stored`` then opens the
+    stored file."""
 
     def __init__(
         self,

@@ -21,19 +21,23 @@ Terms
   stored contents.
 * To *evict* a content is to remove it for its space. A *hold* prevents that while a program reads
   it.
+* The *reserve* is the free space that the store leaves on its disk for other programs.
 * A *base* is a version that this machine has pushed, kept so that the next push can send deltas.
 
 Modules, in reading order
 -------------------------
 1. :mod:`.layout` describes what is on disk and how it is locked. :mod:`.store` has
    :class:`.store.ContentStore`, which joins the modules below.
-2. :mod:`.files` computes the keys, and :mod:`.eviction` decides which contents go. Both are pure.
+2. :mod:`.files` computes the keys, and :mod:`.eviction` decides which contents go.
+   :mod:`.reserve` reads the setting, and :mod:`.refusal` says why there is no room. All are pure.
 3. :mod:`.disk` is the one way to the disk, and :mod:`.under_way` lists the calls that wait for it.
 4. :mod:`.inventory` reads what is stored, :mod:`.catalog` keeps that in memory, and :mod:`.pieces`
    finds the parts that a fetch can reuse.
 5. :mod:`.arrivals` adds contents, :mod:`.room` makes space for them, and :mod:`.changes` removes
-   them under the lock. :mod:`.bases` keeps the bases.
+   them under the lock. :mod:`.bases` keeps the bases. :mod:`.reserve_watch` evicts when other
+   programs fill the disk.
 6. :mod:`.checked_file` hashes what is read, and :mod:`.copying` creates a content elsewhere.
+   :mod:`.arriving` lets a copy begin before the content is adopted.
 7. :mod:`.integrity` decides which contents are sound, and syncs them. :mod:`.verification` hashes
    stored files again, :mod:`.upkeep` does so in the background, and :mod:`.file_times` marks their
    modification times.

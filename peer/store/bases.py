@@ -29,11 +29,13 @@ from peer.store.inventory import Inventory
 from peer.store.layout import StoreLayout
 
 BASES_MAX: Final = 8
-"""Of all names together. So a trainer that gives each step a new name fills no store."""
+"""The most pushed versions that a store keeps as bases for deltas, for all names together. So a
+trainer that gives each step a new name does not fill the store."""
 
 
 class Bases:
-    """Any thread. The methods raise :class:`~tracker_raft.errors.LocalError` if the disk fails."""
+    """Keeps pushed versions in a store as bases for later deltas. Any thread may call the methods.
+    They raise :class:`~tracker_raft.errors.LocalError` if the disk fails."""
 
     def __init__(
         self,
@@ -74,10 +76,12 @@ class Bases:
         evict_bases: bool = False,
         progress: Callable[[int], object] = lambda count: None,
     ) -> bool:
-        """Copy the files of ``scanned`` that the store lacks. False: it has no spare room for them.
-        ``evict_bases``: other bases may make room. ``progress`` may raise to stop.
+        """Keep ``scanned`` as a base for deltas, by copying the files that the store lacks. Return
+        False if there is no spare room for them.
 
-        Also raises :class:`~tracker_raft.errors.Damaged` if a file has changed since it was hashed.
+        With ``evict_bases``, other bases may be evicted to make room. ``progress`` may raise to
+        stop. Also raises :class:`~tracker_raft.errors.Damaged` if a file has changed since it was
+        hashed.
         """
         manifest = scanned.manifest
         content = content_id(scanned.encoded or manifest.encode())
@@ -117,13 +121,13 @@ class Bases:
             self._drop(lambda one: one.entry in surplus and one.entry.content not in keep)
 
     def _all(self) -> list[Known]:
-        """Those that may be removed, the newest first."""
+        """Return the bases that are neither pinned nor placed, the newest first."""
         bases = (one for one in self._catalog.all() if one.base)
         free = (one for one in bases if not one.described.pinned and not one.described.placed)
         return sorted(free, key=lambda one: one.described.used_s, reverse=True)
 
     def _drop(self, is_meant: Callable[[Known], bool]) -> None:
-        """A base that is in use stays."""
+        """Remove the bases that ``is_meant`` selects, unless they are in use."""
         if any(map(is_meant, self._all())):
             with self._changes.of():
                 self._changes.remove([one.entry for one in self._all() if is_meant(one)])

@@ -1,4 +1,5 @@
-"""What a store holds, kept in memory so that no fetch and no idle turn reads every content.
+"""Keeps the list of a store's contents in memory, so that neither a fetch nor an idle pass reads
+them all from disk.
 
 Rules
 -----
@@ -23,12 +24,12 @@ from peer.store.layout import ContentDirectory, StoreLayout
 from tracker_raft.support.structs import dataclass
 
 HISTORY_MAX: Final = 4096
-"""Changes that :meth:`Catalog.changed_since` remembers."""
+"""The number of changes that :meth:`Catalog.changed_since` remembers."""
 
 
 @dataclass(frozen=True, slots=True)
 class Known:
-    """One content, stored or incoming."""
+    """The catalog's entry for one stored or incoming content."""
 
     entry: ContentDirectory
     files: ContentFiles
@@ -41,7 +42,7 @@ class Known:
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """What a store held at one :meth:`~peer.store.ContentStore.revision`."""
+    """The contents that a store held at one :meth:`~peer.store.ContentStore.revision`."""
 
     revision: int
     stored: Mapping[bytes, StoredContent]
@@ -51,11 +52,13 @@ class Snapshot:
     damaged: frozenset[bytes]
     """The unfinished contents that were whole once. A fetch repairs them."""
     bases: frozenset[bytes] = frozenset()
-    """The unfinished contents that pushes have left (:mod:`peer.store.bases`)."""
+    """The pushed versions that are kept only as bases for deltas (:mod:`peer.store.bases`). They
+    count as unfinished."""
 
 
 class Catalog:
-    """Any thread. The methods raise :class:`OSError`."""
+    """An index in memory of a store's contents. Any thread may call the methods, which raise
+    :class:`OSError`."""
 
     def __init__(self, layout: StoreLayout, inventory: Inventory) -> None:
         self._layout, self._inventory = layout, inventory
@@ -73,17 +76,19 @@ class Catalog:
         self._snapshot: Snapshot | None = None
         self._unwritten: frozenset[bytes] = frozenset()
         self.is_placed_written = True
-        """False after a write of the list has failed, even if it can be read."""
+        """Whether the last write of the list of placed contents succeeded. After a failure it is
+        false even if the list can be read."""
 
     # -- what makes it read the disk --------------------------------------------------------------
 
     def note(self, contents: Iterable[bytes]) -> None:
-        """These may have changed. Call it after the change."""
+        """Mark ``contents`` to be read from disk again. Call it after changing them."""
         with self._lock:
             self._to_read.update(contents)
 
     def compare(self, content: bytes, *, whole: bool) -> None:
-        """Somebody has seen on disk whether this content is whole."""
+        """Mark ``content`` to be read again if the catalog disagrees with ``whole``, which the
+        caller has seen on disk."""
         with self._lock:
             known = self._known.get(content)
             if whole != (known is not None and known.whole):
@@ -96,7 +101,8 @@ class Catalog:
 
     @contextmanager
     def changing(self) -> Iterator[None]:
-        """For a block under the lock of the store, which will :meth:`note` what it changes."""
+        """Keep the block's own changes from causing a reload of the whole catalog. The block must
+        hold the store's lock, and :meth:`note` what it changes."""
         with self._lock:
             self._compare_stamps()
             self._is_changing = True
@@ -111,14 +117,16 @@ class Catalog:
                     self._stamps = None
 
     def place(self, contents: frozenset[bytes], *, written: bool) -> None:
-        """These are placed. Unless the list is ``written``, those on disk stay placed too."""
+        """Record ``contents`` as placed on this host. If the list was not ``written``, the contents
+        that are listed on disk stay placed too."""
         with self._lock:
             self.is_placed_written = written
             self._unwritten = frozenset() if written else contents
             self._set_placed(contents if written else self._placed | contents)
 
     def compare_names(self) -> None:
-        """Make certain that it has the same contents as the disk, whatever the stamps say."""
+        """List the store's directories and correct the catalog, even if no time stamp shows a
+        change."""
         with self._lock:
             self._refresh()
             stored, incoming = self._layout.ids()
@@ -194,7 +202,7 @@ class Catalog:
             return self._known.get(content)
 
     def used_bytes(self) -> int:
-        """Bytes of all different files, with those that are to arrive."""
+        """Return the total size of all distinct files, including those that have yet to arrive."""
         with self._lock:
             self._refresh()
             return self._total.bytes

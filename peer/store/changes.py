@@ -18,21 +18,23 @@ _log = logging.getLogger(__name__)
 
 
 class Changes:
-    """The methods run inside :meth:`of`, except :meth:`take_out`. They raise :class:`OSError`."""
+    """Removes contents and damaged files under the store's lock. Call the methods inside
+    :meth:`of`, except :meth:`take_out`. They raise :class:`OSError`."""
 
     def __init__(self, layout: StoreLayout, inventory: Inventory, catalog: Catalog) -> None:
         self._layout, self._inventory, self._catalog = layout, inventory, catalog
         self._disk = layout.disk
         self._has_changed = False
         self.watchers: list[Callable[[bytes], object]] = []
-        """Each is called with every stored content that is removed or found damaged."""
+        """The callbacks that receive the id of each stored content that is removed or found
+        damaged."""
         self.freed_bytes = 0
-        """Of all files that were removed."""
+        """The disk space that all removals have freed so far."""
 
     @contextmanager
     def of(self, *contents: bytes) -> Iterator[None]:
-        """The block changes ``contents``, and nobody else changes the store meanwhile. Raises
-        :class:`LocalError`."""
+        """Hold the store's lock for a block that changes ``contents``, and update the catalog
+        afterwards. Raises :class:`LocalError`."""
         what = f"change the store {self._layout.top}"
         with explained(what), self._layout.locked(), self._catalog.changing():
             self._has_changed = False
@@ -46,7 +48,7 @@ class Changes:
                     self._layout.stamp()
 
     def note(self, *contents: bytes) -> None:
-        """These have changed."""
+        """Record that ``contents`` have changed, for the catalog and for other processes."""
         self._catalog.note(contents)
         self._has_changed = self._has_changed or bool(contents)
 
@@ -71,7 +73,8 @@ class Changes:
         return True
 
     def _clear(self) -> None:
-        """Remove the files that only removed contents had, then the rest of those."""
+        """Delete the files that only removed contents used, and then the directories of those
+        contents."""
         if not (removed := self._layout.all_removed()):
             return
         self._layout.sync_stored()  # else a power cut brings back a content without its files
@@ -115,8 +118,9 @@ class Changes:
     # -- damage -----------------------------------------------------------------------------------
 
     def take_out(self, damaged: Mapping[bytes, StoredFile | None], *unreadable: bytes) -> None:
-        """Set damaged files aside, by key; None is one that is missing. The contents that lack one
-        are incoming from now on, like those whose manifest is ``unreadable``.
+        """Set the ``damaged`` files aside; a key that maps to None is a missing file. A content
+        that lacks one of them counts as incoming from now on, and so does one whose manifest is
+        ``unreadable``.
 
         If the disk refuses that, this process still uses none of them, and a warning says why.
         """
@@ -162,7 +166,7 @@ class Changes:
         self._inventory.accept(damaged)
 
     def _is_there(self, source: StoredFile) -> bool:
-        """Whether no other file has replaced it."""
+        """Return whether ``source`` is still at its path, and no other file has replaced it."""
         try:
             source.check(self._disk.stat(source.path))
         except (FileNotFoundError, LocalError):
@@ -170,7 +174,7 @@ class Changes:
         return True
 
     def demote(self, entries: Iterable[ContentDirectory]) -> None:
-        """These stored contents lack files."""
+        """Mark these stored contents as damaged, and move them back among the incoming ones."""
         stored = [entry for entry in entries if entry.exists()]
         for entry in stored:
             try:

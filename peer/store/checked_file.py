@@ -23,9 +23,10 @@ from tracker_raft.errors import Damaged, LocalError, P2PError
 from tracker_raft.support.structs import dataclass
 
 HEALS_MAX: Final = 3
-"""How often one read or copy has damaged files fetched again. More is a failing disk."""
+"""The most times that one read or copy has damaged files fetched again. More damage means that the
+disk is failing."""
 BATCH_BYTES: Final = 8 * 1024 * 1024
-"""What one thread reads between two reports of progress."""
+"""The bytes that one thread reads between two reports of progress."""
 THREADS_MAX: Final = 4
 
 T = TypeVar("T")
@@ -43,23 +44,24 @@ class DamagedFile(Damaged):
 
 @dataclass(frozen=True, slots=True)
 class PublishedFile:
-    """What a file must contain. The methods that read raise :class:`DamagedFile`."""
+    """Reads a stored file, and checks it against its published hashes. The methods that read raise
+    :class:`DamagedFile`."""
 
     entry: FileEntry
     piece_bytes: int
 
     def length(self, offset: int) -> int:
-        """The bytes of the piece that begins at ``offset``."""
+        """Return the length of the piece that begins at ``offset``."""
         return min(self.piece_bytes, self.entry.size - offset)
 
     def read(self, fd: int, offset: int) -> memoryview:
-        """The piece that begins at ``offset``."""
+        """Read and verify the piece that begins at ``offset``."""
         piece = memoryview(bytearray(self.length(offset)))
         self._fill(fd, piece, offset)
         return piece
 
     def read_small(self, fd: int) -> memoryview:
-        """All of a file of one piece."""
+        """Read and verify a whole file that has only one piece."""
         try:
             data = os.pread(fd, self.entry.size + 1, 0)  # a byte too many changes the hash
         except OSError as error:

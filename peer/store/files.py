@@ -16,7 +16,7 @@ from tracker_raft.support.structs import dataclass
 
 
 def file_key(entry: FileEntry, piece_bytes: int) -> bytes:
-    """32 bytes, the same for equal files."""
+    """Return the 32-byte hash under which the store keeps a file. Equal files have the same key."""
     pieces_of = piece_bytes if entry.size > piece_bytes else 0
     head = f"{entry.size} {pieces_of} {entry.executable:d}\n".encode()
     return hashlib.sha256(head + entry.hashes).digest()
@@ -32,16 +32,17 @@ class ContentFiles:
     """The files of a content."""
 
     size: int
-    """Bytes of all of them, equal ones each time."""
+    """The total size of the content's files, with duplicates counted each time."""
     by_key: Mapping[bytes, int]
-    """The different ones, with their sizes."""
+    """The size of each distinct file, by its key."""
     piece_bytes: int = 0
     large: tuple[FileEntry, ...] = ()
-    """Those of several pieces. Another version may share some of them."""
+    """The files that have several pieces. Another version may share some of those pieces."""
 
 
 def files_of(manifest: Manifest, keys: Sequence[bytes] = ()) -> ContentFiles:
-    """``keys``: its :func:`file_keys`, if they are known."""
+    """Summarize the files of ``manifest``. ``keys`` are its :func:`file_keys`, if the caller has
+    them."""
     files, piece_bytes = manifest.files, manifest.piece_bytes
     by_key = dict(zip(keys or file_keys(manifest), (file.size for file in files), strict=True))
     large = tuple(file for file in files if file.size > piece_bytes)

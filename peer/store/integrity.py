@@ -26,7 +26,7 @@ from peer.support.throttle import Throttle
 from tracker_raft.errors import LocalError
 
 SYNCED_FILES_MAX: Final = 64
-"""For more files, one sync of the file system is faster than one of each."""
+"""The most files that are synced one by one. For more, one sync of the file system is faster."""
 
 Progress = Callable[[int], object]
 
@@ -34,12 +34,12 @@ _log = logging.getLogger(__name__)
 
 
 def _ignore(count: int) -> None:
-    """Progress that nobody watches."""
+    """Discard a report of progress."""
 
 
 class Integrity:
-    """Any thread. The methods take the lock of the store themselves, and raise :class:`OSError`
-    and :class:`LocalError`."""
+    """Verifies and syncs the contents of a store. Any thread may call the methods. They take the
+    store's lock themselves, and raise :class:`OSError` and :class:`LocalError`."""
 
     def __init__(self, layout: StoreLayout, inventory: Inventory, changes: Changes) -> None:
         self._layout, self._inventory, self._changes = layout, inventory, changes
@@ -49,7 +49,8 @@ class Integrity:
         self._sync_failed: set[bytes] = set()
 
     def find(self, content: bytes) -> Scanned | None:
-        """See :meth:`~peer.store.ContentStore.find`."""
+        """Return the files of a stored content after hashing any that are in doubt, or None if it
+        is not whole. See :meth:`~peer.store.ContentStore.find`."""
         entry = self._layout.stored(content)
         if self._is_doubtful(entry):
             with suppress(FileNotFoundError), entry.alone():  # once for all that ask
@@ -76,7 +77,8 @@ class Integrity:
         resume: bool = False,
         progress: Progress = _ignore,
     ) -> list[str]:
-        """See :meth:`~peer.store.ContentStore.verify`."""
+        """Hash a content again, and return the paths of its damaged files. See
+        :meth:`~peer.store.ContentStore.verify`."""
         stop, throttle, damaged = stop or threading.Event(), Throttle(bytes_s), list[str]()
         with closing(self.verifying(entry, damaged, resume=resume)) as counts:
             for count in counts:
@@ -89,7 +91,8 @@ class Integrity:
     def verifying(
         self, entry: ContentDirectory, damaged: list[str], *, resume: bool
     ) -> Generator[int]:
-        """See :meth:`~peer.store.ContentStore.verifying`."""
+        """Hash a content in steps that yield byte counts, and append the paths of bad files to
+        ``damaged``. See :meth:`~peer.store.ContentStore.verifying`."""
         found = self._inventory.manifest(entry)
         if found is None:
             self._changes.take_out({}, entry.content)
@@ -132,11 +135,13 @@ class Integrity:
             _log.warning("%s is intact, but that was not recorded: %s", entry.path, error)
 
     def check(self, files: Iterable[PublishedFile], progress: Progress = _ignore) -> bool:
-        """See :meth:`~peer.store.ContentStore.check`."""
+        """Hash these stored files, set the damaged ones aside, and return whether all are intact.
+        See :meth:`~peer.store.ContentStore.check`."""
         return not self._set_damaged_aside(files, progress)
 
     def _set_damaged_aside(self, files: Iterable[PublishedFile], progress: Progress) -> set[bytes]:
-        """Returns the keys of the files that are damaged or missing."""
+        """Hash ``files``, take the damaged ones out of use, and return the keys of the damaged and
+        missing ones."""
         seen, damaged = set[bytes](), dict[bytes, StoredFile | None]()
         for file in files:
             key = file_key(file.entry, file.piece_bytes)
@@ -198,8 +203,11 @@ class Integrity:
         return entry.exists() and not self._inventory.refuses(self._inventory.files(entry))
 
     def _find_on_disk(self, entry: ContentDirectory) -> Scanned | None:
-        """After a failed sync, Linux keeps the lost pages in memory as if they were written, and
-        the next sync succeeds. So the content is read from the disk itself first."""
+        """Find a stored content, and first verify it from the disk itself if its last sync failed.
+
+        After a failed sync, Linux keeps the lost pages in memory as if they were written, and the
+        next sync succeeds.
+        """
         found = self.find(entry.content)
         if found is None or entry.content not in self._sync_failed:
             return found

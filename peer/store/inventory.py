@@ -21,13 +21,13 @@ class StoredContent:
 
     content: bytes
     size: int
-    """Bytes of its files. Other contents may have some of them too."""
+    """The total size of the content's files. Other contents may share some of them."""
     names: tuple[str, ...]
-    """It was asked for by these names."""
+    """The names by which the content was asked for."""
     used_s: float
-    """When it was used last, on the wall clock."""
+    """When the content was last used, on the wall clock."""
     verified_s: float
-    """When all of it was verified last; 0: never."""
+    """When the whole content was last verified. 0 means never."""
     pinned: bool
     placed: bool
 
@@ -50,7 +50,8 @@ class StoredFile(SourceFile):
 
 
 class Inventory:
-    """What is in a store. Its methods raise :class:`OSError`."""
+    """Reads the manifests and checks the files that a store has on disk. Its methods raise
+    :class:`OSError`."""
 
     def __init__(self, layout: StoreLayout) -> None:
         self._layout = layout
@@ -62,7 +63,8 @@ class Inventory:
         self._refused: dict[bytes, tuple[int, ...] | None] = {}
         """The states of damaged files that could not be set aside; None for a missing one."""
         self._vouched: dict[bytes, tuple[int, ...] | None] = {}
-        """The states of intact files whose time could not be set back."""
+        """The states of the files that were hashed and are intact, but whose modification time
+        could not be reset."""
 
     def describe(self, entry: ContentDirectory, placed: Container[bytes]) -> StoredContent:
         used_s = entry.used_s()
@@ -88,7 +90,7 @@ class Inventory:
         return manifest, encoded
 
     def remember(self, content: bytes, manifest: Manifest) -> None:
-        """``manifest`` is that of ``content``, and is needed next."""
+        """Cache ``manifest`` as that of ``content``, because it is needed next."""
         self._last = content, manifest, file_keys(manifest)
 
     def keys(self, manifest: Manifest) -> Sequence[bytes]:
@@ -125,7 +127,8 @@ class Inventory:
         return Scanned(manifest, tuple(sources), encoded)
 
     def sources(self, manifest: Manifest) -> Iterator[StoredFile | None]:
-        """Each :meth:`file` of a content."""
+        """Yield the stored file for each entry of ``manifest``, or None where it is missing or may
+        have been modified."""
         for file, key in zip(manifest.files, self.keys(manifest), strict=True):
             yield self.file(key, file.size)
 
@@ -140,7 +143,8 @@ class Inventory:
         return found
 
     def candidate(self, key: bytes, size: int) -> StoredFile | None:
-        """A file of the right size, whatever its time."""
+        """Return the stored file with this key if it has the right size, whatever its modification
+        time."""
         path = self._layout.file(key)
         found = self.look(path, size)
         return None if found is None else StoredFile(path, found)
@@ -154,7 +158,7 @@ class Inventory:
         return found if found.st_size == size and stat.S_ISREG(found.st_mode) else None
 
     def has(self, key: bytes, size: int) -> bool:
-        """Whether there is such a :meth:`file`."""
+        """Return whether the store has an unmodified file with this key and size."""
         if key in self._refused or key in self._vouched:
             return self.file(key, size) is not None
         found = self.look(self._layout.file(key), size)
@@ -166,7 +170,8 @@ class Inventory:
             self._refused[key] = one.state if one else self._refused.get(key)
 
     def accept(self, keys: Iterable[bytes]) -> None:
-        """The disk tells the truth about these files again."""
+        """Undo :meth:`refuse` for these files, because they are intact again or have been set
+        aside."""
         for key in keys:
             self._refused.pop(key, None)
 
@@ -174,7 +179,7 @@ class Inventory:
         return any(key in files.by_key for key in [*self._refused])
 
     def vouch(self, key: bytes, file: StoredFile) -> None:
-        """Use this file, although it has another time."""
+        """Trust this verified file, although its modification time suggests a write."""
         self._vouched[key] = file.state
 
     def missing_bytes(self, files: ContentFiles) -> int:
@@ -182,7 +187,7 @@ class Inventory:
         return sum(files.by_key.values()) - sum(self.present(files.by_key).values())
 
     def present(self, sizes: Mapping[bytes, int]) -> dict[bytes, int]:
-        """Those of these files that are here."""
+        """Return the entries of ``sizes`` whose files the store has."""
         absent = self._layout.absent(sizes)
         return {
             key: size for key, size in sizes.items() if key not in absent and self.has(key, size)

@@ -1,4 +1,5 @@
-"""Finds in a store what a fetch needs: whole files, equal pieces, and what damage has spared."""
+"""Finds the data in a store that a fetch can reuse: whole files, equal pieces, and the good pieces
+of damaged files."""
 
 from __future__ import annotations
 
@@ -15,7 +16,8 @@ from peer.store.layout import StoreLayout
 
 
 class StoredPieces(RepairablePieces):
-    """What a fetch into the store need not fetch."""
+    """Finds the files and pieces that a store already has, so that a fetch need not download
+    them."""
 
     def __init__(self, layout: StoreLayout, inventory: Inventory, catalog: Catalog) -> None:
         self._layout, self._inventory, self._catalog = layout, inventory, catalog
@@ -27,7 +29,7 @@ class StoredPieces(RepairablePieces):
             return False
 
     def find_file(self, file: FileEntry, piece_bytes: int) -> StoredFile | None:
-        """This very file, if any content of the store has it."""
+        """Return the stored file that equals ``file``, if any content has it."""
         try:
             return self._inventory.file(file_key(file, piece_bytes), file.size)
         except OSError:
@@ -62,7 +64,8 @@ class StoredPieces(RepairablePieces):
         seen: set[bytes] | None,
         damaged: bool = False,
     ) -> Iterator[PossiblePiece]:
-        """``seen``: hashes that have a place already. None: the file may be damaged."""
+        """Yield where the pieces of ``file`` with the wanted ``hashes`` lie. Hashes in ``seen``
+        were found before, and are skipped. Pass None if the file may be damaged."""
         path = ""
         for start in range(0, len(file.hashes), HASH_BYTES):
             digest = file.hashes[start : start + HASH_BYTES]

@@ -1,4 +1,5 @@
-"""Which calls of this process wait for a disk, so that another thread can tell that one hangs."""
+"""Lists the calls of this process that wait for a disk, so that another thread can tell when one
+hangs."""
 
 from __future__ import annotations
 
@@ -14,7 +15,8 @@ _calls: dict[object, tuple[str, Sequence[object]]] = {}
 
 
 def watched(method: Callable[P, T]) -> Callable[P, T]:
-    """List its calls in :func:`calls_under_way`. It must do a bounded amount of work."""
+    """Decorate ``method`` so that :func:`calls_under_way` lists its running calls. The method must
+    do a bounded amount of work."""
     name = method.__name__
 
     @wraps(method)
@@ -29,8 +31,8 @@ def watched(method: Callable[P, T]) -> Callable[P, T]:
 
 
 def calls_under_way(*owners: object) -> dict[object, str]:
-    """Those of the methods of ``owners``. Each has a key of its own, and a text such as
-    ``sync of /srv/store``. Any thread."""
+    """Return the running calls to the watched methods of ``owners``. Each has a unique key, and a
+    text such as ``sync of /srv/store``. Any thread may call it."""
     calls = _calls.copy().items()
     return {key: _text(name, args) for key, (name, args) in calls if args[0] in owners}
 

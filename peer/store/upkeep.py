@@ -18,9 +18,10 @@ INTERVAL_S = 30 * 86400.0
 AGAIN_S = 86400.0
 """A verification that failed, or was not recorded, is repeated after this time."""
 BYTES_S = 20_000_000
-"""As slowly as this, to leave the disk to others."""
+"""The rate at which background verification reads. It is low, to leave the disk to other
+programs."""
 STEP_BYTES = 4 * 1024 * 1024
-"""One step verifies about so much."""
+"""The approximate number of bytes that one step of the background verification hashes."""
 LOOK_S = 30.0
 READ_AGAIN_S = 600.0
 """Every content is listed anew after this time (:meth:`ContentStore.read_again`)."""
@@ -45,8 +46,9 @@ class _Pass(NamedTuple):
 
 
 class Upkeep:
-    """A loop of ``scope``, or of its own, from its creation until :meth:`close`. ``wall_s`` is the
-    clock of the times on disk."""
+    """A background loop that syncs a store's new contents and verifies its old ones, until
+    :meth:`close`. It runs in ``scope``, or in a scope of its own. ``wall_s`` is the clock of the
+    times on disk."""
 
     def __init__(
         self,
@@ -64,7 +66,8 @@ class Upkeep:
         self._look_s = look_s
         self._wall_s = wall_s
         self._tried_s: dict[bytes, float] = {}
-        """When each content was read last. A disk that cannot record it is not read for ever."""
+        """When the verification of each content last began. This keeps a disk that cannot record
+        the result from being read again and again."""
         self._scope = Scope() if scope is None else scope.child()
         self._pass: _Pass | None = None
         self._unsynced: list[bytes] = []
@@ -125,7 +128,8 @@ class Upkeep:
             )
 
     def close(self) -> None:
-        """Stop; the next one goes on where this one was. Idempotent."""
+        """Stop the loop. The next :class:`Upkeep` resumes the verification where this one stopped.
+        A second call does nothing."""
         self._scope.close()
         try:
             self._end_pass()

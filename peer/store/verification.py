@@ -17,7 +17,7 @@ from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.descriptors import SHORT
 
 SAVE_BYTES = 256 * 1024 * 1024
-"""The position is saved whenever so much was read."""
+"""The number of bytes after which a verification saves its position."""
 
 
 def stored_mode(*, executable: bool, umask: int) -> int:
@@ -60,11 +60,11 @@ def _open(source: SourceFile, disk: Disk) -> int | None:
 
 @dataclass(frozen=True, slots=True)
 class VerificationPass:
-    """One pass over the files of a content."""
+    """One pass that hashes the files of a content to find damage."""
 
     manifest: Manifest
     save: Callable[[int], object]
-    """Gets the piece that was reached, for the next pass to begin with."""
+    """The callback that saves the number of the piece at which the next verification resumes."""
     disk: Disk
     damaged: list[int] = field(default_factory=list)
     """The files so far that are missing, cannot be read or have wrong bytes."""

@@ -11,16 +11,18 @@ from weakref import WeakKeyDictionary
 
 class Closable(Protocol):
     def close(self) -> None:
-        """Idempotent."""
+        """Release the object's resources. A second call must do nothing."""
 
 
 _owners: WeakKeyDictionary[Closable, int] = WeakKeyDictionary()
-"""The process that made each one: a forked child must not close what its parent uses."""
+"""The objects to close at exit, each with the id of the process that made it. A forked child must
+not close what its parent uses."""
 
 
 def close_at_exit(one: Closable) -> None:
-    """The newest is closed first. Its threads must be daemons: Python waits for the others before
-    it calls exit handlers."""
+    """Close ``one`` when the program ends, before the objects that were registered earlier. Its
+    threads must be daemons, because Python waits for other threads before it calls exit
+    handlers."""
     _owners[one] = os.getpid()
 
 

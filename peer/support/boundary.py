@@ -11,4 +11,4 @@ from typing import Final
 from tracker_raft.support.boundary import Boundary
 
 BOUNDARY: Final = Boundary(who="peer")
-"""Shared by all peers of this process."""
+"""Counts and logs the unexpected exceptions of all peers of this process."""

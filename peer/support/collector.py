@@ -1,4 +1,4 @@
-"""Closing what the garbage collector finds.
+"""Closes objects safely when the garbage collector finalizes them.
 
 Closing waits for threads. The collector runs in any thread and between any two steps, so also under
 a lock that those threads need. It may come through a wrapper, such as a text file or a generator.
@@ -25,7 +25,7 @@ _phases: OrderedDict[str, object] = OrderedDict.fromkeys(("start", "stop"))
 _gevent = sys.modules.get("gevent.monkey")
 # gevent's replacement runs Python code, which fails while a greenlet or the program ends.
 _this_thread = (threading.local if _gevent is None else _gevent.get_original("_thread", "_local"))()
-"""The reports that it made in this thread."""
+"""The garbage collector's reports from this thread, which show whether it is collecting here."""
 # None of these is written in Python: Ctrl-C would be raised inside of it, and be ignored there.
 _CALLBACKS: list[Any] = [_phases.__setitem__, _phases.move_to_end, _this_thread.__setattr__]
 gc.callbacks.extend(_CALLBACKS)

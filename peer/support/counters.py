@@ -14,23 +14,26 @@ from tracker_raft.support.structs import dataclass
 
 COMPLETE, ALREADY_THERE, FAILED = "complete", "already_there", "failed"
 FETCH_OUTCOMES: Final = (COMPLETE, ALREADY_THERE, "no_source", "cancelled", FAILED)
-"""``no_source`` and ``cancelled`` are codes of errors. Other errors count as ``failed``."""
+"""The outcomes by which the metrics count fetches. ``no_source`` and ``cancelled`` are codes of
+errors. Other errors count as ``failed``."""
 REPEATED: Final = "being_fetched"
-"""The code of a fetch that another one made unnecessary; it begins again."""
+"""The error code of a download that met another fetch of the same destination, and so begins
+again."""
 
 
 @dataclass(frozen=True, slots=True)
 class DownloadCounts:
-    """Of one download, or of several."""
+    """The metrics of one download, or their sum over several."""
 
     same_zone_bytes: int = 0
-    """Received from peers of the same zone. Right or wrong, as in the next one."""
+    """The bytes received from peers of the same zone. Like ``other_bytes``, it includes bytes that
+    failed verification."""
     other_bytes: int = 0
     wrong_pieces: int = 0
     banned: int = 0
-    """Peers that sent wrong bytes or broke the protocol."""
+    """The number of peers that were banned for sending wrong bytes or breaking the protocol."""
     resumed_bytes: int = 0
-    """That were on disk already, from an earlier fetch."""
+    """The bytes that were already on disk from an earlier fetch."""
     stalled_s: float = 0.0
     """Time without a byte from any peer, beyond the first second of each silence."""
 
@@ -43,13 +46,13 @@ class DownloadCounts:
 
 
 class CountedDownload(Protocol):
-    """A download. Any thread may ask."""
+    """A download that reports its metrics. Any thread may ask for them."""
 
     def counts(self) -> DownloadCounts: ...
 
 
 class FetchCounters:
-    """Of all fetches since the start of the peer. Any thread."""
+    """The metrics of all fetches since the peer started. Any thread may use it."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -79,7 +82,8 @@ class FetchCounters:
                 self._outcomes[outcome] += 1
 
     def found(self, *, already_there: bool) -> None:
-        """A fetch is over. If the content was at its destination, no download has run."""
+        """Count a finished fetch if its content was ``already_there``. No download has run then, so
+        :meth:`fetching` has not counted it."""
         with self._lock:
             self._started += already_there
             self._outcomes[ALREADY_THERE] += already_there
@@ -96,7 +100,7 @@ class FetchCounters:
             return {outcome: self._outcomes[outcome] for outcome in FETCH_OUTCOMES}
 
     def total(self) -> DownloadCounts:
-        """Of all fetches, those that run included."""
+        """Return the sum of the metrics of all downloads, including the running ones."""
         with self._lock:
             # The lock is held: a download that ends now would be counted twice, or not at all.
             return sum((one.counts() for one in self._running), self._ended)

@@ -32,7 +32,8 @@ POLL_S = 0.5
 _PORT = re.compile(r"^(\[.*\]|[^:]*):\d+$")
 
 _building: dict[int, threading.RLock] = {}
-"""Each process has its own lock, because a fork may copy one that is held."""
+"""The lock under which a forked child rebuilds its peers, by process id. Each process has its own,
+because a fork may copy one that is held."""
 _inherited: list[object] = []
 """The parts of a parent's peers. They stay, so that no finalizer of theirs runs in the child."""
 
@@ -83,7 +84,8 @@ def managed(cls: _Class) -> _Class:
 
 
 def weakly(method: Callable[..., None]) -> Callable[..., None]:
-    """Return ``method`` for a part of a peer, whose threads must not keep the peer alive."""
+    """Wrap a peer's bound ``method`` in a weak reference, so that the threads that call it do not
+    keep the peer alive."""
     reference = weakref.WeakMethod(method)
 
     def call(*arguments: Any, **options: Any) -> None:
@@ -118,7 +120,8 @@ def _build_again(peer: Any, build: Callable[..., None]) -> None:
 
 
 def _dropped(peer: Any) -> None:
-    """This runs in any thread and under any lock, so another thread does the closing."""
+    """Close a peer that the garbage collector has found unclosed, once it serves nothing. This
+    finalizer runs in any thread and under any lock, so another thread does the closing."""
     life = vars(peer).get("_life")
     if life is None or life.is_closed or sys.is_finalizing() or life.process != os.getpid():
         return

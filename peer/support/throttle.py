@@ -13,7 +13,7 @@ from collections.abc import Callable
 from tracker_raft.support.system import real_time as time
 
 BURST_S = 0.1
-"""The bucket holds what flows in within this time."""
+"""The size of the token bucket's burst, in seconds at its full rate."""
 SLICE_BYTES_MIN = 16 * 1024
 
 

@@ -1,5 +1,5 @@
-"""Fits two things into the task model that cannot be woken: a caller's event, and a foreign
-call."""
+"""Makes cancellation work with two things that a token cannot wake: a caller's event, and a call
+into foreign code."""
 
 from __future__ import annotations
 
@@ -15,15 +15,17 @@ from tracker_raft.support.system.cancel import Cancel, interrupted_by
 T = TypeVar("T")
 
 LOOK_S: Final = 0.05
-"""Between two looks at an event. Only setting it would end a wait for it."""
+"""The interval at which a caller's cancel event is polled. A blocking wait could be ended only by
+setting that event."""
 GRACE_S: Final = 0.1
 """A cancelled call gets this long to end before it is abandoned."""
 
 
 @contextmanager
 def cancelled_by(event: threading.Event | None, *parents: Cancel) -> Iterator[Cancel]:
-    """A token that follows the ``cancel=`` argument of a public function during the block, and
-    ``parents``. Setting the token leaves ``event`` as it is."""
+    """Yield a cancellation token that is set when ``event`` or one of ``parents`` is set during the
+    block. ``event`` is the ``cancel=`` argument of a public function, and setting the token leaves
+    it as it is."""
     if isinstance(event, Cancel):
         yield Cancel(event, *parents)
         return
@@ -46,7 +48,8 @@ def cancelled_by(event: threading.Event | None, *parents: Cancel) -> Iterator[Ca
 
 @contextmanager
 def cancelled_after(seconds: float | None, *parents: Cancel) -> Iterator[Cancel]:
-    """A token that follows ``parents``, and is set if the block lasts ``seconds``; None: never."""
+    """Yield a cancellation token that is set with any of ``parents``, or once the block has lasted
+    ``seconds``. None sets no time limit."""
     cancel = Cancel(*parents)
     if seconds is None:
         yield cancel
@@ -57,8 +60,9 @@ def cancelled_after(seconds: float | None, *parents: Cancel) -> Iterator[Cancel]
 
 
 def call_aside(scope: Scope, name: str, call: Callable[[], T], *, grace_s: float = GRACE_S) -> T:
-    """The result of ``call``, which may block in code that no token wakes: a caller's function, a
-    name server, an HTTP library. It must hold nothing that the end of ``scope`` needs.
+    """Run ``call`` in another thread, and return its result. It may block in code that no token
+    wakes: a caller's function, a name server, an HTTP library. It must hold nothing that the end of
+    ``scope`` needs.
 
     Cancelling ``scope`` interrupts its calls to the trackers. If it still runs ``grace_s`` later,
     it is abandoned, and this raises :class:`Closing`. Also raises what :meth:`Scope.spawn` raises.

@@ -28,14 +28,16 @@ J = TypeVar("J", bound="Job[Any]")
 
 
 class Job(Generic[T]):
-    """A subclass has the work, and whatever callers watch while it runs."""
+    """A piece of work that several callers share. A subclass implements :meth:`run`, and adds
+    whatever callers watch while it runs."""
 
     cancel: Cancel
-    """Set when nobody wants the job any more. :meth:`Jobs.join` provides it."""
+    """The token that is set when no caller wants the job any more. :meth:`Jobs.join` provides
+    it."""
 
     def __init__(self) -> None:
         self.done: Future[T] = Future()
-        """Fails only with a :class:`P2PError`."""
+        """The future with the job's result. It fails only with a :class:`P2PError`."""
         self.done.set_running_or_notify_cancel()  # no caller ends it for the others
 
     def run(self) -> T:
@@ -49,14 +51,15 @@ class _Entry(Generic[K]):
     callers: int = 0
     wanted_until_s: float = 0.0
     is_dropped: bool = False
-    """Its token is set, or is about to be."""
+    """Whether the job has been cancelled, or is about to be, because no caller wants it."""
 
 
 class Jobs(Generic[K, J]):
-    """The jobs of one kind, which end with ``scope``. Any thread.
+    """A table of shared jobs, one for each key, which end with ``scope``. Any thread may use it.
 
-    ``name``: of their threads. ``limit``: jobs at a time. ``what``: a plural for the refusal.
-    ``unused_max``: jobs that linger without a caller; beyond that, the next to expire go at once.
+    ``name`` names their threads. ``limit`` is the most jobs at a time, and ``what`` is their plural
+    in the error beyond that. ``unused_max`` is the most jobs that linger without a caller; beyond
+    that, the next to expire end at once.
     """
 
     def __init__(
@@ -79,8 +82,8 @@ class Jobs(Generic[K, J]):
             return list(self._by_key.values())
 
     def join(self, key: K, make: Callable[[], J]) -> J:
-        """The job of ``key``; ``make`` creates it if there is none. Each call needs one of
-        :meth:`leave`. Raises :class:`Busy` and :class:`Closing`."""
+        """Join the job of ``key``, and create it with ``make`` if there is none. Match each call
+        with one of :meth:`leave`. Raises :class:`Busy` and :class:`Closing`."""
         with self._lock:
             if self._scope.cancel.is_set():
                 raise Closing("this peer is stopping, and begins nothing new")
@@ -100,7 +103,8 @@ class Jobs(Generic[K, J]):
             return job
 
     def leave(self, job: J, *, linger_s: float = 0.0) -> None:
-        """A caller needs it no more. ``linger_s``: keep it going so long for a next caller."""
+        """Record that one caller no longer needs ``job``. A job without callers is cancelled,
+        unless another caller joins within ``linger_s``."""
         with self._lock:
             if (entry := self._entries.get(job)) is None:
                 return
@@ -114,7 +118,7 @@ class Jobs(Generic[K, J]):
 
     @contextmanager
     def joined(self, key: K, make: Callable[[], J], *, linger_s: float = 0.0) -> Iterator[J]:
-        """:meth:`join` for the time of the block."""
+        """Join the job of ``key`` during the block, and leave it afterwards."""
         job = self.join(key, make)
         try:
             yield job

@@ -17,7 +17,8 @@ T = TypeVar("T")
 R = TypeVar("R")
 
 AHEAD: Final = 4
-"""Items for each thread: enough to keep it busy, few enough to stop soon."""
+"""The number of items that are queued for each thread: enough to keep it busy, and few enough to
+stop soon."""
 
 
 def in_parallel(

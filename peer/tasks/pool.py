@@ -18,7 +18,7 @@ IDLE_S: Final = 30.0
 
 
 class Pool:
-    """Up to ``limit`` threads; further work waits. Any thread.
+    """A pool of up to ``limit`` threads, in which further work waits. Any thread may use it.
 
     Work that was accepted runs even if the scope closes meanwhile, because it may free something.
     """
@@ -30,7 +30,8 @@ class Pool:
         self._threads = self._idle = 0
 
     def submit(self, work: Callable[[], T]) -> Future[T]:
-        """The future has whatever ``work`` raises. Raises :class:`Closing` and :class:`Busy`."""
+        """Queue ``work``, and return a future with its result or exception. Raises :class:`Closing`
+        and :class:`Busy`."""
         future: Future[T] = Future()
         with self._changed:
             if self._scope.cancel.is_set():
@@ -52,7 +53,8 @@ class Pool:
                 pass
 
     def _run_next(self) -> bool:
-        """A call of its own, so that an idle thread keeps no result in memory."""
+        """Wait for one piece of work and run it, or return False if the thread should end. This is
+        a separate method so that an idle thread keeps no result in memory."""
         with self._changed:
             self._idle += 1
             self._changed.wait_for(lambda: self._queue or self._scope.cancel.is_set(), IDLE_S)

@@ -1,4 +1,4 @@
-"""What runs tasks and tells the time: threads and the monotonic clock, unless a test has others."""
+"""Runs tasks in threads, and reads the monotonic clock. A test can replace both."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class Running(Protocol):
 
 class Runner(Protocol):
     def now_s(self) -> float:
-        """Monotonic."""
+        """Return the time of a monotonic clock, in seconds."""
 
     def once(self, name: str, work: Callable[[], None]) -> Running:
         """Run ``work`` soon, not within this call. Raises :class:`Busy`."""

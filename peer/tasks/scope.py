@@ -25,10 +25,11 @@ from tracker_raft.support.system.cancel import Cancel, interrupted_by
 
 T = TypeVar("T")
 Step = Callable[[float], float | None]
-"""Gets the time, and returns the seconds until its next call. None: only when it is woken."""
+"""One pass of a loop. It receives the time, and returns the seconds until its next call. None means
+that it runs again only when it is woken."""
 
 RETRY_S: Final = 2.0
-"""After a step has raised."""
+"""The pause before a loop repeats a step that has raised an exception."""
 
 _log = logging.getLogger(__name__)
 
@@ -38,7 +39,8 @@ class Closing(LocalError):
 
 
 class Loop:
-    """A step that is repeated. :meth:`Scope.every` makes it."""
+    """Calls a step function again and again, when it is due or woken. :meth:`Scope.every` creates
+    it."""
 
     def __init__(self, name: str, step: Step, runner: Runner, cancel: Cancel) -> None:
         self.name, self.cancel = name, cancel
@@ -48,7 +50,8 @@ class Loop:
         self._problem = ""
 
     def wake(self, within_s: float = 0.0) -> None:
-        """Run the step within this time, also if it is running now. Any thread."""
+        """Make the step run within ``within_s``, even if it is running now. Any thread may call
+        it."""
         with self._changed:
             self.due_s = min(self.due_s, self._now_s() + within_s)
             self._changed.notify()
@@ -91,7 +94,7 @@ class Scope:
     """Tasks that end together. A context manager; any thread may use it."""
 
     def __init__(self, runner: Runner = THREADS, *, cancel: Cancel | None = None) -> None:
-        """``cancel``: a token that cancels the tasks too."""
+        """Create an empty scope. Setting the token ``cancel`` cancels its tasks too."""
         self.cancel = Cancel() if cancel is None else Cancel(cancel)
         self._runner = runner
         self._lock = threading.RLock()
@@ -113,7 +116,8 @@ class Scope:
         return child
 
     def every(self, name: str, step: Step, *, first_s: float | None = 0.0) -> Loop:
-        """Repeat ``step``, for the first time after ``first_s``; None: when it is woken.
+        """Start a loop that repeats ``step``, for the first time after ``first_s``. None means that
+        it waits until it is woken.
 
         Raises :class:`Closing`, and :class:`~tracker_raft.errors.Busy` if no thread is left.
         """
@@ -128,11 +132,13 @@ class Scope:
     def spawn(
         self, name: str, work: Callable[[], T], *, abandon: bool = False, lasting: bool = False
     ) -> Future[T]:
-        """Run ``work`` once. The future fails only with a :class:`P2PError`.
+        """Run ``work`` once as a task, and return its future, which fails only with a
+        :class:`P2PError`.
 
-        ``abandon``: :meth:`close` does not wait for it. This is for a call that holds nothing and
-        cannot be woken, such as a request to a name server. ``lasting``: it ends only when it is
-        cancelled, so :meth:`lost` names it otherwise. Raises as :meth:`every`.
+        With ``abandon``, :meth:`close` does not wait for the task. This is for a call that holds
+        nothing and cannot be woken, such as a request to a name server. A ``lasting`` task should
+        end only when it is cancelled, and :meth:`lost` names it otherwise. Raises the errors of
+        :meth:`every`.
         """
         future: Future[T] = Future()
         future.set_running_or_notify_cancel()  # only the token cancels it

@@ -1,4 +1,4 @@
-"""Waits that a token ends at once: for futures, and for one of a few slots."""
+"""Provides waits that a cancellation token can interrupt: for futures, and for a semaphore."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ T = TypeVar("T")
 def wait_for(
     futures: Iterable[Future[Any]], cancel: Cancel, timeout_s: float | None = None
 ) -> bool:
-    """Wait for the first of ``futures``. False: the token or the time-out came before."""
+    """Wait for the first of ``futures``. Return False if ``cancel`` or the time-out came first."""
     awaited, cancelled = [*futures], Future[None]()
 
     def wake() -> None:
@@ -30,23 +30,25 @@ def wait_for(
 
 
 def result_of(future: Future[T], cancel: Cancel) -> T:
-    """Wait for it. Raises its error, or :class:`Closing` if the token comes before."""
+    """Wait for ``future``, and return its result. Raises its error, or :class:`Closing` if
+    ``cancel`` is set first."""
     if not wait_for([future], cancel):
         raise Closing("the caller has gone, or this peer is stopping")
     return future.result()
 
 
 class Slots:
-    """A semaphore. Any thread."""
+    """A semaphore with ``count`` slots, whose waits can be cancelled. Any thread may use it."""
 
     def __init__(self, count: int) -> None:
         self._free = count
         self._lock = threading.Lock()
         self._waiting: dict[Future[None], None] = {}
-        """The first to come is the first to get a slot."""
+        """The callers that wait for a slot, in the order in which they came and will get one."""
 
     def acquire(self, cancel: Cancel) -> bool:
-        """Wait for a slot. False: the token came before. Else :meth:`release` must follow."""
+        """Wait for a slot, and return False if ``cancel`` is set first. After True, the caller must
+        :meth:`release` the slot."""
         with self._lock:
             if self._free:
                 self._free -= 1

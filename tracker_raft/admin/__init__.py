@@ -1,4 +1,4 @@
-"""What operators run beside the trackers. No write and no election depends on this package.
+"""Tools that operators run beside the trackers. No write and no election depends on this package.
 
 * :mod:`.monitoring` serves a tracker's health, metrics and live page over HTTP.
 * :mod:`.doctor` checks a machine and a cluster, and says what to do about each problem.

@@ -81,13 +81,15 @@ def close_mirror(client: TrackerClient, lines: Sequence[str] = ()) -> Iterator[s
 
 
 def pass_on(client: TrackerClient, old: str, new: str) -> None:
-    """Admit the join line ``new`` if the line that it replaces is admitted."""
+    """Let the join line ``new`` read the namespace of shared layers if ``old``, which it replaces,
+    may."""
     if _is_admitted(client, old):
         client.grant(MIRROR_NAMESPACE, new, NamespaceRole.READER)
 
 
 def drop_if_unused(client: TrackerClient, ended: str) -> None:
-    """Remove an ended join line with which nobody joined, since a namespace has few places."""
+    """Remove an ended join line from the namespace of shared layers if nobody joined with it,
+    because a namespace has a limited number of members."""
     if _is_admitted(client, ended) and all(one.line != ended for one in client.certificates()):
         client.ungrant(MIRROR_NAMESPACE, ended)
 

@@ -18,11 +18,14 @@ from tracker_raft.support.output.printing import echo
 ASK_S: Final = 2.0
 CREATING: Final = frozenset({"publish", "push", "share"})
 WAITING: Final = frozenset({"follow", "ls", "placements", "watch"})
-"""``place`` and ``preheat`` have a warning of their own. Other commands fail, with a hint."""
+"""The commands that accept a name that does not exist yet, and so need the warning about
+``NAME:TAG``. ``place`` and ``preheat`` have a warning of their own. Other commands fail, with a
+hint."""
 
 
 def warn_of_colon(context: click.Context, settings: Settings, text: str) -> None:
-    """``text``: the name or prefix that the command got. Raises nothing."""
+    """Print a warning if ``text``, the name or prefix that the command got, looks like ``NAME:TAG``
+    and is not published. Raises nothing."""
     command, meant = context.command.name, reference_meant(text)
     if meant is None or command not in CREATING | WAITING:
         return

@@ -50,15 +50,16 @@ from tracker_raft.support.system.user_dirs import NO_HOME, STATE_DIR_ENV, user_s
 
 TRACEBACK_ENV = "P2P_TRACEBACK"
 JSON_WANTED = f"{__name__}.json"
-"""Key of click's ``meta``: the command prints JSON, so its error is JSON too."""
+"""The key in click's ``meta`` that is set if the command prints JSON, so that its error is JSON
+too."""
 EXIT_FAILED = 1
 EXIT_REMOVED = 3
 """Exit status of a removed node, which must not be restarted."""
 EXIT_INTERRUPTED = 130
-"""128 + SIGINT, as shells report it."""
+"""The exit status after Ctrl-C: 128 + SIGINT, as shells report it."""
 
 ID_RULE = "up to 63 letters, digits, '.', '_' and '-', beginning with a letter or digit"
-""":data:`NODE_ID` in words."""
+"""The rule for valid ids (:data:`NODE_ID`) in words, for error messages."""
 OF_NAMES = frozenset({"get", "peers", "place", "preheat", "rm", "share", "tag", "untag"})
 """Commands that take a published name."""
 OF_PEERS = frozenset({"agent", "follow", "get", "path", "publish", "push", "share"})
@@ -73,7 +74,8 @@ ARGUMENTS = f"{__name__}.arguments"
 
 
 class Guarded(click.Group):
-    """A group of commands with the exit status and error lines that the module describes."""
+    """A group of commands that turns expected errors into one line on stderr and an exit status, as
+    the module describes."""
 
     def main(self, *args: Any, **kwargs: Any) -> Any:
         set_up()
@@ -197,7 +199,7 @@ json_option = click.option(
 
 
 def check_no_path(text: str) -> None:
-    """Raises :class:`BadRequest` for a path of this machine in the place of a name."""
+    """Raise :class:`BadRequest` if ``text`` is a path of this machine where a name is expected."""
     if text.startswith(("/", "./", "../")):
         raise BadRequest(
             f"{text!r} is a path, expected a name such as 'models/a', without an empty, '.' or "
@@ -218,7 +220,7 @@ def prefix_argument(ctx: click.Context, param: click.Parameter, value: str) -> s
 
 
 def node_id(ctx: click.Context, param: click.Parameter, value: str | None) -> str | None:
-    """Check an argument NODE."""
+    """Check that the argument NODE is a valid node id."""
     if value is not None and not NODE_ID.fullmatch(value):
         raise click.BadParameter(f"{value!r} is not a node id, expected {ID_RULE}")
     return value

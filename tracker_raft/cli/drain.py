@@ -17,7 +17,7 @@ from tracker_raft.support.output.units import first_few
 
 TURN_S = 1.0
 NOTE_S = 30.0
-"""Between two lines of progress."""
+"""The interval between two lines of progress."""
 
 
 @click.command(
@@ -95,7 +95,8 @@ def _state(found: Draining) -> str:
 
 
 def _lacking_hosts(client: TrackerClient) -> str:
-    """Why a wait may not end."""
+    """Return why the first version that lacks copies cannot get them, as the end of a progress
+    line. The text is empty if nothing is in the way."""
     lacking = next(client.missing_copies(), None)
     if lacking is None:
         return ""

@@ -15,9 +15,10 @@ from tracker_raft.errors import BadRequest
 from tracker_raft.support.output.hints import SELECTING, with_options
 
 _MAKE_DIRECTORIES: Final = frozenset({"node", "restore"})
-"""Their ``--data-dir`` is a directory to fill, and selects no cluster."""
+"""The commands whose ``--data-dir`` is a directory to fill, and selects no cluster."""
 _START_TRACKERS: Final = _MAKE_DIRECTORIES | {"up"}
-"""A hint at these names its own directory, or means a new cluster."""
+"""The commands that start trackers. A hint that suggests one gets no further options, because it
+names its own directory or means a new cluster."""
 _FETCH: Final = frozenset({"follow", "get", "path"})
 
 
@@ -29,7 +30,8 @@ def completer(root: click.Context, name: str, typed: Typed) -> Callable[[str], s
 
 
 def _selecting(typed: Typed) -> dict[str, str]:
-    """A join line is a secret, and may have been pasted in any place."""
+    """Return the typed options that select the cluster, with their values. Anything like a URL is
+    left out, because a secret join line may have been pasted in any place."""
     values = {option: words[-1] for one, words in typed.items() for option in one.opts}
     if "--trackers" in values:
         values["--trackers"] = ",".join(_addresses(values["--trackers"]))
@@ -46,7 +48,8 @@ def _addresses(text: str) -> list[str]:
 
 
 def _options_for(root: click.Context, given: dict[str, str], words: Sequence[str]) -> list[str]:
-    """Those of ``given`` that the command in ``words`` has."""
+    """Return the options of ``given``, each followed by its value, that the suggested command in
+    ``words`` accepts."""
     if not given or words[0] in _START_TRACKERS:
         return []
     command: click.Command | None = root.command

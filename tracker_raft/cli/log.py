@@ -137,8 +137,9 @@ def snapshot(node: str | None, trackers: str | None, as_json: bool) -> None:
 def _responding(
     client: TrackerClient, node: str | None
 ) -> tuple[set[str], dict[str, Address], list[str]]:
-    """(ids of all nodes, address of each that answers, reasons of the others). ``node`` may be
-    busy, and gets more time; None: all do."""
+    """Ask all trackers for their status. Return the ids of all nodes, the address of each that
+    answers, and why the others do not. If ``node`` is silent it may be busy, and gets more time;
+    with None, all do."""
     members = client.status().get("members", ())  # the client also learns all addresses
     reports, silent = ask_trackers(client.endpoints, client.identity)
     if silent and all(report.node != node for report in reports):

@@ -17,14 +17,17 @@ from tracker_raft.settings import Settings
 SHOWN_MAX: Final = 3
 PAGE: Final = 500
 ASK_S: Final = 1.0
-"""Time for each request. Only a message waits for it."""
+"""The time limit of each request for similar names. It is short because only a message waits for
+it."""
 TYPOS_MAX: Final = 2
 COMPARED_MAX: Final = 64
-"""Characters between the first and the last difference. The comparison takes quadratic time."""
+"""The most characters between the first and the last difference of two names that are still
+compared. The comparison takes quadratic time."""
 
 
 def near_names(settings: Settings, name: str) -> list[str]:
-    """:func:`nearest` among the names that the trackers show to this user. Raises nothing.
+    """Return the names closest to the mistyped ``name``, among those that the trackers show to this
+    user. Raises nothing.
 
     In a large cluster, only a few pages of names that begin like ``name`` are searched.
     """
@@ -50,7 +53,8 @@ def nearest(name: str, known: Iterable[str]) -> list[str]:
 
 
 def _distance(typed: str, known: str) -> float:
-    """About the number of typing errors; one of them may be a missing directory or ending."""
+    """Estimate the number of typing errors between two names. A missing directory or ending counts
+    as one."""
     if known.endswith(f"/{typed}") or typed.endswith(f"/{known}"):
         return 1
     if known.startswith((f"{typed}/", f"{typed}.")):

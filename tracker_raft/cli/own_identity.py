@@ -22,7 +22,8 @@ _Function = TypeVar("_Function", bound=Callable[..., Any])
 
 
 def trust_option(more: str) -> Callable[[_Function], _Function]:
-    """``--trust`` of the commands that start trackers. ``more`` ends its help."""
+    """Return the option ``--trust`` for the commands that start trackers. ``more`` is appended to
+    its help."""
     return click.option(
         "--trust",
         type=click.Choice([one.value for one in SignerTrust]),

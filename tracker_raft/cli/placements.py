@@ -35,12 +35,13 @@ from tracker_raft.versions import ROLLOUTS_SINCE, SOFTWARE_SINCE
 ALL = "all"
 NAMED_MAX = 20
 OWN_LABEL = "signers"
-"""From release 0.4.0 on, an agent with an identity sets it if it has room for one more label."""
+"""The label by which agents of release 0.4.0 and later are recognised. An agent with an identity
+sets it if it has room for one more label."""
 _Function = TypeVar("_Function", bound=Callable[..., Any])
 
 
 class Copies(click.ParamType):  # type: ignore[type-arg]  # no generic before click 8.4
-    """A number of copies, or ``all``, which is None."""
+    """The type of an option that takes a number of copies, or ``all``."""
 
     name = "copies"
 
@@ -53,7 +54,8 @@ class Copies(click.ParamType):  # type: ignore[type-arg]  # no generic before cl
 
 
 def checked_reference(ctx: click.Context, param: click.Parameter, value: str) -> str:
-    """The callback of a name that is given as for a placement."""
+    """Check an argument that names what to place: a reference, or the URL of a repository or an
+    image. Return the name under which it is placed."""
     try:
         if (name := placed_name(as_text(value))) != as_text(value):
             return name
@@ -246,7 +248,8 @@ def _place_now_or_ahead(settings: Settings, ask: Callable[..., Placement], **how
 
 
 def _preheat(ask: Callable[..., Placement], name: str, at_once: int | str | None) -> Placement:
-    """An older cluster has only ordinary placements."""
+    """Place ``name`` by calling ``ask``, so that hosts only fetch it. An older cluster gets an
+    ordinary placement instead."""
     try:
         done = ask(fetch_only=True)
     except Unsupported:
@@ -264,8 +267,8 @@ def _preheat(ask: Callable[..., Placement], name: str, at_once: int | str | None
 
 
 def older_hosts(agents: Iterable[AgentRecord], on: str) -> list[str]:
-    """The matching hosts whose agents predate turns. The trackers do not know an agent's release,
-    so its labels tell."""
+    """Return the hosts that match ``on`` and whose agents are too old to take turns. The trackers
+    do not know an agent's release, so this judges by its labels."""
     wanted = labels_of(on).items()
     return sorted(
         one.host
@@ -284,8 +287,9 @@ def _limit_warnings(
     asked: int | str | None,
     older: list[str],
 ) -> Iterator[str]:
-    """``before`` and ``after``: the placements of the same reference. ``asked``: the limit that the
-    user gave."""
+    """Yield warnings if the limit ``--at-once`` will not work as the user expects. ``before`` and
+    ``after`` are the placements of the same reference around the change. ``asked`` is the limit
+    that the user gave."""
     if older:
         yield (
             f"agents before release 0.4.0 take no turn and switch at once. Upgrade these hosts, "

@@ -54,7 +54,7 @@ _ELSEWHERE: Final = {
     "info health ps": "status",
     "login": "join LINE",
 }
-"""What other tools call a command, and what to type here."""
+"""The command to suggest here, by the words that other tools use for it."""
 _NOTES: Final = {
     "tag NAME@vN TAG": "That points TAG at version N, and hosts that follow NAME@TAG fetch it. "
     f"'{APP} ls NAME --versions' lists the versions."
@@ -66,7 +66,8 @@ _FORMS: Final = {
     "tag": f"Give the version, then the tag, as in: {APP} tag NAME@v3 stable",
     "untag": f"The tag follows '@', as in: {APP} untag NAME@stable",
 }
-"""For commands whose arguments people often guess: what to add if there are too many."""
+"""The hint to add when a command gets too many arguments, for commands whose arguments people often
+guess."""
 _OF_REFERENCES: Final = OF_NAMES - {"share"} | {"path", "rollout", "store", "unplace"}
 _TYPED: Final = f"{__name__}.typed"
 
@@ -209,7 +210,8 @@ class Program(Guarded):
 
 
 def _near(word: str, known: Iterable[str]) -> list[str]:
-    """Those with the same letters, else those that begin with ``word``, else similar ones."""
+    """Return the ``known`` words that the mistyped ``word`` may mean: those with the same letters,
+    else those that begin with it, else similar ones."""
     import difflib  # only a mistyped command needs it
 
     words = list(known)

@@ -90,7 +90,8 @@ def sign_and_show(client: TrackerClient, name: str, **change: Any) -> None:
 
 
 def newest_list(client: TrackerClient, name: str) -> PublisherList | None:
-    """As the trackers have it. Never take a key from it that is to be signed."""
+    """Return the newest list of publishers of a namespace, unverified, as the trackers have it.
+    Never take a key from it that is to be signed."""
     try:
         return next(reversed(client.publisher_lists(name)), None)
     except UnknownOperation:  # trackers of an earlier release
@@ -98,7 +99,7 @@ def newest_list(client: TrackerClient, name: str) -> PublisherList | None:
 
 
 def states_of(listed: PublisherList | None) -> dict[str, str]:
-    """What a list says about each key."""
+    """Return the state of each key in a list of publishers: owner, publisher, removed or void."""
     if listed is None:
         return {}
     return {
@@ -115,7 +116,8 @@ def own_key(client: TrackerClient) -> str:
 def after_grant(
     client: TrackerClient, name: str, user: str, key: str, role: str, signed_by: Sequence[str]
 ) -> None:
-    """Make the list follow a new role of ``user``, whose id is ``key`` as the trackers say.
+    """Update the signed list of publishers after ``user`` got a new role. ``key`` is the user's id
+    as the trackers report it.
 
     Only a key that the user has typed is added.
     """
@@ -143,7 +145,8 @@ def after_grant(
 
 
 def _may_begin(client: TrackerClient, name: str, keys: set[str]) -> bool:
-    """Whether a first list with ``keys`` would lock nobody out. If not, it says what to do."""
+    """Return whether this user may sign a first list of publishers with ``keys``, and would lock
+    nobody out. If not, print what to do."""
     owners = (one.key for one in client.namespace_members(name) if one.role == NamespaceRole.OWNER)
     if own_key(client) not in owners:
         _warn(
@@ -166,7 +169,7 @@ def _may_begin(client: TrackerClient, name: str, keys: set[str]) -> bool:
 def after_revoke(
     client: TrackerClient, name: str, key: str, signed_by: Sequence[str], *, void: bool = False
 ) -> None:
-    """Take ``key`` off the list, if there is one."""
+    """Take ``key`` off the namespace's signed list of publishers, if there is such a list."""
     listed = newest_list(client, name)
     if listed is None:
         if void:
@@ -176,7 +179,8 @@ def after_revoke(
 
 
 def warn_if_listed(client: TrackerClient, name: str, listed: PublisherList | None) -> None:
-    """For a user who has given up its role, and so cannot sign."""
+    """Warn a user who has given up a role that hosts still accept the user's key. That user cannot
+    sign a new list of publishers."""
     if listed is not None and (key := own_key(client)) in listed.keys:
         command = f"{APP} namespace sign {name} --remove {key[:ID_CHARS]}"
         _warn(f"hosts accept your key until an owner runs '{command}'")

@@ -43,7 +43,8 @@ from tracker_raft.support.system.own_files import make_directories, write_whole
 from tracker_raft.support.system.user_dirs import APP, NO_HOME, user_data, user_state
 
 _FOUND = f"{__name__}.found"
-"""Key of click's ``meta``: the result of :func:`_only_tracker`."""
+"""The key in click's ``meta`` that caches the data directory of the only tracker on this machine
+(:func:`_only_tracker`)."""
 _Function = TypeVar("_Function", bound=Callable[..., Any])
 
 
@@ -164,7 +165,8 @@ def data_dir_meant(trackers: str | None) -> Path | None:
 
 
 def _require_usable(data_dir: Path, user: str) -> None:
-    """Raises :class:`LocalError`, with the command for its owner, if only ``user`` may use it."""
+    """Raise :class:`LocalError` if only its owner ``user`` may use ``data_dir``. The error gives
+    the command to run as that user."""
     try:
         Credentials.found(data_dir / DIRECTORY)
     except (PermissionError, LocalError):
@@ -337,15 +339,17 @@ def last_cluster() -> Path | None:
 
 
 def is_of_one_tracker(data_dir: Path) -> bool:
-    """Whether ``data_dir`` is that of a tracker of ``node`` that has a certificate, or runs."""
+    """Return whether ``data_dir`` belongs to a single tracker, started with ``node``, that has a
+    certificate or is running."""
     if Layout.load(data_dir) is not None:
         return False
     return Credentials.found(data_dir / DIRECTORY) is not None or bool(_address_of(data_dir))
 
 
 def elsewhere(trackers: str | None) -> bool:
-    """Whether to ask the cluster's trackers, because it is not one of ``up`` on this machine. It is
-    selected by addresses, an identity, or the directory of one tracker."""
+    """Return whether the selected cluster is not one that ``up`` started on this machine, so that
+    its trackers must be asked. Addresses, an identity or the directory of one tracker select such a
+    cluster."""
     if (data_dir := data_dir_meant(trackers)) is not None:
         return is_of_one_tracker(data_dir)
     settings = settings_given()

@@ -1,4 +1,4 @@
-"""What ``--help`` shows to a newcomer, and ``--help-all``, which shows the rest.
+"""Keeps ``--help`` short for a newcomer, and adds ``--help-all``, which shows the rest.
 
 The two tables change only the help screens. Unlike click's ``hidden``, they leave every command and
 option in Tab completion, in suggestions and in the reference page.
@@ -41,7 +41,7 @@ RARE_OPTIONS: Final = {
     "share": f"--advertise --follow-links --rehash {_TUNING} {_CLUSTER}",
     "up": "--authorities --secure --election-timeout --log-format",
 }
-"""For each command with many options: those that ``--help`` names but does not explain."""
+"""The options that ``--help`` names but does not explain, for each command that has many."""
 
 _SHOWS_ALL: Final = f"{__name__}.all"
 

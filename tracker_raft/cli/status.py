@@ -42,7 +42,7 @@ EXIT_DEGRADED = 3
 SPARE = ("hash", "log", "raft", "applied", "commit", "release", "pid", "heard", "term")
 """Columns omitted on a narrow terminal, in this order."""
 LOOK_S = 5.0
-"""Time for the first answer of any tracker."""
+"""The time that ``status`` waits for the first answer of any tracker."""
 SETTLE_S = 1.0
 """Time to wait for a running election while a majority answers."""
 AGAIN_S = 0.02
@@ -207,7 +207,8 @@ def _timeouts(reports: list[NodeReport]) -> str:
 
 
 def _rises(reports: list[NodeReport], version: int) -> str:
-    """The condition for the next cluster version; empty at the newest one."""
+    """Return the words that say what the cluster version needs in order to rise. The text is empty
+    at the newest version."""
     if version >= NEWEST:
         return ""
     behind = {
@@ -221,8 +222,8 @@ def _rises(reports: list[NodeReport], version: int) -> str:
 
 
 def live_page(reports: Sequence[NodeReport], *, is_here: bool, own: str = "") -> str:
-    """Where a browser shows the live page; empty: nowhere that is known. ``is_here``: the trackers
-    run on this machine. ``own``: this one does."""
+    """Return a line with the URLs of the live page, or empty text if none is known. ``is_here``
+    says that all trackers run on this machine, and ``own`` is the id of one that does."""
     pages = []
     for report, address in http_ports(reports, is_here=is_here, own=own):
         needs_tls = not is_loopback(address.host) and report.get("certificate_ends") is not None

@@ -73,7 +73,8 @@ def _not_of_up(data_dir: Path) -> click.UsageError:
 
 
 def pick(cluster: Cluster, node: str) -> str:
-    """:meth:`Cluster.pick`; an unknown node is a usage error."""
+    """Return the id of the node that ``node`` selects, such as ``leader``. An unknown node is a
+    usage error."""
     try:
         return cluster.pick(node)
     except BadRequest as error:

@@ -31,9 +31,10 @@ FILES_ROWS_MIN = 2
 ADVICE_ROWS_MAX = 4
 HOSTS_NAMED_MAX = 4
 WARNING_ROWS_MAX = 5
-"""Enough for a name and the whole message of a host, on 80 columns."""
+"""The most screen rows that one warning takes. That is enough for a name and the whole message of a
+host, on 80 columns."""
 PRINTED = 80, 60
-"""Columns and rows of ``--once``."""
+"""The columns and rows of the screen that ``top --once`` prints."""
 Stats = Mapping[str, Any]
 
 
@@ -94,7 +95,8 @@ def _lost(reason: str, columns: int, rows: int) -> Iterable[Line]:
 
 
 def frame(stats: Stats, rate: float | None, columns: int, rows: int) -> list[Line]:
-    """The lines for a screen of this size. Pure. ``rate``: log entries a second; None: unknown.
+    """Return the lines of ``top`` for a screen of this size. ``rate`` is the log entries per
+    second, or None if that is unknown. Pure.
 
     Trackers of earlier releases lack the fields for switches.
     """
@@ -210,7 +212,8 @@ def _label(placement: Stats) -> str:
 
 
 def _hosts(placement: Stats) -> tuple[str, str]:
-    """``2/5`` and ``1 failed, 2 queued``."""
+    """Return two cells for a placement: its ready hosts, as ``2/5``, and its other hosts, as ``1
+    failed, 2 queued``."""
     switching, queued = placement.get("switching", 0), placement.get("queued", 0)
     restarting = placement.get("restarting", 0)
     others = {
@@ -249,7 +252,8 @@ def _notes(stats: Stats) -> Iterator[Line]:
 
 
 def _running(placement: Stats) -> str:
-    """``last good v2; down: a; v2 on b, c (1 behind)``. Empty if all hosts run the version."""
+    """Return which versions a placement's hosts run, as in ``last good v2; down: a; v2 on b, c (1
+    behind)``. The text is empty if all run the present version."""
     is_plain = placement.get("complete") and not placement.get("skipped")
     if is_plain or placement.get("last_good") is None or placement.get("fetch_only"):
         return ""
@@ -308,7 +312,7 @@ def _lacking(swarm: Stats) -> str:
 
 
 def _cut(text: str, width: int) -> str:
-    """The end of a name tells more than its middle."""
+    """Shorten a name to ``width`` by cutting out its middle, which tells less than its end."""
     if len(text) <= width:
         return text
     kept = width - 1

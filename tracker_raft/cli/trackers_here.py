@@ -18,13 +18,15 @@ _ON_EVERY_PATH: Final = (Path("/usr/bin"), Path("/usr/local/bin"))
 
 
 def trackers_here() -> list[SingleTracker]:
-    """The trackers of ``node`` on this machine; those of this user come first."""
+    """Return the trackers that the command ``node`` runs on this machine. Those of this user come
+    first."""
     own, unit = own_trackers(), unit_tracker()
     return own if unit is None or unit.data_dir in {one.data_dir for one in own} else [*own, unit]
 
 
 def advice(found: list[SingleTracker], *words: str) -> str:
-    """A sentence with a command for each tracker. ``words``: the command, if not the typed one."""
+    """Return a sentence that suggests a command for using each tracker in ``found``. It is the
+    typed command, unless ``words`` gives another."""
     commands = " or ".join(command_for(one, *words) for one in found[:SHOWN_MAX])
     if len(found) > 1:
         return f"This machine has {len(found)} trackers. Select one: {commands}"

@@ -79,7 +79,8 @@ def trust(whom: Sequence[str], namespace: str | None, trackers: str | None) -> N
 
 
 def _choice(whom: Sequence[str], namespace: str | None) -> SignerTrust | None:
-    """None: there are keys, or no arguments. Raises :class:`BadRequest`."""
+    """Check the arguments of ``trust``, and return the setting that they choose. None means that
+    they are keys, or absent. Raises :class:`BadRequest`."""
     if namespace is None and len(whom) == 1 and whom[0] in set(SignerTrust):
         return SignerTrust(whom[0])
     for word in whom:

@@ -13,13 +13,15 @@ from tracker_raft.support.output.printing import echo
 from tracker_raft.support.system.user_dirs import APP
 
 _MAY_BE_EMPTY: Final = frozenset({"prefix", "--zone", "--message"})
-"""The argument PREFIX of commands that only list, and options whose text selects nothing."""
+"""The parameters that may be empty: the argument PREFIX of commands that only list, and options
+whose text selects nothing."""
 
 Typed = dict[click.Parameter, list[str]]
 
 
 def check_typed(parent: click.Context, command: click.Command, args: list[str]) -> Typed:
-    """What was typed for each parameter of ``command``, before defaults and conversions.
+    """Check the command line, and return what was typed for each parameter of ``command``, before
+    defaults and conversions.
 
     An empty value is a usage error. It usually comes from an unset shell variable, and would mean
     the default, which is often "all".
@@ -54,7 +56,8 @@ def check_typed(parent: click.Context, command: click.Command, args: list[str]) 
 
 
 def _warn_of_repeats(order: list[click.Parameter], typed: Typed) -> None:
-    """``order`` has each option as often as it was typed. Values are not shown: some are secret."""
+    """Warn of each option that takes one value but was typed several times. ``order`` has each
+    option as often as it was typed. Values are not shown, because some are secret."""
     for one in typed:
         if isinstance(one, click.Option) and not one.multiple and (times := order.count(one)) > 1:
             name = max(one.opts, key=len)
@@ -62,7 +65,8 @@ def _warn_of_repeats(order: list[click.Parameter], typed: Typed) -> None:
 
 
 def _check_publishes_no_path(ctx: click.Context, name: str) -> None:
-    """What other tools call ``publish`` is ``push`` here."""
+    """Fail with a hint at ``push`` if ``publish`` got a local path. What other tools call
+    ``publish`` is ``push`` here."""
     if os.path.lexists(name) or name.startswith(("/", "./", "../")):
         ctx.fail(
             f"'publish' binds a name to a URL, with --origin. To publish files of this machine: "

@@ -32,7 +32,8 @@ from tracker_raft.support.system.stopping import stopped_by_signals
 NODES = 3
 WATCH_POLL_S = 0.25
 SETTLE_S = 30.0
-"""The first table waits this long for a node that has served and is busy now."""
+"""The time that ``up`` waits, before it prints its table of nodes, for a node that has served and
+is busy now."""
 
 
 @click.command(
@@ -199,7 +200,8 @@ def _announce(cluster: Cluster, as_json: bool, detach: bool) -> list[NodeReport]
 
 
 def _settled_reports(cluster: Cluster) -> list[NodeReport]:
-    """Reports in which each running node answers, if that happens in time."""
+    """Return the nodes' status reports once each running node answers, or after
+    :data:`SETTLE_S`."""
     until = time.monotonic() + SETTLE_S
     while True:
         reports = cluster.reports()

@@ -23,7 +23,8 @@ from tracker_raft.support.values import size_of, text_of
 
 
 class Limit(click.ParamType):  # type: ignore[type-arg]  # no generic before click 8.4
-    """A number, ``none`` or ``common``."""
+    """The type of a quota option: a number, ``none`` for no limit, or ``common`` for the common
+    quota."""
 
     name = "limit"
 

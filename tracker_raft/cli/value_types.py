@@ -15,7 +15,8 @@ _Function = TypeVar("_Function", bound=Callable[..., Any])
 
 
 class Parsed(click.ParamType):  # type: ignore[type-arg]  # no generic before click 8.4
-    """What ``parse`` returns. Its :class:`BadRequest` is a usage error."""
+    """An option type that converts its value with ``parse``. A :class:`BadRequest` from that
+    becomes a usage error."""
 
     def __init__(self, name: str, parse: Callable[[Any], Any]) -> None:
         self.name, self.parse = name, parse
@@ -28,8 +29,8 @@ class Parsed(click.ParamType):  # type: ignore[type-arg]  # no generic before cl
 
 
 class Duration(Parsed):
-    """A time above 0. ``unit``: of a number without one, and of the result. ``or_zero``: 0 is
-    allowed too, whatever ``least_s`` is."""
+    """An option type for a time above 0. ``unit`` is the unit of a plain number, and of the result.
+    ``or_zero`` also allows 0, whatever ``least_s`` is."""
 
     def __init__(
         self,
@@ -73,7 +74,8 @@ def time_option(
 
 
 class OrVariable(click.Option):
-    """An option with a variable. A file of variables from Windows leaves ``\\r`` at its end."""
+    """An option that an environment variable can also set. It strips the carriage return that a
+    file of variables from Windows leaves at the end."""
 
     def resolve_envvar_value(self, ctx: click.Context) -> str | None:
         return (super().resolve_envvar_value(ctx) or "").rstrip("\r\n") or None

@@ -108,8 +108,8 @@ def watch(
 
 
 def _require_reached(client: TrackerClient, place: Place, timeout_s: float) -> None:
-    """Raises :class:`BadRequest` for a place beyond the end of the log: all changes before it would
-    be missed."""
+    """Raise :class:`BadRequest` if ``place`` is beyond the end of the log, because the watch would
+    miss all changes before it."""
     try:
         end = client.list(limit=1, deadline_s=min(timeout_s, LOOK_S)).index
     except Unavailable:

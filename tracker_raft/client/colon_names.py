@@ -1,4 +1,4 @@
-"""``NAME:TAG``, as container tools write it, where ``NAME@TAG`` is meant. Pure.
+"""Recognises ``NAME:TAG``, as container tools write it, where ``NAME@TAG`` is meant. Pure.
 
 A name may contain a colon, so this only gives hints.
 """
@@ -11,7 +11,8 @@ from tracker_raft.protocol.image_names import SCHEME, image_url
 
 
 def reference_meant(text: object) -> str | None:
-    """``a@stable`` for ``a:stable``, ``a@v3`` for ``a:v3``; None for text of another form."""
+    """Return the reference that text with a colon probably means, such as ``a@stable`` for
+    ``a:stable``. Return None for text of another form."""
     if not isinstance(text, str) or "@" in text or "://" in text:
         return None
     name, _, which = text.rpartition(":")
@@ -23,7 +24,8 @@ def reference_meant(text: object) -> str | None:
 
 
 def image_meant(text: str) -> str | None:
-    """The URL for ``REGISTRY/REPO[:TAG]`` without its scheme; None for text of another form."""
+    """Return the image URL for a ``REGISTRY/REPO[:TAG]`` that lacks its scheme, or None for text of
+    another form."""
     host, _, path = text.partition("/")
     has_tag_of_ours = "@" in text and "@sha256:" not in text
     if not path or has_tag_of_ours or not (host == "localhost" or {*host} & {".", ":"}):

@@ -15,15 +15,18 @@ from tracker_raft.client.results import Rollout, RolloutHost
 from tracker_raft.protocol.placements import RolloutState
 
 RETRIED_S: Final = 65.0
-"""An agent has retried and reported by then, even if its report reads the same."""
+"""The time within which an agent has retried a failed fetch and reported again, even if its report
+reads the same."""
 ADMITTED_S: Final = 5.0
-"""An agent whose user has just admitted a signer has withdrawn its refusal by then."""
+"""The time within which an agent withdraws its refusal of a signer that its user has just
+admitted."""
 
 
 class OldFailures:
-    """The failures among ``hosts`` at the start of a wait. Times are monotonic.
+    """Remembers the failed fetches among ``hosts`` at the start of a wait, and excuses them until
+    the hosts have retried.
 
-    ``refusal_s``: how long an old refusal of the signer is excused.
+    ``refusal_s`` is how long an old refusal of the signer is excused. Times are monotonic.
     """
 
     def __init__(
@@ -36,7 +39,8 @@ class OldFailures:
         }
 
     def as_waiting(self, hosts: tuple[RolloutHost, ...], now_s: float) -> tuple[RolloutHost, ...]:
-        """``hosts``, with those as waiting that have not retried yet. Call it with each answer."""
+        """Return ``hosts``, with those that have not retried an old failure yet shown as waiting.
+        Call it with each answer of the trackers."""
         present = {(one.peer, one.message) for one in hosts if _has_failed_to_fetch(one)}
         self._until_s = {
             failure: until_s
@@ -51,7 +55,8 @@ class OldFailures:
         )
 
     def excused(self, found: Rollout, now_s: float) -> Rollout:
-        """As :meth:`as_waiting`. A host that is down blocks nothing until it has retried."""
+        """Return ``found`` with the hosts whose failures predate the wait shown as waiting. Such a
+        host blocks nothing until it has retried, even if it is down."""
         hosts = self.as_waiting(found.hosts, now_s)
         old = {peer for peer, _ in self._until_s}
         may_unblock = any(one.down and one.peer in old for one in found.awaited)

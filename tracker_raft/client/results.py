@@ -39,7 +39,7 @@ class Tagged(AsJson):
 
     file: FileRecord
     before: int
-    """The version that the tag referred to before; 0: the tag is new."""
+    """The version that the tag referred to before, or 0 if the tag is new."""
     changed: bool
 
 
@@ -51,11 +51,12 @@ class RetentionPolicy(AsJson):
     """Which versions the cluster keeps, and for how long."""
 
     versions_kept: int
-    """Versions kept of each name besides tagged ones; 0: the maximum."""
+    """How many versions of each name are kept, besides tagged ones. 0 means the maximum."""
     unseeded_after_s: float = 0.0
-    """Records report versions that no peer has served for this long; 0: never."""
+    """How long no peer may serve a version before its record marks it as unseeded. 0 means
+    never."""
     remove_unseeded_after_s: float = 0.0
-    """Versions without a tag are removed after this time without a peer; 0: never."""
+    """How long no peer may serve an untagged version before it is removed. 0 means never."""
 
     unsourced_after_s = deprecated.attribute("unsourced_after_s", "unseeded_after_s")
     remove_unsourced_after_s = deprecated.attribute(
@@ -65,24 +66,27 @@ class RetentionPolicy(AsJson):
 
 @dataclass(frozen=True, slots=True)
 class Placement(AsJson):
-    """Which hosts should have a name."""
+    """A rule that tells the hosts with certain labels to keep a reference."""
 
     name: str
-    """As it was placed: ``models/a``, ``models/a@stable`` or ``models/a@v3``."""
+    """The reference as it was placed: ``models/a``, ``models/a@stable`` or ``models/a@v3``."""
     on: str
-    """The selector, such as ``gpu=h200,zone=a``; empty: all agents."""
+    """The labels that select the agents, such as ``gpu=h200,zone=a``. Empty text selects all
+    agents."""
     copies: int | None
-    """None: on all agents that match."""
+    """How many of the matching agents keep the reference. None means all of them."""
     hosts: int
-    """How many agents are to have it now."""
+    """How many agents should have the reference now."""
     left_s: float | None = None
-    """Time until it ends; None: it has no end."""
+    """The time until the placement ends. None means that it has no end."""
     is_pending: bool = False
-    """In a listing: nothing has the name now. Its hosts fetch it once it is pushed."""
+    """Whether the reference does not exist yet, so that its hosts fetch it once it is pushed. Only
+    listings set this."""
     at_once: int | str | None = None
-    """How many hosts of the reference switch at a time, or a share such as ``"25%"``; None: all."""
+    """How many hosts of the reference switch at a time, or a share such as ``"25%"``. None means
+    all."""
     fetch_only: bool = False
-    """Its hosts fetch the files, and run no switch command."""
+    """Whether the placement's hosts only fetch the files, and run no switch command."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,49 +96,55 @@ class AgentRecord(AsJson):
     peer: str
     host: str
     labels: dict[str, str]
-    """Without that of the host."""
+    """The agent's labels, except the one that names its host."""
     store_bytes: int
     store_limit_bytes: int | None
-    """None: there is no limit."""
+    """The most bytes that the agent's store may hold. None means that there is no limit."""
     state: AgentState
     seen_s: float
-    """How long ago its last heartbeat was."""
+    """How long ago the agent's last heartbeat was."""
     draining: bool = False
     key: str = ""
-    """The id of its key, as in :attr:`KeyState.key`. Only operators see it."""
+    """The id of the agent's key, as in :attr:`KeyState.key`. Only operators see it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Turn(AsJson):
-    """How far one agent is with its turn to switch a name."""
+    """The state of one agent's *turn*: the trackers' permission to switch a name to another
+    version."""
 
     paced: bool = False
-    """Whether the agent needs a turn."""
+    """Whether the agent needs the trackers' permission before it switches versions."""
     state: SwitchState | None = None
-    """None: it is not queued, does not switch and has not failed."""
+    """The state of the agent's switch. None means that it is not queued, not switching and not
+    failed."""
     version: int = 0
-    """The version that ``state`` is about; :attr:`content` too."""
+    """The version that ``state`` is about. :attr:`content` is its content id."""
     content: bytes = b""
     may_ask: bool = False
-    """It is queued, and a place is free for it."""
+    """Whether the agent is queued and a turn is free for it, so that it should ask again."""
     asks: int = 0
-    """How often it was queued."""
+    """How often the agent was queued for a turn."""
     granted: bool = False
-    """Only in the reply to an ask: it may begin."""
+    """Whether the agent may begin its switch. Only the reply to a request for a turn sets this."""
     halted: bool = False
-    """Only in the reply to a report: a failure has halted the rollout."""
+    """Whether a failure has halted the rollout. An assignment says so only to a host that has taken
+    the version without a server."""
     runs: int | None = None
-    """The version that the trackers believe the host runs; 0: none. None: they do not ask."""
+    """The version that the trackers believe the host runs, or 0 for none. None means that they do
+    not ask for it."""
     down: bool = False
-    """They believe that its server is out of service."""
+    """Whether the trackers believe that the host's server is out of service."""
     back: bool = False
-    """It has a turn, and the reference names a version that has been rolled out before."""
+    """Whether the agent has a turn, and the reference names a version that has been rolled out
+    before."""
     stale: bool = False
-    """Only in the reply to an ask: the host may not switch to that version any more."""
+    """Whether the host may no longer switch to the version that it asked for. Only the reply to a
+    request for a turn sets this."""
     good: bytes = b""
     """The content of the last good version, while the reference names another."""
     floor: int = 0
-    """After a rollback, the host takes no superseded version up to this one."""
+    """The highest superseded version that the host must not switch to after a rollback."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,7 +155,7 @@ class SwitchFailure(AsJson):
     host: str
     message: str
     previous: int = 0
-    """The version that it returned to; 0: none."""
+    """The version that the host returned to, or 0 for none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,30 +163,30 @@ class Release(AsJson):
     """One period in which a placed reference named one version. It needs cluster version 7."""
 
     number: int
-    """It counts the releases of the reference."""
+    """The sequence number of this release among those of its reference."""
     version: int
     state: ReleaseState
     time_ms: int = 0
-    """When it began, in milliseconds since 1970; 0: unknown."""
+    """When the release began, in milliseconds since 1970, or 0 if that is unknown."""
     by: str = ""
-    """The user who released it; empty: unknown."""
+    """The user who made the release, or empty text if that is unknown."""
     back: bool = False
-    """It returns to an earlier complete release."""
+    """Whether this release is a rollback to an earlier complete release."""
     proven: bool = False
-    """A switch command has succeeded on it."""
+    """Whether a host's switch command has succeeded with this release."""
     host: str = ""
-    """The host on which it failed first; empty: it has not failed."""
+    """The host on which the release failed first. It is empty if the release has not failed."""
     message: str = ""
-    """Why it failed there."""
+    """Why the release failed on :attr:`host`."""
     was_complete: bool = False
-    """It had completed before it was undone."""
+    """Whether the release had completed before it was undone, or before its first server came."""
 
     def __repr__(self) -> str:
         return f"<Release {self.number} of v{self.version}: {self.state.value}>"
 
     @property
     def released_at(self) -> datetime | None:
-        """:attr:`time_ms` as a date in UTC; None: unknown."""
+        """When the release began, as a date in UTC, or None if that is unknown."""
         return datetime.fromtimestamp(self.time_ms / 1000, UTC) if self.time_ms else None
 
 
@@ -186,24 +196,27 @@ class Switches(AsJson):
 
     name: str
     version: int
-    """What the name refers to now; 0: nothing."""
+    """The version that the name refers to now, or 0 for none."""
     at_once: int | None
-    """None: it has no limit."""
+    """How many hosts may switch at a time. None means that there is no limit."""
     queued: int
     switching: int
-    """With those that return to their previous version."""
+    """The number of hosts that are switching, including those that return to their previous
+    version."""
     failed: int
     halted: bool
     failure: SwitchFailure | None = None
-    """The first one."""
+    """The first failed switch, if any."""
     down: int = 0
-    """Hosts that are out of service after a failure, without the skipped ones."""
+    """The number of hosts that are out of service after a failure, without the skipped ones."""
     blocked: SwitchFailure | None = None
-    """As :attr:`Rollout.blocked`."""
+    """A host that is down and cannot try this version, so that no other host may begin."""
     release: Release | None = None
-    """As :attr:`Rollout.release`."""
+    """The present release of the name. It is None if there is none, or the cluster is below version
+    7."""
     unproven: bool = False
-    """As :attr:`Rollout.unproven`."""
+    """Whether no host with a switch command is left, or restarting, that could show that the
+    version works."""
 
 
 _NO_TURN = Turn()
@@ -214,12 +227,13 @@ class Assignment(AsJson):
     """A name that an agent should have."""
 
     name: str
-    """As it was placed."""
+    """The reference, exactly as it was placed."""
     record: FileRecord | None
-    """What it refers to now; None: it is bound to an origin, and nobody has published it yet."""
+    """The version that the name refers to now. None means that the name is bound to an origin, and
+    nobody has published it yet."""
     turn: Turn = _NO_TURN
     fetch_only: bool = False
-    """The name is only preheated on this agent."""
+    """Whether the agent only fetches the files, and runs no switch command."""
     fallback: FileRecord | None = None
     """The last good version, with the tag's signature of that time. Only a host that runs no
     version gets it, while the rollout cannot go on."""
@@ -227,25 +241,26 @@ class Assignment(AsJson):
 
 @dataclass(frozen=True, slots=True)
 class Assignments(AsJson):
-    """All that one agent should have."""
+    """All references and versions that the trackers want one agent to have."""
 
     revision: str
-    """Equal for equal assignments, on every tracker."""
+    """A text that identifies these assignments. It is equal for equal assignments, on every
+    tracker."""
     assignments: tuple[Assignment, ...]
     kept: tuple[Assignment, ...] = ()
-    """The next kept versions that it is chosen for and does not hold."""
+    """The next versions that the agent is chosen to keep a copy of and does not hold yet."""
     run: int = 0
-    """With which it is registered; 0: it is not."""
+    """The random number with which the agent's process is registered, or 0 if it is not."""
     copies_revision: int = 0
     held: tuple[Assignment, ...] = ()
-    """References without a version to fetch, whose links stay as they are."""
+    """The references that have no version to fetch, whose links on the host stay as they are."""
     has_releases: bool = False
-    """The cluster is at version 7 or later."""
+    """Whether the cluster records releases, as it does from version 7 on."""
 
 
 @dataclass(frozen=True, slots=True)
 class RolloutHost(AsJson):
-    """How far one agent is with a name."""
+    """The progress of one agent in a rollout."""
 
     peer: str
     host: str
@@ -253,65 +268,73 @@ class RolloutHost(AsJson):
     percent: int = 0
     rate_bytes_s: int = 0
     message: str = ""
-    """Why it failed."""
+    """Why the host's fetch or switch failed."""
     switch: SwitchState | None = None
-    """None: it is not queued, does not switch and has not failed to."""
+    """The state of the host's switch. None means that it is not queued, not switching and not
+    failed."""
     previous: int = 0
-    """The version that it returned to after a failed switch; 0: none."""
+    """The version that the host returned to after a failed switch, or 0 for none."""
     runs: int = 0
-    """The version that it runs, or ran before it went down; 0: none, or it is not known."""
+    """The version that the host runs, or ran before it went down. 0 means none, or that it is not
+    known."""
     down: bool = False
-    """Its last switch command failed, so its server counts as out of service."""
+    """Whether the host's last switch command failed, so that its server counts as out of
+    service."""
     skipped: bool = False
-    """The rollout goes past it (``skip_host``)."""
+    """Whether the rollout goes on without this host (``skip_host``)."""
     retries: bool = False
-    """Its switch has failed, which halts nothing. It tries again by itself."""
+    """Whether the host retries its failed switch by itself. Such a failure halts nothing."""
     switching_s: float | None = None
-    """How long it has had its turn; None: it has none."""
+    """How long the host has had its turn to switch, or None if it has no turn."""
     server: bool = False
-    """It has a switch command, so it can prove a version. False below cluster version 7."""
+    """Whether the host has a switch command, so that it can show that a version works. It is False
+    below cluster version 7."""
     restarting: bool = False
-    """Its agent is gone, but the release waits for it as long as a restart may take."""
+    """Whether the host's agent is gone, but the release waits for it as long as a restart may
+    take."""
     behind: int = 0
-    """How many releases have begun since the one that it runs."""
+    """How many releases have begun since the one that the host runs."""
 
     @property
     def refuses_signer(self) -> bool:
-        """Whether it has failed because it does not trust the signer. No retry changes that."""
+        """Whether the host has failed because it does not trust the version's signer. No retry
+        changes that."""
         is_fetch_failure = self.state is RolloutState.FAILED and self.switch is None
         return is_fetch_failure and is_refusal(self.message)
 
 
 @dataclass(frozen=True, slots=True)
 class Rollout(AsJson):
-    """How far all agents are that should have a name."""
+    """The progress of all agents that should have a placed reference."""
 
     name: str
     file: FileRecord | None
-    """The version that they should have; None: nothing has this name now."""
+    """The version that the hosts should have. None means that nothing has this name now."""
     hosts: tuple[RolloutHost, ...]
     unassigned: int = 0
-    """Copies for which no agent is there."""
+    """The number of wanted copies for which no agent is available."""
     is_bound: bool = False
-    """The name has no version yet, and agents read its files at their origin."""
+    """Whether the name has no version yet, and agents read its files at their origin."""
     at_once: int | None = None
-    """How many hosts switch at a time; None: all."""
+    """How many hosts switch versions at a time. None means all."""
     halted: SwitchFailure | None = None
     """The failure that keeps the other hosts from switching."""
     blocked: SwitchFailure | None = None
     """A host that is down and cannot try this version, so that no other host may begin."""
     last_good: int = 0
-    """The latest version whose rollout completed; 0: none."""
+    """The latest version whose rollout completed, or 0 for none."""
     undo: int = 0
-    """The version to go back to: the last good one, or the one before it if the reference names
-    that; 0: none."""
+    """The version that an undo goes back to, or 0 for none. It is the last good version, or the one
+    before if the reference names that already."""
     release: Release | None = None
-    """The present release; None: there is none, or the cluster is below version 7."""
+    """The present release of the reference. It is None if there is none, or the cluster is below
+    version 7."""
     unproven: bool = False
-    """No server is left that could prove the version, and none is restarting."""
+    """Whether no host with a switch command is left, or restarting, that could show that the
+    version works."""
     is_past: bool = False
-    """Only in the result of a wait: the release has completed, but the reference has moved on
-    since, so ``hosts`` is empty."""
+    """Whether the release has completed and the reference has moved on since, so that ``hosts`` is
+    empty. Only the result of a wait sets this."""
 
     def __repr__(self) -> str:
         version = "no version" if self.file is None else f"v{self.file.version}"
@@ -324,21 +347,23 @@ class Rollout(AsJson):
 
     @property
     def awaited(self) -> tuple[RolloutHost, ...]:
-        """The hosts that count: they are not skipped, and are live or only restarting."""
+        """The hosts that the rollout waits for: those that are not skipped, and are live or only
+        restarting."""
         from tracker_raft.client.verdict.tally import UNCOUNTED, standing_of
 
         return tuple(one for one in self.hosts if standing_of(one) not in UNCOUNTED)
 
     @property
     def is_complete(self) -> bool:
-        """Whether all hosts that count have it, and there is no :attr:`obstacle`."""
+        """Whether all :attr:`awaited` hosts have the version, and there is no :attr:`obstacle`."""
         from tracker_raft.client.verdict import Status, judge
 
         return judge(self).status is Status.COMPLETE
 
     @property
     def obstacle(self) -> str:
-        """Why it will not be complete if nothing changes; empty: it is, or it will."""
+        """Why the rollout will not complete unless something changes. It is empty if nothing is in
+        the way."""
         from tracker_raft.client.verdict import judge
 
         return judge(self).obstacle
@@ -349,24 +374,27 @@ class Undone(AsJson):
     """The result of undoing a rollout."""
 
     name: str
-    """As it was placed."""
+    """The reference, exactly as it was placed."""
     file: FileRecord
     """The version that the reference names now."""
     before: int
-    """The version that it named until now; 0: none."""
+    """The version that the reference named before the undo, or 0 for none."""
     restored: int
-    """The good version. For a name without a tag, ``file`` is a new version with its files."""
+    """The good version that the undo went back to. For a name without a tag, ``file`` is a new
+    version with its files."""
     was_good: bool
-    """The reference named the last good version already, so it went to the one before."""
+    """Whether the reference named the last good version already, so that it went to the one
+    before."""
     warning: str = ""
-    """For example, why hosts may refuse the signature."""
+    """A warning for the caller, such as why hosts may refuse the signature, or empty text."""
     release: Release | None = None
-    """The release that was given up, as it was before; None: the cluster is below version 7."""
+    """The release that was given up, as it was before the undo. It is None if the cluster is below
+    version 7."""
 
 
 @dataclass(frozen=True, slots=True)
 class Page(AsJson):
-    """One page of a listing, by name. ``more``: further pages follow.
+    """One page of a listing, sorted by name. ``more`` says whether further pages follow.
 
     Iterating gives the ``files`` of this page only; :meth:`TrackerClient.files` reads all pages.
     ``len()`` counts them, and an empty page is false.
@@ -375,7 +403,8 @@ class Page(AsJson):
     files: tuple[FileRecord, ...]
     more: bool
     index: int = 0
-    """The log index that it reflects. A watch from the next index reports all later changes."""
+    """The log index that the page reflects. A watch from the next index reports all later
+    changes."""
 
     def __iter__(self) -> Iterator[FileRecord]:
         return iter(self.files)
@@ -413,42 +442,47 @@ class KeyState(AsJson):
     """A key that has or had a certificate, or was revoked."""
 
     key: str
-    """Its id: SHA-256 of the public key, in hexadecimal digits."""
+    """The key's id: the SHA-256 of the public key, in hexadecimal digits."""
     role: str
-    """Empty for a key that was revoked without having joined; :attr:`name` too."""
+    """The role in the key's certificate. Like :attr:`name`, it is empty for a key that was revoked
+    without having joined."""
     name: str
     left_s: float
-    """Time until its certificate ends."""
+    """The time until the key's certificate expires."""
     revoked: bool
     age_s: float = 0.0
-    """Time since its certificate was issued, at a join or a renewal; 0 for a revoked key."""
+    """The time since the key's certificate was issued, at a join or a renewal. It is 0 for a
+    revoked key."""
     inviter: str = ""
-    """The key that made the join line; empty: unknown."""
+    """The id of the key that made this key's join line, or empty text if that is unknown."""
     names: int = 0
-    """Names whose newest version it published."""
+    """The number of names whose newest version this key published."""
     size: int = 0
-    """Bytes of all versions that it published."""
+    """The total bytes of all versions that this key published."""
     line: str = ""
-    """The id of the join line that it used, in hexadecimal digits; empty: none, or unknown."""
+    """The id of the join line that this key used, in hexadecimal digits. It is empty if there was
+    none, or it is unknown."""
 
 
 @dataclass(frozen=True, slots=True)
 class AuthorityState(AsJson):
-    """The authorities of a cluster, and how far their replacement is."""
+    """The certificate authorities of a cluster, and the progress of their replacement."""
 
     id: str
     """SHA-256 of the certificate of the trackers' authority: the newest one, if it is replaced."""
     ends: str
     """When the authority in use ends: ISO 8601, UTC."""
     lacking: tuple[str, ...] = ()
-    """Trackers that do not have the newest ones yet. Until they do, nobody uses them."""
+    """The trackers that do not have the newest authorities yet. Until they do, nobody uses those
+    authorities."""
     earlier_s: float | None = None
-    """For how long certificates by earlier ones are accepted; None: they are not, or the newest
-    ones are not in use yet."""
+    """How much longer certificates from earlier authorities are accepted. None means that they are
+    not, or that the newest authorities are not in use yet."""
     clients: int = 0
-    """Clients that have such a certificate."""
+    """The number of clients that still have a certificate from an earlier authority."""
     in_use: str = ""
-    """As ``id``, of the authority that issues certificates at the tracker that answered."""
+    """The id of the authority that issues certificates at the tracker that answered, in the form of
+    ``id``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -456,20 +490,21 @@ class AuditedChange(AsJson):
     """One change of the cluster, and who made it."""
 
     at: tuple[int, int]
-    """Log index and position."""
+    """The log index of the change, and its position in that entry."""
     ago_s: float
-    """By the cluster's clock, which stands still while there is no leader."""
+    """How long ago the change was made, by the cluster's clock, which stands still while there is
+    no leader."""
     user: str
-    """The name in the certificate."""
+    """The name in the certificate of the user who made the change."""
     role: str
     key: str
     """The id of the user's key."""
     host: str
-    """The address of the connection."""
+    """The network address from which the change came."""
     action: str
     """The operation, such as ``publish``."""
     name: str
-    """The file name; empty if it changed something else."""
+    """The file name that was changed. It is empty if something else was changed."""
     detail: str
 
 
@@ -479,9 +514,9 @@ class NamespaceState(AsJson):
 
     name: str
     role: str
-    """The role of this client there, or empty text."""
+    """The role of this client in the namespace, or empty text."""
     closed: bool
-    """Only those with a role see its names."""
+    """Whether only users with a role in the namespace see its names."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -490,38 +525,38 @@ class NamespaceMember(AsJson):
 
     key: str
     name: str
-    """In its certificate; empty if the cluster forgot it."""
+    """The name in the key's certificate. It is empty if the cluster forgot it."""
     role: NamespaceRole
 
 
 @dataclass(frozen=True, slots=True)
 class Quota(AsJson):
-    """How much of the cluster a key may use. 0: no limit."""
+    """The limits on how much of the cluster a key may use. 0 means no limit."""
 
     names: int
     size: int
-    """Bytes of all versions that it published."""
+    """The most bytes that all versions published by the key may have together."""
     sessions: int
-    """Open request sessions. Each client that writes has one."""
+    """The most request sessions that the key may have open. Each client that writes has one."""
     requests_s: int
-    """Requests per second at each tracker."""
+    """The most requests that the key may send to each tracker per second."""
 
 
 @dataclass(frozen=True, slots=True)
 class QuotaUse(AsJson):
-    """What a key uses, and what it may use."""
+    """A key's use of the cluster, and its quota."""
 
     names: int
     size: int
     sessions: int
     quota: Quota
     common: Quota
-    """That of all keys without their own."""
+    """The quota of all keys that have none of their own."""
 
 
 @dataclass(frozen=True, slots=True)
 class UserState(AsJson):
-    """The keys whose certificates have the same name."""
+    """One user: all keys whose certificates have the same name."""
 
     name: str
     keys: tuple[KeyState, ...]
@@ -535,12 +570,13 @@ class RequestedRole(AsJson):
 
     namespace: str
     key: str
-    """Who asks; :attr:`name` too."""
+    """The key id of the user who asks for the role. :attr:`name` is that user's name."""
     name: str
     role: NamespaceRole
     message: str
     state: RequestState
-    """``open`` also if the namespace does not exist, or is closed to the requester."""
+    """The state of the request. It is ``open`` also if the namespace does not exist, or is closed
+    to the requester."""
     left_s: float
     """Time until the request ends."""
 
@@ -552,25 +588,26 @@ class OriginState(AsJson):
     name: str
     url: str
     sha256: bytes
-    """Of the file there; empty: not known."""
+    """The expected SHA-256 of the file at the origin. It is empty if not known."""
     reason: str
-    """Why the last peer could not read it; empty: it could."""
+    """Why the last peer could not read the origin. It is empty if there was no failure."""
     draft: bytes
-    """The content id under which peers exchange the pieces now; empty: nobody has read anything."""
+    """The provisional content id under which peers exchange the origin's pieces. It is empty until
+    somebody has read something."""
     readers: int
-    """Parts that all peers together read at a time."""
+    """How many parts all peers together may read from the origin at a time."""
     bytes_s: int
-    """How fast all peers together read; 0: no limit."""
+    """The limit on the rate at which all peers together read the origin. 0 means no limit."""
     manifest_bytes: int
     size: int
-    """Bytes of all files there."""
+    """The total bytes of all files at the origin."""
     pieces: int
     part_pieces: int
-    """Pieces of each part but the last."""
+    """The number of pieces in each part except the last. A part is what one peer claims to read."""
     in_order: bool
-    """The origin serves no ranges, so one peer reads all of it."""
+    """Whether the origin serves no byte ranges, so that one peer reads all of it."""
     known: int
-    """Pieces that were read."""
+    """The number of pieces that were read from the origin so far."""
     meta: Mapping[str, str] = NO_META
     """The metadata that the version gets."""
 
@@ -581,29 +618,30 @@ class OriginUpdate(AsJson):
 
     origin: OriginState
     parts: tuple[tuple[int, bytes], ...]
-    """Pairs of number and the hashes of its first pieces, joined."""
+    """The changed parts, each as its number and the concatenated hashes of the pieces read so
+    far."""
     revision: int
-    """To be given as ``after`` next time."""
+    """The revision of this state. Pass it as ``after`` to get only later changes."""
     is_free: bool
-    """Whether there is a part to claim."""
+    """Whether a part of the origin is free for a peer to claim and read."""
     peers: int
-    """Those that have pieces."""
+    """The number of peers that have pieces of the origin's files."""
 
 
 @dataclass(frozen=True, slots=True)
 class PartClaim(AsJson):
-    """The right to read a part."""
+    """One peer's right, for a limited time, to read a part of an origin's files."""
 
     part: int
-    """0: to describe the origin."""
+    """The number of the claimed part. 0 is the claim to describe the origin's files."""
     fence: int
-    """The number of this claim."""
+    """The number that identifies this claim in the peer's reports."""
     lease_s: float
-    """The claim is lost after this time without a report."""
+    """How long the claim lasts without a report."""
     bytes_s: int
-    """How fast to read; 0: no limit."""
+    """The rate at which the peer may read the part. 0 means no limit."""
     done: int = 0
-    """Pieces that were reported before."""
+    """The number of the part's pieces that were already reported."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -611,12 +649,12 @@ class OpenJoinLine(AsJson):
     """A join line that can still be used."""
 
     id: bytes
-    """The hash of its secret."""
+    """The hash of the join line's secret."""
     role: AccessRole
     name: str
-    """The name of those who join; empty: they choose one."""
+    """The name of those who join with the line. If it is empty, they choose one."""
     uses: int
-    """How many may still join."""
+    """How many more keys may join with the line."""
     left_s: float
     maker: str = ""
-    """The key that made it."""
+    """The id of the key that made the join line."""

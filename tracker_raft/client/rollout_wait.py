@@ -39,7 +39,8 @@ class WaitFailure(StrEnum):
 
 
 class RolloutFailed(P2PError):
-    """Not all hosts run the version, and :attr:`reason` says why. The wait has undone nothing."""
+    """A wait ended before all hosts ran the version, and :attr:`reason` says why. The wait has
+    undone nothing."""
 
     code = "rollout_failed"
 
@@ -51,15 +52,16 @@ class RolloutFailed(P2PError):
     ) -> None:
         super().__init__(message)
         self.rollout = rollout
-        """As the trackers last reported it; None: they did not answer."""
+        """The rollout as the trackers last reported it, or None if they did not answer."""
         self.reason = reason
 
 
 class Wait:
-    """One wait, which began with ``found``. Times are monotonic.
+    """The state of one wait for a rollout, whose first report was ``found``. Times are monotonic.
 
-    ``is_strict``: it is for one release, and gives hosts that had failed to fetch another attempt.
-    ``version``: the version of that release; None: the one that it began with.
+    With ``is_strict``, the wait is for one release, and gives hosts that had failed to fetch
+    another attempt. ``version`` is the version of that release. None means the one that the wait
+    began with.
     """
 
     def __init__(
@@ -69,9 +71,10 @@ class Wait:
         self._old = OldFailures(found.hosts if is_strict else (), now_s, ADMITTED_S)
         self.version = version
         self.file: FileRecord | None = None
-        """The record of that version; None: the wait has not seen the reference name it."""
+        """The record of the awaited version. It is None until the wait has seen the reference name
+        that version."""
         self._number: int | None = None
-        """The number of the release; None: it is not known."""
+        """The number of the awaited release, or None if it is not known."""
         self.update(found, now_s)
 
     def update(self, found: Rollout, now_s: float) -> None:
@@ -81,7 +84,8 @@ class Wait:
         if self._number is None and found.release and found.release.version == self.version:
             self._number = found.release.number
         self.moved = self._how_it_moved() if self._is_strict and not found.is_past else ""
-        """How the reference has left the release; empty: it has not."""
+        """A text that says how the reference has left the awaited release. It is empty if it has
+        not."""
         self.verdict = judge(self._old.excused(found, now_s))
 
     def _how_it_moved(self) -> str:
@@ -112,7 +116,7 @@ class Wait:
 
     @property
     def obstacle(self) -> str:
-        """Why the wait has failed; empty: it has not."""
+        """Why the wait has failed, or empty text if it has not."""
         verdict = self.verdict
         return self.moved or (verdict.finding if verdict.is_failure else verdict.obstacle)
 

@@ -14,7 +14,7 @@ from tracker_raft.protocol.placements import has_files
 from tracker_raft.support.structs import dataclass
 
 CONTENTS_MAX: Final = 2_000
-"""For :func:`unserved`, which sends one request for each."""
+"""The most contents to pass to :func:`unserved`, which sends one request for each."""
 AT_ONCE: Final = 8
 
 
@@ -32,8 +32,9 @@ class Shortfall:
 
 
 def shortfalls(client: TrackerClient, prefix: str = "") -> list[Shortfall]:
-    """Of the names that start with ``prefix``, one for each version. Trackers of earlier releases
-    report what they know. Raises what trackers raise."""
+    """Return the versions with too few copies among the names that start with ``prefix``, each
+    once. Trackers of earlier releases report what they know. Errors of the trackers pass
+    through."""
     found: list[Shortfall] = []
     with suppress(UnknownOperation, Unsupported):
         found += _of_placements(client, prefix)
@@ -66,8 +67,8 @@ def unserved(
     level: commands.Level = commands.Level.SESSION,
     deadline_s: float | None = None,
 ) -> set[bytes]:
-    """Those of ``contents`` that no peer has whole, except the peer ``besides``. ``deadline_s``
-    applies to each request. Raises what trackers raise."""
+    """Return the ``contents`` that no peer has whole, not counting the peer ``besides``.
+    ``deadline_s`` applies to each request. Errors of the trackers pass through."""
 
     def is_served(content: bytes) -> bool:
         peers = client.peers(content, limit=2, level=level, deadline_s=deadline_s).peers

@@ -111,7 +111,8 @@ FileList = list[FileRecord]  # inside the class, ``list`` is a method
 
 @runtime_checkable
 class HasTrackers(Protocol):
-    """A :class:`~tracker_raft.Cluster`, which this layer cannot import."""
+    """An object with tracker addresses and an identity. It stands for
+    :class:`~tracker_raft.Cluster`, which this layer cannot import."""
 
     @property
     def endpoints(self) -> Sequence[str]: ...
@@ -228,7 +229,7 @@ class TrackerClient(
             meant, identity = meant.but(identity=os.fspath(identity)), None
         given = addresses_among(trackers_meant(trackers, meant), _log.warning)
         self.identity = identity or meant.credentials_for(given)
-        """The credentials of this client; None: it connects without TLS."""
+        """The credentials of this client. None means that it connects without TLS."""
         tls = None if self.identity is None else TlsClient(self.identity)
         self._requester = Requester(
             given, self.config, random or random_module.Random(), clock, tls
@@ -237,8 +238,9 @@ class TrackerClient(
         self._signed = self._push_signer = signer
         self._renewal = None
         self.tickets = None
-        """What :meth:`join`, :meth:`renew` and :meth:`peers` learned about tickets
-        (:mod:`tracker_raft.identity.tickets`); None: this client has no certificate."""
+        """The tickets (:mod:`tracker_raft.identity.tickets`) that admit this client to other peers,
+        as learned by :meth:`join`, :meth:`renew` and :meth:`peers`. It is None if this client has
+        no certificate."""
         if self.identity is not None:
             self._renewal = CertificateRenewal(self.identity, self._requester, self.config, clock)
             self.tickets = Tickets(self.identity.principal, clock)
@@ -296,7 +298,8 @@ class TrackerClient(
     def lookup_at(
         self, tracker: str | Address, name: str, *, deadline_s: Duration | None = None
     ) -> FileRecord:
-        """As a linearizable :meth:`lookup`, but only this tracker is asked, once."""
+        """Look ``name`` up as a linearizable :meth:`lookup` does, but ask only ``tracker``, and
+        only once."""
         operation, deadline = lookup_of(name), self._deadline(deadline_s)
         reply = self._requester.ask(address_of(tracker), operation, deadline)
         if not (files := read_reply(operation, reply, files_of)):
@@ -310,7 +313,7 @@ class TrackerClient(
         level: LevelOrWord = Level.LINEARIZABLE,
         deadline_s: Duration | None = None,
     ) -> FileList:
-        """Every name and version with ``content``, by name, newest version first.
+        """Return every name and version that has ``content``, sorted by name, newest version first.
 
         Raises :class:`NotFound` if there is none.
         """
@@ -615,9 +618,9 @@ class TrackerClient(
         return self._requester.ask(address_of(tracker), operation, self._deadline(deadline_s)).body
 
     def stats(self, *, deadline_s: Duration | None = None) -> dict[str, Any]:
-        """All trackers, the busiest files and who lacks them, as one tracker sees them (fields:
-        ``docs/metrics.md``). Raises :class:`~tracker_raft.errors.UnknownOperation` if that tracker
-        is older than 0.2.0."""
+        """Return statistics on all trackers, the busiest files and who lacks them, as one tracker
+        sees them. ``docs/metrics.md`` lists the fields. Raises
+        :class:`~tracker_raft.errors.UnknownOperation` if that tracker is older than 0.2.0."""
         operation = commands.ReadStats()
         reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(operation, reply, lambda body: dict(json.loads(body["json"])))
@@ -625,8 +628,8 @@ class TrackerClient(
     def transfer_leadership(
         self, to: str | None = None, *, deadline_s: Duration | None = None
     ) -> str:
-        """Transfer leadership to tracker ``to``, None: to the most up-to-date one; returns the id
-        of the new leader.
+        """Transfer leadership to the tracker ``to``, or with None to the most up-to-date one.
+        Return the id of the new leader.
 
         Raises :class:`BadRequest` if ``to`` is not another member, :class:`NoLeader` if there is no
         leader, :class:`Unavailable` if the transfer failed; then the old leader continues.
@@ -640,7 +643,8 @@ class TrackerClient(
         level: LevelOrWord | None = None,
         deadline_s: Duration | None = None,
     ) -> Reply:
-        """Run any operation. ``level`` is for reads (None: linearizable)."""
+        """Run any operation, and return the tracker's reply. ``level`` is for reads, where None
+        means linearizable."""
         return self._call(operation, self._deadline(deadline_s), Level(level) if level else None)
 
     def _call(self, operation: Operation, deadline: Deadline, level: Level | None) -> Reply:
@@ -650,7 +654,7 @@ class TrackerClient(
         return reply
 
     def _write(self, operation: Write, deadline_s: Duration | None) -> Reply:
-        """:meth:`call` for a change of names, signed if this client has a certificate."""
+        """Run an operation that changes names, and sign it if this client has a certificate."""
         if self._signed is None:
             return self.call(operation, deadline_s=deadline_s)
         return self._signed.run(operation, self._deadline(deadline_s))

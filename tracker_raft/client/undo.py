@@ -12,7 +12,8 @@ from tracker_raft.versions import ROLLOUTS_SINCE, SOFTWARE_SINCE
 
 
 def check_movable(reference: str) -> None:
-    """Raises :class:`BadRequest` if the reference cannot name another version."""
+    """Check that ``reference`` can be moved to another version, and raise :class:`BadRequest` if
+    not."""
     if is_repo(reference):
         raise BadRequest(
             f"{repo_url(reference)} is a repository, which has no last good version. Place the "
@@ -40,7 +41,8 @@ def has_completed(found: Rollout) -> bool:
 
 
 def check_meant(found: Rollout, version: int | None, *, unless_complete: bool) -> None:
-    """Raises :class:`Conflict` unless the present release is one that the caller wants undone."""
+    """Check that the present release is one that the caller wants undone, and raise
+    :class:`Conflict` if not."""
     present = 0 if found.file is None else found.file.version
     if version not in (None, present):
         by = f" (released by {found.release.by})" if found.release and found.release.by else ""
@@ -81,8 +83,8 @@ def no_way_back(found: Rollout, cluster_version: int | None) -> Conflict | Unsup
 
 
 def described(done: Undone) -> str:
-    """Says what was undone, and which of the two ways back was taken, because a caller may have
-    expected the other."""
+    """Describe what an undo did. The text says whether it went to the last good version or one
+    further back, because a caller may have expected the other."""
     goal = f"v{done.restored}"
     if done.file.version != done.restored:
         goal += f", whose files are now published as v{done.file.version}"

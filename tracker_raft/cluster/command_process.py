@@ -31,7 +31,8 @@ os.execv(sys.argv[2], sys.argv[2:])
 
 
 class CommandProcess:
-    """One command with ``--json``. A context manager that ends it."""
+    """A subprocess that runs one command, whose JSON results can be read. It is a context manager
+    that ends the process."""
 
     def __init__(
         self,
@@ -67,11 +68,11 @@ class CommandProcess:
 
     @property
     def exit_status(self) -> int | None:
-        """None while it runs."""
+        """The exit status of the process, or None while it runs."""
         return self._process.poll()
 
     def answer(self, timeout_s: float) -> dict[str, Any]:
-        """The next JSON result that it prints, without progress lines.
+        """Return the next JSON result that the command prints, skipping progress lines.
 
         Raises :class:`LocalError` if there is none.
         """
@@ -84,11 +85,13 @@ class CommandProcess:
                 return value
 
     def line(self, timeout_s: float) -> str:
-        """The next line of a command without ``--json``. Raises :class:`LocalError`."""
+        """Return the next line that a command without ``--json`` prints. Raises
+        :class:`LocalError`."""
         return self._line(time.monotonic() + timeout_s, timeout_s).decode(errors="replace")
 
     def wait(self, timeout_s: float) -> None:
-        """Wait for its end. Raises :class:`LocalError` unless that comes in time, with status 0."""
+        """Wait for the process to end. Raise :class:`LocalError` unless it ends in time, with
+        status 0."""
         try:
             status = self._process.wait(timeout_s)
         except subprocess.TimeoutExpired:
@@ -97,7 +100,7 @@ class CommandProcess:
             raise LocalError(self._why_ended())
 
     def kill(self) -> None:
-        """SIGKILL, and wait for its end. Idempotent."""
+        """Kill the process with SIGKILL, and wait for its end. A second call does nothing."""
         self._process.kill()
         self._process.wait()
         if self._process.stdout is not None:

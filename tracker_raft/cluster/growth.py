@@ -25,15 +25,16 @@ Progress = Callable[[str], None]
 
 
 def reload(group: NodeGroup) -> None:
-    """Reload the description: another process may have added or removed nodes."""
+    """Reload the group's ``cluster.json``, because another process may have added or removed
+    nodes."""
     layout = Layout.load(group.data_dir)
     if layout is not None:
         group.layout = layout
 
 
 def add(group: NodeGroup, node: str | None, timeout_s: float, report: Progress) -> str:
-    """Start another node, add it to the cluster, and return its id. ``node``: its id, None: the
-    next free one."""
+    """Start another node, add it to the cluster, and return its id. If ``node`` is None, it gets
+    the next free id."""
     until = time.monotonic() + timeout_s
     with locked(group.data_dir, LOCK_S):
         reload(group)
@@ -92,7 +93,7 @@ def _wait_answers(group: NodeGroup, place: NodePlace, until: float) -> None:
 
 
 def remove(group: NodeGroup, node: str, timeout_s: float, report: Progress) -> None:
-    """Remove ``node`` from the cluster, wait until it stops, and delete it from the description.
+    """Remove ``node`` from the cluster, wait until it stops, and delete it from ``cluster.json``.
     Its directory stays."""
     reload(group)
     place = next((place for place in group.layout.nodes if place.node == node), None)

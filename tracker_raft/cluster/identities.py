@@ -32,8 +32,9 @@ def complete(data_dir: Path, nodes: Iterable[str]) -> None:
 
 
 def choose_trust(data_dir: Path, choice: SignerTrust | None) -> None:
-    """Give ``choice`` to the trackers of the cluster in ``data_dir`` and to its operator; None:
-    the present one of the trackers. Raises :class:`LocalError` or :class:`Damaged`."""
+    """Set whose signatures the trackers and the operator of the cluster in ``data_dir`` accept.
+    None applies the trackers' current choice to all. Raises :class:`LocalError` or
+    :class:`Damaged`."""
     tracker = own_clusters.tracker_of(data_dir)
     if tracker is None:
         return
@@ -47,7 +48,8 @@ def choose_trust(data_dir: Path, choice: SignerTrust | None) -> None:
 
 
 def change_trust(own: Credentials, choice: SignerTrust) -> None:
-    """Change the choice of ``own``. That of a local cluster's operator is the cluster's."""
+    """Set whose signatures the identity ``own`` accepts. For the operator of a local cluster, this
+    changes the whole cluster."""
     data_dir = own.directory.parent
     if own.directory.name == credentials.DIRECTORY and (data_dir / LAYOUT_NAME).exists():
         choose_trust(data_dir, choice)

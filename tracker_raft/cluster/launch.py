@@ -46,14 +46,16 @@ from tracker_raft.support.system.own_files import write_whole
 from tracker_raft.versions import OLDEST
 
 NODES_MAX = 9
-"""Nodes on one machine. Each one adds a copy of every write, but no protection against the loss of
-the machine."""
+"""The most nodes of a cluster on one machine. Each one adds a copy of every write, but no
+protection against the loss of the machine."""
 START_ATTEMPTS = 5
-"""Attempts with random ports: another process may take one before the node does."""
+"""How often the start of a new cluster is tried with random ports. Another process may take a port
+before the node does."""
 POLL_S = 0.03
 LOG_LINES_SHOWN = 5
 NODE_COMMAND = (sys.executable, "-P", "-m", "tracker_raft", "node")
-"""``-P``: do not import modules from the working directory."""
+"""The command that starts a tracker. ``-P`` stops Python from importing modules from the working
+directory."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,17 +63,19 @@ class Launch:
     """Options for starting nodes."""
 
     tied: bool = False
-    """Whether they end with this process (:mod:`tracker_raft.cluster.process`)."""
+    """Whether the nodes end with this process (:mod:`tracker_raft.cluster.process`)."""
     log_level: str = "info"
     log_format: str = "text"
     command: Sequence[str] = NODE_COMMAND
     election_timeout_s: float | None = None
-    """None: the default of ``node``."""
+    """The nodes' election time-out. None means the default of the command ``node``."""
     hosts: ports.Hosts = ports.LOOPBACK
     secure: bool | None = None
-    """Whether the cluster has an identity. None: a new one has, an old one stays as it is."""
+    """Whether the cluster has an identity. None gives a new cluster one, and leaves an existing
+    cluster as it is."""
     trust: SignerTrust | None = None
-    """Whose signatures its hosts accept. None: pinned in a new cluster, an old one stays."""
+    """The rule for whose signatures the cluster's hosts accept. None means pinned signers in a new
+    cluster, and no change in an existing one."""
 
     def __post_init__(self) -> None:
         if self.trust is SignerTrust.CLUSTER and self.secure is False:
@@ -84,7 +88,8 @@ class Launch:
         return None if self.election_timeout_s is None else self.election_timeout_s * 1000
 
     def remember(self, data_dir: Path) -> None:
-        """Save the options for :func:`as_before`. Raises :class:`LocalError`."""
+        """Save the log and election options in ``data_dir``, for :func:`as_before` to restore.
+        Raises :class:`LocalError`."""
         value: dict[str, Any] = {"log_level": self.log_level, "log_format": self.log_format}
         if self.election_timeout_s is not None:
             value["election_timeout_ms"] = self.election_timeout_ms
@@ -93,7 +98,8 @@ class Launch:
 
 
 def as_before(data_dir: Path) -> Launch:
-    """The options of the last start of the cluster in ``data_dir``, but detached."""
+    """Return the options with which the cluster in ``data_dir`` was last started, but not tied to
+    this process."""
     try:
         value = read_json(data_dir / LAUNCH_NAME) or {}
     except (Damaged, OSError):
@@ -107,7 +113,7 @@ def as_before(data_dir: Path) -> Launch:
 
 
 def _seconds(timeout_ms: object) -> float | None:
-    """A saved election time-out; None if it is missing or invalid."""
+    """Convert a saved election time-out to seconds. Return None if it is missing or invalid."""
     if not isinstance(timeout_ms, int | float) or isinstance(timeout_ms, bool):
         return None
     seconds = timeout_ms / 1000
@@ -128,19 +134,19 @@ class NodeGroup:
         return [node for node in self.layout.ids if self.processes.find(node) is not None]
 
     def reports(self) -> list[NodeReport]:
-        """Reports of all nodes in order."""
+        """Ask all nodes for their status, and return their reports in order."""
         bare = [self.processes.report(place) for place in self.layout.nodes]
         return status.ask(bare, identity=self.identity)
 
     @property
     def identity(self) -> Credentials | None:
-        """The operator's credentials; None: the cluster has no identity."""
+        """The operator's credentials, or None if the cluster has no identity."""
         if self._identity is None or not own_clusters.is_fresh(self._identity):
             self._identity = own_clusters.operator_of(self.data_dir)
         return self._identity
 
     def client(self, endpoints: Sequence[str]) -> TrackerClient:
-        """A client of these nodes, which may do everything."""
+        """Return a client of ``endpoints`` that has the operator's rights."""
         return TrackerClient(endpoints, identity=self.identity or NO_IDENTITY)
 
     def start(self, place: NodePlace) -> None:
@@ -177,10 +183,10 @@ class NodeGroup:
     def wait_serving(self, started: Sequence[str], until: float, *, is_new: bool = False) -> None:
         """Wait until the nodes in ``started`` serve, and know the leader if one can be elected.
 
-        ``is_new``: also wait until the cluster version has risen. A node that is lost before that
-        keeps the cluster at version 1. An older cluster may have members that are not here.
+        With ``is_new``, also wait until the cluster version has risen. A node that is lost before
+        that keeps the cluster at version 1. An older cluster may have members that are not here.
 
-        Raises :class:`LocalError` as soon as one of them exits, with the end of its log.
+        Raises :class:`LocalError` as soon as one of the nodes exits, with the end of its log.
         """
         majority = len(self.layout.ids) // 2 + 1
         while True:
@@ -332,7 +338,7 @@ def _usable(directory: Path) -> Iterator[None]:
 
 
 def new_name() -> str:
-    """A unique name for a cluster."""
+    """Return a random, unique name for a cluster."""
     return f"p2p-{secrets.token_hex(4)}"
 
 

@@ -69,7 +69,8 @@ _R = TypeVar("_R")
 
 
 def _timeout_s_too(function: Callable[_P, _R]) -> Callable[_P, _R]:
-    """Also accept ``timeout_s``, the name of ``deadline_s`` in release 0.1."""
+    """Decorate a method so that it also accepts ``timeout_s``, the name of ``deadline_s`` in
+    release 0.1."""
 
     @functools.wraps(function)
     def call(*arguments: _P.args, **named: _P.kwargs) -> _R:
@@ -110,7 +111,8 @@ class Cluster:
         *,
         crew: NodeGroup | None = None,
     ) -> None:
-        """Use :meth:`up` or :meth:`attach`; this starts nothing."""
+        """Wrap a group of nodes, without starting any. Callers use :meth:`up` or :meth:`attach`
+        instead."""
         if crew is not None:
             deprecated.warn("Cluster(crew=)", "group=")
             group = crew
@@ -244,12 +246,12 @@ class Cluster:
 
     @property
     def identity(self) -> Credentials | None:
-        """The credentials of its operator. Clients with the same user and state directory find them
-        by the trackers' addresses. None: the cluster has no identity."""
+        """The credentials of the cluster's operator, or None if the cluster has no identity.
+        Clients with the same user and state directory find them by the trackers' addresses."""
         return self._group.identity
 
     def refresh(self) -> None:
-        """Reload the description, in case another process has added or removed nodes."""
+        """Reload the list of nodes, in case another process has added or removed some."""
         growth.reload(self._group)
 
     @property
@@ -263,11 +265,12 @@ class Cluster:
         return self.layout.ids
 
     def endpoint(self, node: str) -> str:
-        """Client address of ``node``. Raises :class:`BadRequest` for an unknown one."""
+        """Return the address at which ``node`` serves clients. An unknown node raises
+        :class:`BadRequest`."""
         return str(self._place(node).endpoint)
 
     def pid(self, node: str) -> int | None:
-        """Process id of ``node``; None if it does not run."""
+        """Return the process id of ``node``, or None if it does not run."""
         process = self._processes.find(self._place(node).node)
         return None if process is None else process.pid
 
@@ -276,13 +279,15 @@ class Cluster:
         return self._processes.log_path(self._place(node).node)
 
     def reports(self) -> list[NodeReport]:
-        """Reports of all nodes in order. Takes at most one second."""
+        """Ask all nodes for their state, and return their reports in order. This takes at most one
+        second."""
         return self._group.reports()
 
     def status(self) -> dict[str, Any]:
-        """``{"leader": id or None, "election": {...} or None, "nodes": [{"id", "role", "pid",
-        "endpoint", "raft", "term", "commit", "applied", "state_hash", "snapshot", "log_entries",
-        "log_bytes", "leader_silent_ms", "refused", "alive", "paused", "reachable", "lag"}...]}``.
+        """Return the state of the cluster and of each node, in this form: ``{"leader": id or None,
+        "election": {...} or None, "nodes": [{"id", "role", "pid", "endpoint", "raft", "term",
+        "commit", "applied", "state_hash", "snapshot", "log_entries", "log_bytes",
+        "leader_silent_ms", "refused", "alive", "paused", "reachable", "lag"}...]}``.
 
         Fields that only the node knows are None if it does not answer. Takes at most one second.
         """
@@ -317,8 +322,9 @@ class Cluster:
             time.sleep(POLL_S)
 
     def pick(self, node: str) -> str:
-        """The id of ``node``; ``leader`` selects the current leader, and ``follower`` a running
-        tracker that does not lead. All methods accept the three forms.
+        """Return the id of the tracker that ``node`` selects. ``node`` is an id, ``leader`` for the
+        current leader, or ``follower`` for a running tracker that does not lead. All methods accept
+        the three forms.
 
         Raises :class:`BadRequest` for an unknown node. Raises :class:`LocalError` if there is no
         leader, at once if none can be elected.
@@ -371,7 +377,8 @@ class Cluster:
     def transfer_leadership(
         self, to: str | None = None, *, deadline_s: Duration | None = None
     ) -> str:
-        """Transfer leadership to ``to``, None: to the most up-to-date node; returns the new leader.
+        """Transfer leadership to the node ``to``, and return the new leader. None selects the most
+        up-to-date node.
 
         Raises as :meth:`TrackerClient.transfer_leadership`.
         """
@@ -633,7 +640,8 @@ class Cluster:
             self.close()
 
     def _let_go(self) -> None:
-        """In a forked child: close its copy of the pipe that ties the nodes to the parent."""
+        """Release the cluster in a forked child, by closing the child's copy of the pipe that ties
+        the nodes to the parent."""
         self._is_fork = True
         self._processes.close()
         if self._temporary is not None:
@@ -655,7 +663,8 @@ class Cluster:
     # -- inside -----------------------------------------------------------------------------------
 
     def _members_changed(self) -> None:
-        """A subclass may pass on the new :attr:`endpoints`."""
+        """React to an added or removed node. This hook does nothing here, but a subclass may pass
+        on the new :attr:`endpoints`."""
 
     def _place(self, node: str) -> NodePlace:
         node = self.pick(node)

@@ -16,27 +16,30 @@ from tracker_raft.support.system import port_range
 HOST = "127.0.0.1"
 TRIES = 1_000
 HTTP_OFFSETS = HTTP_PORT_OFFSET, -HTTP_PORT_OFFSET
-"""The HTTP port of one node must not be in the place of another node that starts later."""
+"""The distances from a chosen port at which no other port is chosen. Otherwise one node's HTTP port
+could take the port of a node that starts later."""
 
 
 class Hosts(Protocol):
-    """What runs the nodes of a cluster."""
+    """The interface of the machines on which a cluster's nodes run, such as loopback or network
+    namespaces."""
 
     def places(self, nodes: int, base_port: int | None = None) -> tuple[NodePlace, ...]:
-        """Addresses for nodes n1, n2... that are free now. Raises :class:`LocalError`."""
+        """Return addresses that are free now for the nodes n1, n2 and so on. Raises
+        :class:`LocalError`."""
 
     def busy(self, chosen: Sequence[NodePlace]) -> list[tuple[Address, str]]:
         """The addresses of ``chosen`` that cannot be bound now, each with the reason."""
 
     def command(self, place: NodePlace, command: Sequence[str]) -> list[str]:
-        """What to run here, so that ``command`` runs where ``place`` is. The process id stays."""
+        """Wrap ``command`` so that it runs on the host of ``place``, under the same process id."""
 
 
 class Loopback:
-    """This machine, where only its own processes reach the nodes."""
+    """Runs the nodes on this machine's loopback address, where only local processes reach them."""
 
     def places(self, nodes: int, base_port: int | None = None) -> tuple[NodePlace, ...]:
-        """As :meth:`Hosts.places`.
+        """Return free loopback addresses for the nodes n1, n2 and so on.
 
         With ``base_port`` P node i has P + 2(i-1) for clients and the next port for Raft; otherwise
         free ports are chosen at random. Raises :class:`BadRequest` if P is out of range,
@@ -87,7 +90,7 @@ def require_free(hosts: Hosts, chosen: Sequence[NodePlace]) -> None:
 
 
 def _obstacle(address: Address) -> str | None:
-    """Why a server could not listen at ``address``; None if it could."""
+    """Return why a server could not listen at ``address``, or None if it could."""
     family = socket.AF_INET6 if ":" in address.host else socket.AF_INET
     with socket.socket(family, socket.SOCK_STREAM) as probe:
         # Like a server: lingering connections of an earlier process do not matter.

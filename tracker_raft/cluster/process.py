@@ -33,13 +33,14 @@ from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.own_files import open_own
 
 LOG_BYTES_MAX = 16 * 1024 * 1024
-"""A longer log is renamed to ``.log.1`` when its node is started."""
+"""The size above which a node's log is renamed to ``.log.1`` when the node is started."""
 GONE_POLL_S = 0.005
 NEUTRAL = "/"
 """Working directory of a node, so that it neither imports from the user's directory nor keeps it
 busy."""
 KILL_TIMEOUT_S = STOP_TIMEOUT_S = 10.0
-"""SIGKILL and SIGSTOP take effect at once unless the process hangs in the kernel."""
+"""How long to wait for SIGKILL or SIGSTOP to take effect. Both act at once unless the process hangs
+in the kernel."""
 
 
 class Processes:
@@ -58,7 +59,7 @@ class Processes:
         return self._data_dir / f"{node}.pid"
 
     def find(self, node: str) -> psutil.Process | None:
-        """The process of ``node``; None if it does not run."""
+        """Return the process of ``node``, or None if it does not run."""
         child = self._children.get(node)
         if child is not None:
             child.poll()  # reaps it; only the mark identifies the current process
@@ -71,8 +72,8 @@ class Processes:
         return process if process is not None and _may_be_node(process, node) else None
 
     def _find_unmarked(self, node: str) -> psutil.Process | None:
-        """Find the process of a node whose mark was deleted, by its user and command line, and
-        write the mark again."""
+        """Find the process of a node whose pid file was deleted, by its user and command line, and
+        write that file again."""
         if not self._data_dir.is_dir():
             return None
         place = str(self._data_dir / node)
@@ -91,20 +92,21 @@ class Processes:
         return None
 
     def report(self, place: NodePlace) -> NodeReport:
-        """A report about the process only, without the node's status."""
+        """Return a report with only the state of the node's process, without asking the node."""
         process = self.find(place.node)
         if process is None:
             return NodeReport(place, None)
         return NodeReport(place, process.pid, _is_stopped(process))
 
     def exit_status(self, node: str) -> int | None:
-        """The exit status of the node; None if it runs or was not started here."""
+        """Return the exit status of the node, or None if it runs or this object did not start
+        it."""
         child = self._children.get(node)
         return None if child is None else child.poll()
 
     def spawn(self, node: str, command: Sequence[str], cwd: str | None = NEUTRAL) -> None:
-        """Start ``node``, which must not run, in the directory ``cwd``; None: the current one.
-        Raises :class:`LocalError`."""
+        """Start ``node``, which must not be running, in the directory ``cwd``. None means the
+        current directory. Raises :class:`LocalError`."""
         command = list(command)
         tied: tuple[int, ...] = ()
         if self._tied:
@@ -132,7 +134,8 @@ class Processes:
             raise
 
     def _parent_pipe(self) -> int:
-        """The read end of the pipe. Both ends stay open here until :meth:`close`."""
+        """Return the read end of the pipe through which nodes notice that this process has ended.
+        Both ends stay open here until :meth:`close`."""
         if self._pipe is None:
             self._pipe = os.pipe()
         return self._pipe[0]
@@ -195,7 +198,7 @@ class Processes:
                 self.kill(node)
 
     def forget(self, node: str) -> None:
-        """Delete the mark of a node that was stopped on purpose."""
+        """Delete the pid file of a node that was stopped on purpose."""
         self.mark_path(node).unlink(missing_ok=True)
 
     def close(self) -> None:
@@ -239,7 +242,7 @@ def start_logged(
 
 
 def release(child: subprocess.Popen[bytes]) -> None:
-    """Let ``child`` run on without its handle."""
+    """Let ``child`` keep running after its ``Popen`` object is dropped, without a warning."""
     if child.poll() is None:
         # Popen warns if it is dropped without a return code.
         child.returncode = 0
@@ -252,8 +255,9 @@ def _is_node(process: psutil.Process, node: str, place: str) -> bool:
 
 
 def _may_be_node(process: psutil.Process, node: str) -> bool:
-    """Whether the command line has this id, or is empty. It is empty for a moment during an exec,
-    and from the exit until the process has released its ports and locks."""
+    """Return whether the command line of ``process`` has the id ``node``, or is empty. It is empty
+    for a moment during an exec, and from the exit until the process has released its ports and
+    locks."""
     try:
         words = process.cmdline()
     except psutil.ZombieProcess:  # its main thread has ended, and others may not have
@@ -275,7 +279,8 @@ def _is_stopped(process: psutil.Process) -> bool:
 
 
 def child_environment() -> dict[str, str]:
-    """The environment for a child, which runs the same code even if it is not installed.
+    """Return the environment in which a child process runs this same code, even if it is not
+    installed.
 
     Relative places in ``PYTHONPATH`` become absolute, because the child has another working
     directory.

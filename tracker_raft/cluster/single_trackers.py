@@ -30,20 +30,22 @@ log = logging.getLogger(__name__)
 
 RECORDS: Final = "trackers"
 UNIT_DATA_DIR: Final = Path("/var/lib/p2p-tracker/node")
-"""As in ``deploy/systemd/p2p-tracker.service``. Its parent belongs to the unit's user."""
+"""The data directory that ``deploy/systemd/p2p-tracker.service`` uses. Its parent belongs to the
+unit's user."""
 
 
 class SingleTracker(NamedTuple):
     data_dir: Path
     address: str = ""
-    """The address for clients; empty: unknown."""
+    """The tracker's address for clients, or the empty string if it is unknown."""
     user: str = ""
-    """The user who runs it; empty: this user."""
+    """The user who runs the tracker, or the empty string for the current user."""
 
 
 @contextmanager
 def recorded(data_dir: Path, address: str) -> Iterator[None]:
-    """Make :func:`own_trackers` list this process. A tracker also runs if that is impossible."""
+    """Register this tracker during the block, so that :func:`own_trackers` lists it. The block also
+    runs if that fails."""
     with ExitStack() as stack:
         state = user_state()
         try:
@@ -92,7 +94,8 @@ def own_trackers() -> list[SingleTracker]:
 
 
 def unit_tracker() -> SingleTracker | None:
-    """The tracker of the systemd unit, if it has ever run here. Only its user can look inside."""
+    """Return the tracker of the systemd unit, or None if it has never run here. Only the unit's
+    user can read its directory."""
     try:
         UNIT_DATA_DIR.parent.stat()
     except OSError:
@@ -101,7 +104,8 @@ def unit_tracker() -> SingleTracker | None:
 
 
 def other_owner(path: Path) -> str:
-    """The user who owns ``path``, or the directory that hides it; empty: this user, or nobody."""
+    """Return the user who owns ``path``, or the unreadable directory above it. Return the empty
+    string for the current user, or if ``path`` does not exist."""
     for place in (path, *path.parents):
         try:
             uid = place.stat().st_uid

@@ -44,7 +44,7 @@ LAUNCH_NAME = "launch.json"
 
 
 def read_json(path: Path) -> dict[str, Any] | None:
-    """The object in a JSON file of this user; None if there is no such file.
+    """Read the object in a JSON file of this user. Return None if there is no such file.
 
     Raises :class:`Damaged`, :class:`LocalError` for a link or a file of another user, ``OSError``.
     """
@@ -71,7 +71,7 @@ class NodePlace:
     endpoint: Address
     raft: Address
     joined: bool = False
-    """It was added to a running cluster."""
+    """Whether the node was added to a running cluster, instead of being a founding member."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +93,8 @@ class Layout:
         return tuple(place.node for place in self.nodes)
 
     def save(self, data_dir: Path) -> None:
-        """Write it to ``data_dir``, which must exist. Raises :class:`OSError`."""
+        """Write the layout to ``cluster.json`` in ``data_dir``, which must exist. Raises
+        :class:`OSError`."""
         value = {
             "format": LAYOUT_FORMAT,
             "cluster": self.cluster,
@@ -108,7 +109,8 @@ class Layout:
 
     @classmethod
     def load(cls, data_dir: Path) -> Layout | None:
-        """Read it from ``data_dir``; None if there is no cluster. Raises :class:`Damaged`."""
+        """Read the layout from ``data_dir``, or return None if there is no cluster. Raises
+        :class:`Damaged`."""
         path = data_dir / LAYOUT_NAME
         value = read_json(path)
         if value is None:
@@ -147,12 +149,13 @@ class ProcessMark:
 
     @classmethod
     def of(cls, pid: int) -> ProcessMark | None:
-        """The mark of a running process; None if there is none with this id."""
+        """Return the id and start time of a running process, or None if no process has this id."""
         born = start_time(pid)
         return None if born is None else cls(pid, born)
 
     def process(self) -> psutil.Process | None:
-        """The process; None if it has ended, is a zombie, or its id belongs to another one now."""
+        """Return the identified process, or None if it has ended, is a zombie, or its id was
+        reused."""
         import psutil  # every command reads the layout, and few need this slow import
 
         try:
@@ -168,7 +171,8 @@ class ProcessMark:
 
     @classmethod
     def load(cls, path: Path) -> ProcessMark | None:
-        """Read a mark; None if the file is missing or invalid."""
+        """Read a process's id and start time from a pid file. Return None if it is missing or
+        invalid."""
         try:
             value = read_json(path)
         except (Damaged, LocalError):

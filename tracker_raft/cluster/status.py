@@ -31,10 +31,11 @@ ASK_TIMEOUT_S = 1.0
 def ask_status(
     address: Address, timeout_s: float | None = None, identity: Credentials | None = None
 ) -> dict[str, Any]:
-    """The status of the tracker at ``address`` (``docs/internals/protocol.md``), asked once.
+    """Ask the tracker at ``address`` once for its status (``docs/internals/protocol.md``).
 
-    ``identity``: None: connect without TLS. A tracker that does not reply is not pinged: it may be
-    slow. ``timeout_s``: None: :data:`ASK_TIMEOUT_S`. Raises :class:`P2PError`.
+    Without an ``identity``, connect without TLS. A tracker that does not reply is not pinged,
+    because it may be slow. ``timeout_s`` defaults to :data:`ASK_TIMEOUT_S`. Raises
+    :class:`P2PError`.
     """
     if timeout_s is None:
         timeout_s = ASK_TIMEOUT_S
@@ -55,7 +56,7 @@ def ask_status(
 
 
 def _reason(error: P2PError) -> str:
-    """Why a tracker did not reply, as a clause."""
+    """Return a clause for messages that says why a tracker did not reply."""
     lost = error.__cause__
     return f"it {lost}" if isinstance(lost, ConnectionLost) else str(error)
 
@@ -66,16 +67,17 @@ class NodeReport:
 
     place: NodePlace
     pid: int | None
-    """None if it does not run, or is unreachable."""
+    """The node's process id, or None if it does not run or is unreachable."""
     paused: bool = False
     said: Mapping[str, Any] | None = None
-    """Its ``status``; None if it did not answer."""
+    """The node's reply to ``status``, or None if it did not answer."""
     problem: str | None = None
-    """Why it did not answer."""
+    """The reason why the node did not answer."""
     shut_out: str | None = None
-    """Why the leader refuses it, although it runs and answers."""
+    """The reason why the leader refuses this node, although it runs and answers."""
     linked_with: tuple[str, ...] = ()
-    """For a remote tracker that did not answer: the members that have a link with it."""
+    """The members that are connected to this tracker. It is set only for a remote tracker that did
+    not answer."""
 
     @property
     def node(self) -> str:
@@ -91,8 +93,8 @@ class NodeReport:
 
     @property
     def role(self) -> str | None:
-        """The role that it reports. A follower without a vote is a ``learner`` or ``joining``; one
-        that the leader refuses is ``refused``."""
+        """The Raft role that the node reports. A follower without a vote is ``learner`` or
+        ``joining``, and one that the leader refuses is ``refused``."""
         role = self.get("role")
         if role is not None and self.shut_out is not None:
             return "refused"
@@ -102,8 +104,9 @@ class NodeReport:
 
     @property
     def condition(self) -> str:
-        """``serving``, ``paused``, ``silent`` (it runs and does not answer), ``unreachable`` (it
-        answers other members, but not this machine) or ``down``."""
+        """The node's health in one word. It is ``serving``, ``paused``, ``silent`` (it runs and
+        does not answer), ``unreachable`` (it answers other members, but not this machine) or
+        ``down``."""
         if self.linked_with:
             return "unreachable"
         if not self.alive:
@@ -113,7 +116,8 @@ class NodeReport:
         return "serving" if self.reachable else "silent"
 
     def get(self, key: str) -> Any:
-        """A field of its status; None if it did not answer or lacks the field."""
+        """Return a field of the node's status, or None if the node did not answer or lacks the
+        field."""
         return None if self.said is None else self.said.get(key)
 
     def to_json(self) -> dict[str, Any]:
@@ -163,7 +167,8 @@ def ask(
     timeout_s: float | None = None,
     identity: Credentials | None = None,
 ) -> list[NodeReport]:
-    """The reports with the status of each node. All are asked at once, within ``timeout_s``.
+    """Ask all nodes at once for their status, within ``timeout_s``, and return the reports in
+    ``bare`` with it filled in.
 
     Dead and paused nodes are not asked.
     """
@@ -192,8 +197,9 @@ def ask_trackers(
     identity: Credentials | None = None,
     timeout_s: float | None = None,
 ) -> tuple[list[NodeReport], dict[Address, str]]:
-    """Reports of the trackers that answer at ``addresses``, by node id without duplicates, and the
-    reasons of the addresses without an answer. Other arguments as for :func:`ask_status`."""
+    """Ask the trackers at ``addresses`` for their status. Return one report for each node that
+    answers, sorted by id, and the reason for each address that does not. The other arguments are
+    those of :func:`ask_status`."""
 
     def ask_at(address: Address) -> NodeReport | str:
         try:
@@ -213,7 +219,8 @@ def ask_trackers(
 
 
 def leader_of(reports: Sequence[NodeReport]) -> str | None:
-    """The node that reports to be leader and that a majority of the voters follows in its term.
+    """Return the node that claims to lead and that a majority of the voters follows in its term, or
+    None.
 
     A resumed node may report to be leader for a moment after it was replaced; it has no majority.
     """
@@ -251,8 +258,8 @@ def majority_runs(reports: Sequence[NodeReport]) -> bool:
 
 
 def _voters(leader: NodeReport, reports: Sequence[NodeReport]) -> set[str]:
-    """The voters according to ``leader``. Releases before 0.2.0 do not report them: then all
-    nodes."""
+    """Return the voters according to ``leader``. Releases before 0.2.0 do not report them, and then
+    all nodes count."""
     rows = [row for row in leader.get("members") or () if isinstance(row, Mapping)]
     named = {str(row.get("node")) for row in rows if row.get("votes")}
     return named or {*(report.node for report in reports), *(leader.get("behind") or ())}
@@ -261,8 +268,8 @@ def _voters(leader: NodeReport, reports: Sequence[NodeReport]) -> set[str]:
 def with_all_members(
     reports: Sequence[NodeReport], silent: Mapping[Address, str]
 ) -> list[NodeReport]:
-    """The reports, and one for each member that did not answer. The leader names the members; if
-    there is none, the node that has applied the most entries does."""
+    """Return ``reports`` with one more for each member that did not answer. The leader names the
+    members; if there is none, the node that has applied the most entries does."""
     leader = leader_of(reports)
     newest = max(reports, key=lambda report: report.get("applied") or 0, default=None)
     leading = next((report for report in reports if report.node == leader), newest)
@@ -281,7 +288,8 @@ def with_all_members(
 
 
 def judged(reports: Sequence[NodeReport]) -> list[NodeReport]:
-    """The reports, with :attr:`NodeReport.shut_out` set for nodes that the leader refuses."""
+    """Return ``reports``, with :attr:`NodeReport.shut_out` set for each node that the leader
+    refuses."""
     leader = leader_of(reports)
     leading = next((report for report in reports if report.node == leader), None)
     refused = (leading.get("refused") if leading is not None else None) or {}
@@ -313,9 +321,10 @@ def degraded(reports: Sequence[NodeReport]) -> dict[str, str]:
 
 
 def lags(reports: Sequence[NodeReport]) -> dict[str, int | None]:
-    """Log entries that each node is behind the leader; None if unknown.
+    """Return how many log entries each node is behind the leader, or None where that is unknown.
 
-    For a node that answers: entries not applied. For others: entries not acknowledged.
+    For a node that answers, this counts the entries that it has not applied. For any other, it
+    counts those that it has not acknowledged.
     """
     leader = leader_of(reports)
     leading = next((report for report in reports if report.node == leader), None)
@@ -344,8 +353,9 @@ def election_of(reports: Sequence[NodeReport]) -> dict[str, Any] | None:
 
 
 def changes_of(reports: Sequence[NodeReport]) -> dict[str, Any] | None:
-    """Leader changes according to the node that has seen most since its start: ``node``, ``total``,
-    ``recent``, ``flapping``, ``reasons``. None if unknown."""
+    """Return the statistics of leader changes from the node that has seen most since its start, or
+    None if no node has any. The keys are ``node``, ``total``, ``recent``, ``flapping`` and
+    ``reasons``."""
     said = [
         {"node": report.node, **changes}
         for report in reports
@@ -364,8 +374,8 @@ def version_of(reports: Sequence[NodeReport]) -> int | None:
 
 
 def last_backup_s(reports: Sequence[NodeReport]) -> int | None:
-    """Unix time of the last backup that the cluster knows of, by the clock that made it. None: of
-    none."""
+    """Return the Unix time of the cluster's last backup, by the clock of the machine that made it,
+    or None if no backup is known."""
     newest = max(reports, key=lambda report: report.get("applied") or 0, default=None)
     return (newest.get("backup_made_s") or None) if newest is not None else None
 
@@ -386,17 +396,17 @@ def to_json(reports: Sequence[NodeReport]) -> dict[str, Any]:
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """An event in a cluster."""
+    """A change in a cluster's leader or in the state of one node, with a message for the user."""
 
     kind: str
-    """``leader_elected``, ``leader_lost``, ``node_lost``, ``node_back``, ``node_paused`` or
-    ``node_silent``, ``node_added``, ``node_removed``."""
+    """The type of the event: ``leader_elected``, ``leader_lost``, ``node_lost``, ``node_back``,
+    ``node_paused`` or ``node_silent``, ``node_added``, ``node_removed``."""
     node: str
     text: str
 
 
 def changed_nodes(before: Sequence[NodeReport], after: Sequence[NodeReport]) -> list[Event]:
-    """Events for nodes added to or removed from the cluster's description."""
+    """Return an event for each node that was added or removed between two rounds of reports."""
     was, now = {report.node for report in before}, {report.node for report in after}
     added = [Event("node_added", node, f"{node} was added") for node in sorted(now - was)]
     gone = [Event("node_removed", node, f"{node} was removed") for node in sorted(was - now)]
@@ -404,7 +414,8 @@ def changed_nodes(before: Sequence[NodeReport], after: Sequence[NodeReport]) -> 
 
 
 def same_nodes(before: Sequence[NodeReport], after: Sequence[NodeReport]) -> list[NodeReport]:
-    """The reports ``before`` for the nodes in ``after``; for new nodes those in ``after``."""
+    """Return the earlier report of each node in ``after``, so that both rounds can be compared. A
+    new node gets its report from ``after``."""
     known = {report.node: report for report in before}
     return [known.get(report.node, report) for report in after]
 

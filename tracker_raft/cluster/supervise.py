@@ -17,7 +17,7 @@ PAUSE_MAX_S = 30.0
 STEADY_S = 60.0
 """After this time a node counts as running normally, and its attempts are reset."""
 ATTEMPTS_MAX = 8
-"""Restarts in a row, which take about two minutes."""
+"""The most restarts in a row before a node is left down. They take about two minutes."""
 
 
 @dataclass(slots=True)
@@ -32,7 +32,7 @@ class Supervisor:
     """Supervises all nodes of one cluster. Times are monotonic, in seconds."""
 
     def __init__(self, nodes: Sequence[str], now_s: float) -> None:
-        """``nodes``: the nodes of the cluster, all running."""
+        """Start to supervise ``nodes``, which must all be running."""
         self._nodes = {node: _Watched(now_s) for node in nodes}
 
     def watch(self, nodes: Sequence[str], now_s: float) -> None:
@@ -40,7 +40,8 @@ class Supervisor:
         self._nodes = {node: self._nodes.get(node, _Watched(now_s)) for node in nodes}
 
     def look(self, alive: Collection[str], now_s: float) -> tuple[list[str], list[str]]:
-        """Returns (nodes to restart now, nodes given up now). ``alive``: the running nodes.
+        """Return the nodes to restart now, and the nodes that are given up now. ``alive`` has the
+        running nodes.
 
         A node in the first list counts as started. If the start fails, it is missing in ``alive``
         at the next call.
@@ -63,7 +64,7 @@ class Supervisor:
         return start, given_up
 
     def _runs(self, one: _Watched, now_s: float) -> None:
-        """The node runs. If it had been given up, it is supervised again."""
+        """Record that a node is running. If it had been given up, it is supervised again."""
         if one.up_since_s is None:
             one.up_since_s = now_s
         one.given_up = False
@@ -75,5 +76,5 @@ class Supervisor:
         one.due_s = now_s + backoff_s(one.attempts, PAUSE_MIN_S, PAUSE_MAX_S)
 
     def attempts(self, node: str) -> int:
-        """Number of restarts in a row."""
+        """Return how many times in a row ``node`` was restarted."""
         return self._nodes[node].attempts

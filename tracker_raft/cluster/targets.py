@@ -25,7 +25,8 @@ def follower_of(leader: str, reports: Sequence[NodeReport]) -> str:
 
 
 def to_resume(role: str, reports: Sequence[NodeReport]) -> str:
-    """The paused tracker, which has no role any more; ``role`` itself if none is paused.
+    """Return the tracker that ``resume`` means by ``role``: the paused one, which has no role any
+    more. If none is paused, return ``role`` itself.
 
     Raises :class:`BadRequest` if several are paused.
     """
@@ -38,7 +39,8 @@ def to_resume(role: str, reports: Sequence[NodeReport]) -> str:
 
 
 def to_restart(role: str, reports: Sequence[NodeReport]) -> str:
-    """For ``follower``, a tracker that is down, because killing another one could cost the
-    majority. Otherwise ``role`` itself."""
+    """Return the target that ``restart`` means by ``role``. For ``follower``, prefer a tracker that
+    is down, because killing another one could cost the majority. Otherwise return ``role``
+    itself."""
     down = [report.node for report in reports if not report.alive]
     return down[0] if down and role == "follower" else role

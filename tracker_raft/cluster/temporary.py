@@ -10,7 +10,8 @@ from pathlib import Path
 
 
 class TemporaryDirectory:
-    """Removed by :meth:`cleanup`, or at the end of the process unless :meth:`forget` was called."""
+    """A temporary directory. It is removed by :meth:`cleanup`, or at the end of the process unless
+    :meth:`forget` was called."""
 
     def __init__(self) -> None:
         self.path = Path(tempfile.mkdtemp(prefix="p2p-cluster-"))

@@ -33,20 +33,21 @@ from tracker_raft.support.structs import dataclass
 
 AUTHORITY_DAYS = 3650
 LINK_DAYS = 90
-"""Longer than somebody who knows only the earlier authority can have a valid certificate."""
+"""The lifetime of the certificate with which an authority vouches for its successor. It outlasts
+the certificate of anybody who knows only the earlier authority."""
 BACKDATED = datetime.timedelta(minutes=5)
 _SERVER = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, SERVER_NAME)])
 _KEY_END = b"-----END PRIVATE KEY-----\n"
 
 
 def new_key() -> bytes:
-    """A new private key as PEM."""
+    """Generate a private key, and return it as PEM."""
     return _pem(Ed25519PrivateKey.generate())
 
 
 def request_for(key: bytes) -> bytes:
-    """A certificate request (PKCS #10, PEM) for the private ``key``: proves who owns it. The
-    authority decides on everything else."""
+    """Return a certificate request (PKCS #10, PEM), which proves possession of the private ``key``.
+    The authority decides on everything else."""
     private = private_key(key)
     name = x509.Name([])
     return (
@@ -64,24 +65,26 @@ def key_id(request: bytes) -> str:
 
 
 def certified_key(certificate: bytes) -> str:
-    """The id of the key in a certificate (DER), computed from the key. The id that the certificate
-    states is what its authority wrote there."""
+    """Compute the id of the key in a certificate (DER) from the key itself. The id that the
+    certificate states is only what its authority wrote there."""
     return _id_of(_public_of(x509.load_der_x509_certificate(certificate)))
 
 
 @dataclass(frozen=True, slots=True)
 class Authority:
-    """One of the two authorities."""
+    """A certificate authority with its private key. A cluster has one for trackers and one for
+    clients."""
 
     certificate: bytes
     key: bytes = field(repr=False)
     links: bytes = b""
-    """Certificates of its own key by earlier authorities. All three are PEM."""
+    """The certificates with which earlier authorities vouch for this one. They are PEM, like the
+    other two fields."""
 
     @classmethod
     def load(cls, certificates: bytes, key_file: bytes) -> Self:
-        """The authority of a :attr:`key_file`. Its certificate is one of ``certificates``, which
-        may have those of other authorities too. Raises :class:`Damaged`."""
+        """Load an authority from the bytes of its :attr:`key_file`. Its certificate is one of
+        ``certificates``, which may have those of other authorities too. Raises :class:`Damaged`."""
         key, end, links = key_file.partition(_KEY_END)
         public = private_key(key + end).public_key()
         try:
@@ -95,19 +98,22 @@ class Authority:
 
     @property
     def key_file(self) -> bytes:
-        """The private key, with the links behind it."""
+        """The bytes of the authority's key file: its private key, followed by the certificates in
+        :attr:`links`."""
         return self.key + self.links
 
     @classmethod
     def create(cls, name: str, now: datetime.datetime) -> Self:
-        """A new authority; ``name`` is for people who look at certificates."""
+        """Create an authority with a new key. ``name`` is only for people who look at
+        certificates."""
         subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
         private = Ed25519PrivateKey.generate()
         made = _sign_authority(subject, private.public_key(), private, now, AUTHORITY_DAYS)
         return cls(made, _pem(private))
 
     def successor(self, now: datetime.datetime) -> Self:
-        """A new authority to replace this one, with a link."""
+        """Create an authority to replace this one. This one cross-signs it, so that existing
+        clients accept its certificates."""
         # The same name: otherwise the link would be one authority too many in the chain.
         subject = x509.load_pem_x509_certificate(self.certificate).subject
         private = Ed25519PrivateKey.generate()
@@ -131,8 +137,8 @@ class Authority:
         return x509.load_pem_x509_certificate(self.certificate).not_valid_after_utc
 
     def issue(self, request: bytes, role: AccessRole, name: str, now: datetime.datetime) -> bytes:
-        """A certificate for the key in ``request``, as PEM behind two lines of text: the principal
-        and when the certificate ends (:class:`~tracker_raft.identity.credentials.Credentials`).
+        """Issue a certificate for the key in ``request``. Return it as PEM, after two lines of text
+        with the principal and the expiry (:class:`~tracker_raft.identity.credentials.Credentials`).
 
         Raises :class:`BadRequest`.
         """
@@ -164,7 +170,7 @@ class Authority:
         used: Iterable[x509.ObjectIdentifier],
         names: Iterable[x509.GeneralName],
     ) -> x509.Certificate:
-        """Complete a certificate that is no authority."""
+        """Add the extensions of a leaf certificate to ``begun``, and sign it."""
         issuer = x509.load_pem_x509_certificate(self.certificate)
         authority_key = x509.AuthorityKeyIdentifier.from_issuer_public_key(_public_of(issuer))
         return (
@@ -178,8 +184,9 @@ class Authority:
 
 
 def self_signed(hosts: Iterable[str], now: datetime.datetime) -> bytes:
-    """As :meth:`Authority.issue_for_hosts`, with ECDSA and without an authority. Chromium does not
-    let its user accept a certificate with an Ed25519 key or signature."""
+    """Return a new ECDSA key and a self-signed certificate (PEM) for an HTTPS server with these
+    ``hosts``. Chromium does not let its user accept the Ed25519 key or signature of
+    :meth:`Authority.issue_for_hosts`."""
     private = ec.generate_private_key(ec.SECP256R1())
     made = (
         _builder(_SERVER, _SERVER, private.public_key(), now, AccessRole.TRACKER.days)
@@ -195,7 +202,8 @@ def _host_names(hosts: Iterable[str]) -> list[x509.GeneralName]:
 
 
 def _host_name(host: str) -> x509.GeneralName | None:
-    """None: no client connects to ``host``."""
+    """Return ``host`` as a DNS name or IP address for a certificate, or None if no client can
+    connect to it."""
     try:
         address = ipaddress.ip_address(host.partition("%")[0])
     except ValueError:
@@ -211,8 +219,8 @@ def _sign_authority(
     now: datetime.datetime,
     days: int,
 ) -> bytes:
-    """The certificate (PEM) of an authority with the key ``public``. ``signer`` is the private key
-    of that authority, or of the one with the same name before."""
+    """Return the certificate (PEM) of an authority with the key ``public``. ``signer`` is the
+    private key of that authority, or of its predecessor, which has the same name."""
     signed_by = x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key())
     return (
         _builder(name, name, public, now, days)

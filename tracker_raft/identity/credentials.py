@@ -55,11 +55,12 @@ from tracker_raft.support.system.durable import sync_directory
 from tracker_raft.support.system.own_files import make_directories, write_whole
 
 DIRECTORY = "identity"
-"""Name of the directory: in the data directory of a tracker, or beside a user's settings file."""
+"""The name of the directory of credentials. It is in the data directory of a tracker, or beside a
+user's settings file."""
 KEY, CERTIFICATE, ADDRESSES = "key.pem", "certificate.pem", "trackers.txt"
 FORMER = "former.txt"
 FORMER_MAX = 32
-"""Earlier authorities that are remembered."""
+"""The most replaced certificate authorities whose hashes are remembered."""
 
 
 class Trust(StrEnum):
@@ -75,7 +76,7 @@ class Trust(StrEnum):
 
 
 class _Use(NamedTuple):
-    """What a TLS context is for."""
+    """The settings of a TLS context, which serve as its key in the cache."""
 
     server: bool
     trusts: tuple[Trust, ...]
@@ -93,7 +94,8 @@ class _Certificate(NamedTuple):
 
 
 def _certificate_in(place: Path) -> _Certificate:
-    """The text before a certificate has its owner and its end."""
+    """Read the certificate in the directory ``place``. Its owner and expiry come from the two lines
+    of text before the PEM block."""
     path = place / CERTIFICATE
     try:
         pem = read(path)
@@ -109,7 +111,8 @@ def _certificate_in(place: Path) -> _Certificate:
 
 
 class Credentials:
-    """What a process proves who it is with. Thread-safe."""
+    """The private key and the certificates with which a process proves its identity. Any thread may
+    use them."""
 
     def __init__(self, directory: Path) -> None:
         """Load the directory. Raises :class:`NotFound` if it has no certificate,
@@ -120,21 +123,22 @@ class Credentials:
         self._contexts: dict[_Use, ssl.SSLContext] = {}
         self._current: set[ssl.SSLContext] = set()
         self._authorities: dict[Trust, tuple[bytes, ...]] = {}
-        """The certificates (DER) that the contexts accept."""
+        """The certificates (DER) of the authorities that the TLS contexts accept."""
         self._trusted = b""
         self._clusters: tuple[bytes, ...] = ()
         self._describe()
 
     @classmethod
     def found(cls, directory: Path) -> Self | None:
-        """The credentials in ``directory``; None if it has none. Raises as :func:`are_in`."""
+        """Load the credentials in ``directory``, or return None if it has none. Raises as
+        :func:`are_in`."""
         return cls(directory) if are_in(directory) else None
 
     def _describe(self) -> None:
         """Read the newest certificate."""
         newest = _certificate_in(self.directory)
         self.is_mounted = mounted.is_mounted(self.directory / CERTIFICATE)
-        """The directory cannot be changed, so renewed certificates are stored elsewhere."""
+        """Whether the directory is read-only, so that renewed certificates are stored elsewhere."""
         for place in mounted.renewals_of(newest.principal.key) if self.is_mounted else ():
             with suppress(P2PError, OSError):
                 newest = max(newest, _certificate_in(place), key=lambda one: one.expires)
@@ -151,7 +155,8 @@ class Credentials:
         return place
 
     def left_s(self) -> float:
-        """Time until the certificate ends by this machine's clock; below 0: it has ended."""
+        """Return the seconds until the certificate expires by this machine's clock. They are
+        negative once it has expired."""
         return (
             self.expires - datetime.datetime.fromtimestamp(real_time.time(), datetime.UTC)
         ).total_seconds()
@@ -160,7 +165,7 @@ class Credentials:
         return self.left_s() <= 0
 
     def trackers(self) -> tuple[Address, ...]:
-        """The addresses that came with the certificate; empty if none did."""
+        """Return the trackers' addresses that are stored with the certificate, if any."""
         try:
             lines = read(self._public / ADDRESSES).decode("ascii").split()
             return tuple(map(Address.parse, lines))
@@ -170,14 +175,16 @@ class Credentials:
             raise Damaged(f"{self._public / ADDRESSES}: {error}; nothing was done") from None
 
     def keep_trackers(self, addresses: Iterable[str]) -> None:
-        """Store where the trackers are now, for the commands that start later. No addresses: keep
-        the old ones. Raises :class:`BadRequest` for a malformed one, and :class:`LocalError`."""
+        """Store the trackers' current addresses, for commands that start later. An empty list keeps
+        the old ones. Raises :class:`BadRequest` for a malformed address, and
+        :class:`LocalError`."""
         if found := dict.fromkeys(map(Address.parse, addresses)):
             write(self._writable() / ADDRESSES, "".join(f"{one}\n" for one in found).encode())
 
     @property
     def signer_trust(self) -> SignerTrust:
-        """Read each time, so that running programs follow a change. Raises :class:`Damaged`."""
+        """The rule for whose signatures this identity accepts. It is read from disk each time, so
+        that running programs follow a change. Raises :class:`Damaged`."""
         path = self.directory / signer_trust.FILE_NAME
         try:
             return SignerTrust.parse(read(path).decode("ascii", "replace").strip())
@@ -187,7 +194,8 @@ class Credentials:
             raise Damaged(f"{path}: {error}; 'p2p-cluster trust pinned' repairs it") from None
 
     def keep_signer_trust(self, choice: SignerTrust) -> None:
-        """Raises :class:`LocalError`."""
+        """Store the rule for whose signatures this identity accepts. Raises :class:`LocalError` if
+        it cannot be written."""
         if self.is_mounted:
             raise LocalError(
                 f"{self.directory} is read-only; nothing was changed. Put a file "
@@ -217,8 +225,8 @@ class Credentials:
 
     @property
     def clusters(self) -> tuple[bytes, ...]:
-        """Each :attr:`authority` that the cluster has or had, the present one first. Raises
-        :class:`Damaged`."""
+        """The hashes of all present and former authorities of the cluster's trackers, the present
+        :attr:`authority` first. Raises :class:`Damaged`."""
         if not self._clusters:
             accepted = self.authorities(Trust.TRACKERS)
             hashes = [hashlib.sha256(certificate).digest() for certificate in accepted]
@@ -227,11 +235,13 @@ class Credentials:
         return self._clusters
 
     def is_of(self, authority: bytes) -> bool:
-        """Whether ``authority`` is or was that of this cluster. Raises :class:`Damaged`."""
+        """Return whether the hash ``authority`` names a present or former certificate authority of
+        this cluster. Raises :class:`Damaged`."""
         return authority in self.clusters
 
     def authorities(self, trust: Trust) -> tuple[bytes, ...]:
-        """The certificates (DER) of the authorities that count. Raises :class:`Damaged`."""
+        """Return the certificates (DER) of the accepted authorities for trackers or for clients, as
+        ``trust`` says. Raises :class:`Damaged`."""
         path = self._public / trust
         try:
             return certificates_in(read(path))
@@ -241,18 +251,19 @@ class Credentials:
     def server(
         self, *trusts: Trust, anonymous: bool = False, offers: tuple[str, ...] = ()
     ) -> ssl.SSLContext:
-        """The context to accept a connection now. ``anonymous``: also without a certificate.
-        ``offers``: protocols to choose from (ALPN), the preferred one first."""
+        """Return the current TLS context for accepting a connection. ``anonymous`` also admits
+        clients without a certificate. ``offers`` lists the ALPN protocols, the preferred one
+        first."""
         return self._context(_Use(True, trusts, offers, anonymous))
 
     def client(self, *trusts: Trust, offers: tuple[str, ...] = ()) -> ssl.SSLContext:
-        """The context to connect to a tracker, or to a peer, now. ``offers``: as for
-        :meth:`server`."""
+        """Return the current TLS context for connecting to a tracker or a peer. ``offers`` lists
+        the ALPN protocols, the preferred one first."""
         return self._context(_Use(False, trusts, offers))
 
     def is_current(self, context: ssl.SSLContext) -> bool:
-        """Whether connections with this context may stay open: no authority that it accepts was
-        dropped for a reason."""
+        """Return whether connections with this TLS context may stay open. They may not once
+        :meth:`reload` has dropped an authority with ``close`` set."""
         return context in self._current
 
     def _context(self, use: _Use) -> ssl.SSLContext:
@@ -296,8 +307,8 @@ class Credentials:
         self.reload()
 
     def reload(self, *, close: bool = True) -> None:
-        """Use the certificates that are in the directory now. ``close``: if an authority was
-        dropped, present connections are to be closed (:meth:`is_current`)."""
+        """Reload the certificates from the directory. If an authority was dropped, ``close`` marks
+        the existing connections for closing (:meth:`is_current`)."""
         self._describe()
         self._trusted, self._clusters = b"", ()
         with self._lock:
@@ -315,7 +326,7 @@ class Credentials:
 
 
 def trust_in(context: ssl.SSLContext, authorities: Iterable[bytes]) -> None:
-    """Let ``context`` accept certificates by these (DER)."""
+    """Make ``context`` accept the certificates that ``authorities`` (DER) have issued."""
     # As PEM: from DER, Python reports errors of earlier connections of the same thread.
     context.load_verify_locations(cadata="".join(map(ssl.DER_cert_to_PEM_cert, authorities)))
 
@@ -328,7 +339,8 @@ def for_server(context: ssl.SSLContext, verify: ssl.VerifyMode) -> None:
 
 
 def client_context() -> ssl.SSLContext:
-    """To connect without a certificate. It accepts nobody until an authority is added."""
+    """Return a TLS client context without a certificate. It accepts no server until an authority is
+    added."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False  # the principal says who answers
     return _restrict(context)
@@ -388,8 +400,8 @@ def _former(directory: Path) -> list[str]:
 
 
 def read(path: Path) -> bytes:
-    """A file of this user or of root, and a private key that not everybody may read. Raises
-    ``OSError`` and :class:`LocalError`."""
+    """Read a file of credentials, which must belong to this user or to root. Refuse a private key
+    that all users can access. Raises ``OSError`` and :class:`LocalError`."""
     with os.fdopen(mounted.open_trusted(path), "rb") as file:
         mode = stat.S_IMODE(os.fstat(file.fileno()).st_mode)
         if path.name.endswith(KEY) and mode & 0o007:

@@ -26,17 +26,17 @@ class Issuer:
     trackers: Authority
     clients: Authority
     accepted: Mapping[Trust, bytes]
-    """Certificates (PEM) of these authorities, and of earlier ones that still count."""
+    """The certificates (PEM) of both authorities, and of earlier ones that are still accepted."""
 
     @classmethod
     def of(cls, trackers: Authority, clients: Authority) -> Self:
-        """Only these count."""
+        """Return an issuer that has these two authorities, and accepts no earlier ones."""
         accepted = {Trust.TRACKERS: trackers.certificate, Trust.CLIENTS: clients.certificate}
         return cls(trackers, clients, accepted)
 
     @classmethod
     def create(cls) -> Self:
-        """The authorities of a new cluster."""
+        """Create the two certificate authorities of a new cluster."""
         now = datetime.datetime.fromtimestamp(real_time.time(), datetime.UTC)
         return cls.of(
             Authority.create("trackers of a p2p-cluster", now),
@@ -44,13 +44,14 @@ class Issuer:
         )
 
     def successor(self) -> Self:
-        """New authorities to replace these."""
+        """Create two new certificate authorities to replace the current ones."""
         now = datetime.datetime.fromtimestamp(real_time.time(), datetime.UTC)
         return self.of(self.trackers.successor(now), self.clients.successor(now))
 
     @classmethod
     def load(cls, directory: Path) -> Self:
-        """Those in the credentials of a tracker. Raises :class:`Damaged` if a file is missing."""
+        """Load both authorities from a tracker's directory of credentials. Raises :class:`Damaged`
+        if a file is missing."""
         names = [*Trust, *(trust.key_name for trust in Trust)]
         try:
             return cls.parse({name: credentials.read(directory / name) for name in names})
@@ -61,7 +62,8 @@ class Issuer:
 
     @classmethod
     def parse(cls, files: Mapping[str, bytes]) -> Self:
-        """The reverse of :meth:`files`. Raises :class:`Damaged`."""
+        """Build the issuer from its certificate and key files, as :meth:`files` returns them.
+        Raises :class:`Damaged`."""
         accepted = {trust: files[trust] for trust in Trust}
         trackers, clients = (
             Authority.load(accepted[trust], files[trust.key_name]) for trust in Trust
@@ -69,7 +71,8 @@ class Issuer:
         return cls(trackers, clients, accepted)
 
     def files(self) -> dict[str, bytes]:
-        """By name, what :meth:`load` reads."""
+        """Return the certificate and key files of both authorities by file name, as :meth:`load`
+        reads them."""
         both = ((Trust.TRACKERS, self.trackers), (Trust.CLIENTS, self.clients))
         certificates = {trust.value: self.accepted[trust] for trust, _ in both}
         return {**certificates, **{trust.key_name: one.key_file for trust, one in both}}
@@ -80,14 +83,16 @@ class Issuer:
         return self.trackers.id, self.clients.id
 
     def issue(self, request: bytes, role: AccessRole, name: str) -> bytes:
-        """A certificate by the authority for ``role``, from now on: :meth:`Authority.issue`."""
+        """Issue a certificate that is valid from now, using the authority that is responsible for
+        ``role`` (:meth:`Authority.issue`)."""
         now = datetime.datetime.fromtimestamp(real_time.time(), datetime.UTC)
         issuing = self.trackers if role is AccessRole.TRACKER else self.clients
         return issuing.issue(request, role, name, now)
 
     def for_https(self, hosts: Collection[str]) -> tuple[bytes, bytes]:
-        """New keys with certificates for an HTTPS server: :meth:`Authority.issue_for_hosts` of the
-        trackers' authority, and :func:`authority.self_signed`."""
+        """Return two new keys with certificates for an HTTPS server. The trackers' authority issues
+        the first (:meth:`Authority.issue_for_hosts`), and the second is self-signed
+        (:func:`authority.self_signed`)."""
         now = datetime.datetime.fromtimestamp(real_time.time(), datetime.UTC)
         return self.trackers.issue_for_hosts(hosts, now), authority.self_signed(hosts, now)
 
@@ -100,9 +105,9 @@ class Issuer:
         key: bytes | None = None,
         more: Mapping[str, bytes] | None = None,
     ) -> None:
-        """Make the credentials of ``name`` in ``directory``, for a tracker with the keys of the
-        authorities. ``key``: its private key; None: a new one. ``more``: further files. Raises
-        :class:`LocalError`."""
+        """Create the credentials of ``name`` in ``directory``. A tracker also gets the authorities'
+        keys. ``key`` is the private key to certify, and defaults to a new one. ``more`` has further
+        files to write. Raises :class:`LocalError`."""
         key = key or authority.new_key()
         own = {
             credentials.KEY: key,

@@ -27,9 +27,10 @@ SCHEME = "p2p+join://"
 SECRET_BYTES = 20
 ADDRESSES_MAX = 16
 TEXT_CHARS_MAX = 4 * LINE_CHARS_MAX
-"""A line with what was pasted around it."""
+"""The longest text in which a join line is looked for, including what was pasted around it."""
 _BREAKS = re.compile(r"\\\r?\n|[\s\ufeff\u200b\u00ad]")
-"""What shells, editors and mail programs put into a long line."""
+"""The pattern of the breaks and invisible characters that shells, editors and mail programs put
+into a long line."""
 _QUOTES = "\"'`<>\u2018\u2019\u201c\u201d"
 _SECRET_CHARS = 27
 _TRUST = "trust="
@@ -37,7 +38,8 @@ _TRUST = "trust="
 
 @dataclass(frozen=True, slots=True)
 class JoinLine:
-    """``str()`` gives the line. ``repr()`` does not show the secret."""
+    """An invitation to join a cluster: its trackers, the hash of its authority, and a secret.
+    ``str()`` gives the line. ``repr()`` does not show the secret."""
 
     trackers: tuple[Address, ...]
     authority: bytes
@@ -52,7 +54,7 @@ class JoinLine:
 
     @property
     def token(self) -> bytes:
-        """What the cluster stores instead of the secret."""
+        """The hash of the secret, which the cluster stores in its place."""
         return token_of(self.secret)
 
     @classmethod
@@ -88,8 +90,8 @@ class JoinLine:
 
 
 def _unwrapped(text: str) -> str:
-    """The join line in ``text``, without breaks and quotes. It ends with the row that completes its
-    secret."""
+    """Extract the join line from pasted ``text``, without breaks and quotes. It ends with the row
+    that completes its secret."""
     rows = text.splitlines(keepends=True)
     first = next((at for at, row in enumerate(rows) if SCHEME in row), 0)
     line = ""
@@ -101,13 +103,14 @@ def _unwrapped(text: str) -> str:
 
 
 def secret_in(text: str) -> str:
-    """The secret in a text that may be a join line, even an invalid one, as it is written there;
-    empty if it is none."""
+    """Return the secret of a join line as it is written in ``text``, even if the line is invalid.
+    Return the empty string if ``text`` is no join line."""
     return text.strip().rstrip("/").rpartition("/")[2] if SCHEME in text else ""
 
 
 def token_of(secret: bytes) -> bytes:
-    """What the cluster stores instead of ``secret``, which is random and needs no slow hash."""
+    """Return the hash that the cluster stores instead of ``secret``. The secret is random, so it
+    needs no slow hash."""
     return hashlib.sha256(b"p2p join token\0" + secret).digest()
 
 

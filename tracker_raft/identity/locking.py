@@ -20,9 +20,11 @@ from tracker_raft.support.system.own_files import make_directories, open_own
 log = logging.getLogger(__name__)
 
 WAIT_S = 60.0
-"""Longer than a join, which holds the lock while it waits for trackers."""
+"""How long to wait for the lock on the credentials. It exceeds the time of a join, which holds the
+lock while it waits for trackers."""
 _held: set[tuple[int, Path]] = set()
-"""Threads, and the locks that they hold."""
+"""The thread id and the lock file of each lock that this process holds. They make the lock
+reentrant."""
 
 
 @contextmanager

@@ -23,11 +23,13 @@ from tracker_raft.support.system.user_dirs import APP, user_state
 
 RENEWED = "renewed"
 TEMPORARY = Path("/tmp")
-"""For containers whose home directory is read-only."""
+"""The fallback location of renewed certificates, for containers whose home directory is
+read-only."""
 
 
 def require_trusted(directory: Path) -> None:
-    """As :func:`require_own_directory`, but also accepts a readable directory of root."""
+    """Check that ``directory`` is safe for credentials. It must pass :func:`require_own_directory`,
+    or be a readable directory of root whose files others cannot replace."""
     with suppress(OSError):
         found = directory.stat()
         is_shut = not found.st_mode & 0o022 or found.st_mode & stat.S_ISVTX
@@ -50,7 +52,8 @@ def open_trusted(path: Path) -> int:
 
 
 def is_mounted(file: Path) -> bool:
-    """Whether ``file`` of some credentials must not or cannot be replaced."""
+    """Return whether a file of credentials counts as read-only: it is a link, another user owns it,
+    or its directory is not writable."""
     is_foreign = file.lstat().st_uid != os.geteuid()
     return is_foreign or file.is_symlink() or not os.access(file.parent, os.W_OK)
 
@@ -67,7 +70,8 @@ def renewals_of(key: str) -> list[Path]:
 
 
 def writable_renewals(key: str) -> Path:
-    """The first of :func:`renewals_of` that can be written. Raises :class:`LocalError`."""
+    """Return the first writable directory for renewed certificates of ``key``
+    (:func:`renewals_of`), or raise :class:`LocalError`."""
     for place in renewals_of(key):
         with suppress(OSError, LocalError):
             make_directories(place)

@@ -1,4 +1,4 @@
-"""The clusters that this user has started on this machine: their operator, and how clients find it.
+"""Finds the operator's credentials for the clusters that this user has started on this machine.
 
 ::
 
@@ -39,13 +39,14 @@ LEFT_SHARE = 1 / 2
 """The operator's certificate is renewed here when this share of its lifetime is left: before a
 client would ask the trackers, which may not run."""
 TEMPORARY = Path("/tmp")
-"""The links are here as well. Not every user has a home that is writable and stays the same: tests
-like to change it. A directory that another user made is not used."""
+"""The second location of the links from tracker addresses to data directories. Not every user has a
+writable home, and tests often change it. A directory that another user made is not used."""
 
 
 def tracker_of(data_dir: Path) -> Path | None:
-    """The credentials of a tracker of the cluster in ``data_dir``, with the authorities' keys.
-    None: the cluster has no identity. Raises :class:`LocalError` or :class:`Damaged`."""
+    """Return the directory of credentials of one tracker in ``data_dir``, which has the
+    authorities' keys. Return None if the cluster has no identity. Raises :class:`LocalError` or
+    :class:`Damaged`."""
     places = data_dir.glob(f"*/{credentials.DIRECTORY}")
     trackers = [found for place in places if (found := Credentials.found(place)) is not None]
     # A node that was removed may know only authorities that were replaced since.
@@ -54,8 +55,9 @@ def tracker_of(data_dir: Path) -> Path | None:
 
 
 def operator_of(data_dir: Path) -> Credentials | None:
-    """The operator's credentials for the cluster in ``data_dir``, made or renewed if that is due.
-    None: the cluster has no identity. Raises :class:`LocalError` or :class:`Damaged`."""
+    """Return the operator's credentials for the cluster in ``data_dir``, creating or renewing them
+    if needed. Return None if the cluster has no identity. Raises :class:`LocalError` or
+    :class:`Damaged`."""
     tracker = tracker_of(data_dir)
     if tracker is None:
         return None
@@ -66,8 +68,8 @@ def operator_of(data_dir: Path) -> Credentials | None:
 
 
 def renew_here(own: Credentials) -> bool:
-    """Give the operator of a cluster on this machine a new certificate, without its trackers.
-    False: ``own`` belongs to somebody else. Raises as :func:`operator_of`."""
+    """Give the operator of a cluster on this machine a new certificate, without asking its
+    trackers. Return False if ``own`` is not such an operator. Raises as :func:`operator_of`."""
     if own.principal.role is not AccessRole.OPERATOR or own.is_mounted:
         return False
     tracker = tracker_of(own.directory.parent)
@@ -78,7 +80,8 @@ def renew_here(own: Credentials) -> bool:
 
 
 def is_fresh(own: Credentials) -> bool:
-    """Whether :func:`operator_of` need not renew the certificate yet."""
+    """Return whether the operator's certificate has enough lifetime left that :func:`operator_of`
+    need not renew it."""
     return own.left_s() > LEFT_SHARE * own.principal.role.days * 86_400
 
 
@@ -114,14 +117,15 @@ def own_name() -> str:
 
 
 def operator_for(trackers: Sequence[Address]) -> Credentials | None:
-    """The operator's credentials for the cluster of this user that has one of these addresses;
-    None: there is none, or it has no identity. Raises as :func:`operator_of`."""
+    """Return the operator's credentials for this user's cluster at one of these addresses. Return
+    None if there is no such cluster, or it has no identity. Raises as :func:`operator_of`."""
     data_dir = next(_data_dirs([_name(tracker) for tracker in trackers]), None)
     return None if data_dir is None else operator_of(data_dir)
 
 
 def _data_dirs(names: Sequence[str]) -> Iterator[Path]:
-    """Those that exist."""
+    """Yield the existing data directories that are recorded for the tracker addresses in
+    ``names``."""
     for place in _places():
         for name in names:
             with suppress(OSError, LocalError):  # another user may have made the one in /tmp
@@ -130,8 +134,8 @@ def _data_dirs(names: Sequence[str]) -> Iterator[Path]:
 
 
 def remember(tracker: Address, data_dir: Path) -> None:
-    """From now on, the cluster in ``data_dir`` has this address. Logs a warning if other commands
-    cannot know it."""
+    """Record that the address ``tracker`` belongs to the cluster in ``data_dir``, so that other
+    commands find its identity. Log a warning if that fails."""
     places = _places()
     problems = [why for place in places if (why := _link(place, _name(tracker), data_dir))]
     if len(problems) == len(places):
@@ -147,7 +151,7 @@ def is_remembered(tracker: Address) -> bool:
 
 
 def forget(address: Address) -> None:
-    """No cluster serves clients at this address any more."""
+    """Delete the record that links ``address`` to one of this user's clusters."""
     for place in _places():
         with suppress(OSError, LocalError):
             require_own_directory(place)
@@ -155,7 +159,8 @@ def forget(address: Address) -> None:
 
 
 def _link(place: Path, name: str, data_dir: Path) -> str:
-    """Put the link into ``place``; returns the reason if that is impossible."""
+    """Create the symbolic link ``name`` to ``data_dir`` in ``place``. Return the reason if that
+    fails, else the empty string."""
     beside = place / f".{secrets.token_hex(4)}.new"
     try:
         make_directories(place)
@@ -171,7 +176,8 @@ def _link(place: Path, name: str, data_dir: Path) -> str:
 
 
 def _places() -> list[Path]:
-    """The directories with the links. The first one is the same in every environment."""
+    """Return the directories that hold the links from tracker addresses to clusters. The first one
+    is the same in every environment."""
     state = user_state()
     return [TEMPORARY / f"{APP}-{os.geteuid()}", *([] if state is None else [state / LINKS])]
 

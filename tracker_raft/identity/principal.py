@@ -18,9 +18,9 @@ from tracker_raft.support.structs import dataclass
 
 SCHEME = "p2p://"
 SERVER_NAME = "tracker.p2p-cluster"
-"""In the certificate of every tracker: for programs that insist on the name of a server."""
+"""The DNS name in the certificate of every tracker, for programs that insist on a server name."""
 PEER_NAME = "peer.p2p-cluster"
-"""The same in the certificates of all others."""
+"""The DNS name in the certificate of every principal that is not a tracker."""
 PEER_KEY_CHARS = 16
 KEY = re.compile(r"[0-9a-f]{64}")
 
@@ -31,9 +31,10 @@ class Principal:
 
     role: AccessRole
     name: str
-    """The id of a tracker, or the name that a client joined with. For people: not unique."""
+    """The id of a tracker, or the name that a client joined with. It is for display, and is not
+    unique."""
     key: str
-    """SHA-256 of its public key in hexadecimal digits. This identifies it."""
+    """The SHA-256 of the principal's public key in hex, which identifies the principal."""
 
     def __post_init__(self) -> None:
         if not NODE_ID.fullmatch(self.name):
@@ -43,7 +44,8 @@ class Principal:
 
     @property
     def peer_suffix(self) -> str:
-        """The end of the ids of all its peers. Others cannot use them."""
+        """The suffix of the id of each peer that this principal runs. Other principals cannot use
+        such ids."""
         return f".{self.key[:PEER_KEY_CHARS]}"
 
     @property

@@ -1,4 +1,4 @@
-"""What a tracker demands of those who connect. That may change while it runs.
+"""Keeps track of whether a tracker requires TLS. That may change while it runs.
 
 A cluster that was started without identity gets one in three states:
 
@@ -22,18 +22,19 @@ from tracker_raft.identity.credentials import Credentials, Trust
 
 
 class Protection:
-    """The credentials of a tracker, and whether others need some."""
+    """A tracker's credentials, and whether it requires certificates from those who connect."""
 
     def __init__(self, own: Credentials | None = None) -> None:
-        """None: the cluster has no identity. Raises as :meth:`Credentials.server`."""
+        """Start with the credentials ``own``. None means that the cluster has no identity. Raises
+        as :meth:`Credentials.server`."""
         self.credentials: Credentials | None = None
         self.offered = False
-        """Connections without TLS are accepted too."""
+        """Whether TLS is only offered, so that connections without it are accepted too."""
         if own is not None:
             self.use(own)
 
     def use(self, own: Credentials) -> None:
-        """Accept TLS from now on."""
+        """Accept TLS connections with the credentials ``own`` from now on."""
         own.server(Trust.TRACKERS)
         self.offered = marker_of(own.directory).exists()
         self.credentials = own
@@ -44,8 +45,8 @@ class Protection:
         return self.credentials is None or self.offered
 
     def accept(self, *trusts: Trust, anonymous: bool = False) -> ssl.SSLContext | None:
-        """The context to accept a connection now, as :meth:`Credentials.server` returns it; None:
-        there is no TLS."""
+        """Return the current TLS context for accepting a connection (:meth:`Credentials.server`),
+        or None if the tracker has no credentials."""
         own = self.credentials
         return None if own is None else own.server(*trusts, anonymous=anonymous)
 
@@ -57,11 +58,12 @@ class Protection:
 
 
 def marker_of(directory: Path) -> Path:
-    """The file that says *offered*, for credentials in ``directory``."""
+    """Return the path of the marker file that makes TLS optional for the credentials in
+    ``directory``."""
     return directory.with_name(f"{directory.name}-offered")
 
 
 def offer(directory: Path) -> None:
-    """Before credentials are stored in ``directory``: they are not required of others. Raises
-    :class:`LocalError`."""
+    """Write the marker that makes TLS optional for those who connect. Call this before credentials
+    are stored in ``directory``. Raises :class:`LocalError`."""
     credentials.write(marker_of(directory), b"")

@@ -12,7 +12,8 @@ from tracker_raft.identity.principal import Principal
 LEFT_SHARE = 1 / 3
 """A certificate is renewed when this share of its lifetime is left."""
 JITTER_SHARE = 1 / 12
-"""Up to this share of the lifetime earlier, so that not all are renewed at once."""
+"""A certificate is renewed earlier by up to this share of its lifetime, so that not all are renewed
+at once."""
 
 
 def renewal_due(ends: datetime.datetime, days: int, jitter: float) -> datetime.datetime:
@@ -25,10 +26,10 @@ def renew_own(
     authorities: Path, directory: Path, principal: Principal, now: datetime.datetime
 ) -> None:
     """Store a new certificate for the key of a tracker in ``directory``. ``authorities`` is the
-    directory with the key of the authority: the same, or that of new ones.
+    directory with the authority's key: ``directory`` itself, or that of the next authorities.
 
-    For a thread: it reads and writes files, and imports ``cryptography``. Raises ``OSError``,
-    :class:`Damaged` and :class:`LocalError`.
+    Call this in a thread, because it reads and writes files, and imports ``cryptography``. Raises
+    ``OSError``, :class:`Damaged` and :class:`LocalError`.
     """
     from tracker_raft.identity import authority
 

@@ -18,15 +18,16 @@ from tracker_raft.protocol.commands import BY_NAME
 LEAST_ROLE: Final = MappingProxyType({op: cls.declared.role for op, cls in BY_NAME.items()})
 """The least role that may run an operation, by its name."""
 ANONYMOUS: Final = frozenset(op for op, cls in BY_NAME.items() if cls.declared.anonymous)
-"""What a connection without a certificate may run: what it needs to get one."""
+"""The operations that a connection without a certificate may run, which are those that it needs to
+get one."""
 AS_PEER: Final = frozenset(op for op, cls in BY_NAME.items() if "peer" in cls.__dataclass_fields__)
-"""What a client runs for a peer, which must be its own."""
+"""The operations that act for a peer. The peer must belong to the client that sends them."""
 _RANK: Final = {role: rank for rank, role in enumerate(AccessRole)}
 
 
 def check(principal: Principal | None, operation: str) -> None:
-    """Raise :class:`Forbidden` unless ``principal`` may run ``operation``. An unknown operation
-    is allowed to nobody. None: a connection without a certificate."""
+    """Raise :class:`Forbidden` unless ``principal`` may run ``operation``. Nobody may run an
+    unknown operation. None stands for a connection without a certificate."""
     if principal is None:
         if operation not in ANONYMOUS:
             raise Forbidden(

@@ -1,4 +1,4 @@
-"""How one tracker replaces its authorities: what to do next, and the files.
+"""Decides and stores the steps by which one tracker replaces its certificate authorities.
 
 :mod:`tracker_raft.machine.access.rollover` has the steps that all trackers go together. The new
 authorities wait in the directory ``next`` of the credentials until they issue certificates. Each
@@ -19,18 +19,20 @@ from tracker_raft.identity.issuer import Issuer
 
 NEXT = "next"
 Ids = tuple[bytes, bytes]
-""":attr:`Issuer.ids`."""
+"""The certificate hashes of the trackers' and the clients' authority (:attr:`Issuer.ids`)."""
 
 
 class RolloverTask(Enum):
-    """What a tracker has to do."""
+    """A step that a tracker takes while the cluster replaces its certificate authorities."""
 
     HOLD = auto()
-    """Certify itself by the new authority, and tell the others that it has the keys."""
+    """The tracker gets its own certificate from the new authority, and reports that it has the new
+    keys."""
     ISSUE = auto()
-    """Issue all certificates by the new authorities (:func:`issue_by_next`)."""
+    """The tracker switches to issuing all certificates with the new authorities
+    (:func:`issue_by_next`)."""
     FORGET = auto()
-    """Accept no others (:func:`accept_own_only`)."""
+    """The tracker stops accepting the old authorities (:func:`accept_own_only`)."""
 
 
 def task_for(
@@ -42,10 +44,12 @@ def task_for(
     issued: bool,
     finished: bool,
 ) -> RolloverTask | None:
-    """What to do for the replacement that the log describes; None: nothing, or wait for the keys.
+    """Return this tracker's next step in replacing the authorities, or None if it has nothing to do
+    or must wait for the keys.
 
-    ``wanted``: the new authorities; ``following``: those that wait in ``next``. ``holds``: the log
-    says that this tracker has the keys. ``issued``, ``finished``: the steps that all have reached.
+    ``wanted`` has the ids of the new authorities, and ``following`` has those that wait in
+    ``next``. ``holds`` means that the log says that this tracker has the keys. ``issued`` and
+    ``finished`` say which steps all trackers have reached.
     """
     if own.ids == wanted:
         others = own.accepted != Issuer.of(own.trackers, own.clients).accepted
@@ -58,21 +62,23 @@ def task_for(
 
 
 def load_next(directory: Path) -> Issuer | None:
-    """The authorities that wait; None if there are none, or not all of their files."""
+    """Load the new authorities that wait in the subdirectory ``next``. Return None if their files
+    are missing or incomplete."""
     with suppress(Damaged):
         return Issuer.load(directory / NEXT)
     return None
 
 
 def store_next(directory: Path, issuer: Issuer) -> None:
-    """Raises :class:`LocalError`."""
+    """Store new authorities in the subdirectory ``next``, where they wait to take over. Raises
+    :class:`LocalError`."""
     for name, content in issuer.files().items():
         credentials.write(directory / NEXT / name, content)
 
 
 def issue_by_next(directory: Path, *, alone: bool) -> None:
-    """Let the waiting authorities issue all certificates. ``alone``: accept no others; else accept
-    the present ones as well. Raises :class:`Damaged` or :class:`LocalError`."""
+    """Let the new authorities in ``next`` issue all certificates from now on. The old ones stay
+    accepted unless ``alone`` is set. Raises :class:`Damaged` or :class:`LocalError`."""
     own, following = Issuer.load(directory), Issuer.load(directory / NEXT)
     for trust in Trust:  # first: a key is of no use without its certificate
         new, present = following.accepted[trust], own.accepted[trust]
@@ -85,7 +91,7 @@ def issue_by_next(directory: Path, *, alone: bool) -> None:
 
 
 def accept_own_only(directory: Path) -> None:
-    """Accept no authorities but those that issue certificates. Raises :class:`Damaged` or
-    :class:`LocalError`."""
+    """Stop accepting former authorities, so that only those that now issue certificates remain.
+    Raises :class:`Damaged` or :class:`LocalError`."""
     own = Issuer.load(directory)
     credentials.accept(directory, Issuer.of(own.trackers, own.clients).accepted)

@@ -17,13 +17,13 @@ FILE_NAME: Final = "trust.txt"
 
 class SignerTrust(StrEnum):
     PINNED = "pinned"
-    """The first signer of each name, and the keys that the host's user has admitted."""
+    """The host accepts the first signer of each name, and the keys that its user has admitted."""
     CLUSTER = "cluster"
-    """Also every publisher whom the cluster admits."""
+    """The host accepts every publisher whom the cluster admits, as well as the pinned signers."""
 
     @classmethod
     def parse(cls, text: object) -> SignerTrust:
-        """Raises :class:`BadRequest`."""
+        """Parse ``pinned`` or ``cluster``, and raise :class:`BadRequest` for anything else."""
         if not isinstance(text, str) or text not in set(cls):
             raise BadRequest(f"trust is {brief(text)}, expected {' or '.join(cls)}")
         return cls(text)

@@ -13,14 +13,15 @@ from tracker_raft.errors import Damaged
 from tracker_raft.identity.credentials import KEY, Credentials, read
 
 _PRIVATE_KEY: Final = bytes.fromhex("302e020100300506032b657004220420")
-"""What precedes the 32 bytes of an Ed25519 key in PKCS #8."""
+"""The fixed bytes that precede the 32 bytes of an Ed25519 key in PKCS #8."""
 
 
 class SigningKey:
     """The private key of ``credentials``. Thread-safe."""
 
     def __init__(self, credentials: Credentials) -> None:
-        """Raises :class:`Damaged` if it is no Ed25519 key, and as :func:`read`."""
+        """Load the private key. Raises :class:`Damaged` if it is not an Ed25519 key, and the errors
+        of :func:`read`."""
         from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
         path = credentials.directory / KEY
@@ -35,8 +36,8 @@ class SigningKey:
 
 
 def is_signed(key: bytes, signature: bytes, text: bytes) -> bool:
-    """Whether the owner of the public ``key`` made this signature of ``text``. Nobody signs an
-    empty one."""
+    """Return whether the owner of the public ``key`` made this signature of ``text``. An empty text
+    never counts as signed."""
     from cryptography.exceptions import InvalidSignature
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
@@ -48,7 +49,7 @@ def is_signed(key: bytes, signature: bytes, text: bytes) -> bool:
 
 
 def _der_of(pem: bytes) -> bytes:
-    """The content of a private key file; empty if it is malformed."""
+    """Decode a PEM private key to DER. Return empty bytes if it is malformed."""
     lines = pem.split(b"-----")
     try:
         return b64decode(lines[2])

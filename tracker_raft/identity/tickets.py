@@ -54,14 +54,15 @@ class TicketSigner:
     """Signs the tickets of one tracker."""
 
     def __init__(self, own: Credentials) -> None:
-        """``own``: those of the tracker. Raises :class:`~tracker_raft.errors.Damaged`."""
+        """Load the signing key from the tracker's credentials ``own``. Raises
+        :class:`~tracker_raft.errors.Damaged`."""
         self._private = SigningKey(own)
         self.key = key_id(self._private.public)
-        """The id of its key."""
+        """The id of the tracker's signing key."""
 
     def sign(self, content: bytes, holder: str, now_ms: int) -> bytes:
-        """A ticket for ``content`` and the key ``holder``; ``now_ms``: the time of the applied
-        state."""
+        """Return a ticket that lets the key ``holder`` fetch ``content``. ``now_ms`` is the
+        cluster's time in the applied state."""
         head = _HEAD.pack(now_ms + TICKET_MS, self._private.public)
         return head + self._private.sign(_signed(head, content, holder))
 
@@ -71,7 +72,7 @@ class _Own(NamedTuple):
 
     ticket: bytes
     due_s: float
-    """When to ask for another one."""
+    """The time at which the peer asks for a new ticket."""
     ends_s: float
 
     def __repr__(self) -> str:
@@ -79,32 +80,33 @@ class _Own(NamedTuple):
 
 
 class Tickets:
-    """The tickets of one peer, and what it needs to check those of others. Thread-safe.
-
-    ``holder``: who this peer is.
-    """
+    """Keeps the access tickets of one peer, and checks those that other peers show. ``holder`` is
+    this peer's identity. Any thread may use it."""
 
     def __init__(self, holder: Principal, clock: Callable[[], float] = time.monotonic) -> None:
         self.holder = holder
         self._clock = clock
         self._lock = threading.Lock()
         self._own: dict[bytes, _Own] = {}
-        """By content, the oldest first."""
+        """This peer's tickets by content id, the oldest first."""
         self._signers: frozenset[str] = frozenset()
         self._time: tuple[int, float] | None = None
-        """The time of the cluster, and when that was learned."""
+        """The cluster's last reported time in milliseconds, and the local time at which it was
+        received."""
         self.on_unknown_signer: Callable[[], object] = lambda: None
-        """Called for a ticket of a tracker that this peer does not know. It may be new: ask."""
+        """The callback for a ticket whose signer this peer does not know. The signer may be a new
+        tracker, so the callback should ask the trackers."""
 
     # -- as a holder ------------------------------------------------------------------------------
 
     def of(self, content: bytes) -> bytes:
-        """The ticket to show for ``content``; empty: none, or none that is still good."""
+        """Return this peer's ticket for ``content``, or empty bytes if it has none that is still
+        valid."""
         found = self._own.get(content)
         return b"" if found is None or self._clock() > found.ends_s else found.ticket
 
     def is_due(self, content: bytes) -> bool:
-        """Whether to ask for a new ticket."""
+        """Return whether it is time to ask the trackers for a new ticket for ``content``."""
         found = self._own.get(content)
         return found is None or self._clock() >= found.due_s
 
@@ -118,7 +120,7 @@ class Tickets:
                 del self._own[first]
 
     def refused(self, content: bytes, ticket: bytes) -> None:
-        """A peer did not accept ``ticket``: ask for a new one soon."""
+        """Mark ``ticket`` as due for renewal, because a peer did not accept it."""
         with self._lock:
             found = self._own.get(content)
             if found is not None and found.ticket == ticket:
@@ -127,22 +129,24 @@ class Tickets:
     # -- as a seeder ------------------------------------------------------------------------------
 
     def learn(self, signers: Iterable[str], time_ms: int, *, is_new: bool) -> None:
-        """Note whose tickets are good, and the time of the cluster. ``is_new``: the tracker knows
-        the present state; otherwise this counts only until such a reply arrives."""
+        """Record the valid ticket signers and the cluster's time, from a tracker's reply.
+        ``is_new`` says that the tracker is up to date. Any other reply is used only if none came
+        before."""
         with self._lock:
             if is_new or self._time is None:
                 self._signers, self._time = frozenset(signers), (time_ms, self._clock())
 
     def has_ended(self, until_ms: int) -> bool:
-        """Whether a ticket with this end is not accepted any more."""
+        """Return whether a ticket that ends at the cluster time ``until_ms`` is no longer
+        accepted."""
         if self._time is None:
             return True
         time_ms, learned_s = self._time
         return time_ms + (self._clock() - learned_s) * 1000 > until_ms + LEEWAY_MS
 
     def check(self, ticket: bytes, content: bytes, holder: str) -> int | None:
-        """When ``ticket`` ends, by the time of the cluster, if it lets ``holder`` have ``content``.
-        None: it does not."""
+        """Verify that ``ticket`` lets ``holder`` fetch ``content``. Return its expiry in the
+        cluster's time, or None if it is invalid."""
         if len(ticket) != TICKET_BYTES:
             return None
         head, signature = ticket[: _HEAD.size], ticket[_HEAD.size :]

@@ -8,8 +8,8 @@ from typing import Any, NamedTuple
 from tracker_raft.machine.names.record import NewName, bound
 
 Outcome = dict[str, Any] | NewName
-"""A reply, or a newly bound name from which :func:`bound` makes the reply. Only the tracker that
-replies needs to make it."""
+"""The result of one operation: a reply, or a newly published name from which :func:`bound` builds
+the reply. Only the tracker that replies needs to build it."""
 
 
 class Applied(NamedTuple):
@@ -17,18 +17,20 @@ class Applied(NamedTuple):
     :class:`~tracker_raft.protocol.entries.Entry`."""
 
     outcomes: tuple[Outcome, ...]
-    """One for each operation."""
+    """The result of each operation in the entry."""
     stop: str | None = None
-    """Set if the entry needs a newer release. It changed nothing, and the node must stop with this
-    error text."""
+    """The error text with which the node must stop, if the entry needs a newer release. Such an
+    entry changed nothing."""
     positions: Sequence[int] | None = None
-    """The position of each operation in the entry; None: 0, 1, 2... An operation with many changes
-    takes one position for each."""
+    """The position of each operation in the entry. None means 0, 1, 2 and so on. An operation with
+    many changes takes one position for each."""
 
     again: Mapping[int, tuple[int, int]] | None = None
-    """For repeated operations, by their position here: the place where they first ran."""
+    """The log index and position at which each repeated operation first ran, by its position in
+    this entry."""
 
     @property
     def replies(self) -> tuple[dict[str, Any], ...]:
-        """One for each operation: ``{"ok": {...}}`` or ``{"error": code, "message": text}``."""
+        """The reply to each operation: ``{"ok": {...}}`` or ``{"error": code, "message":
+        text}``."""
         return tuple({"ok": bound(one)} if isinstance(one, tuple) else one for one in self.outcomes)

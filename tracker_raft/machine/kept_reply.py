@@ -20,18 +20,20 @@ from tracker_raft.protocol.entries import Body
 from tracker_raft.versions import NEWEST
 
 Reply = bytes | tuple[str, str]
-"""The msgpack of the ``ok`` map, or (error code, text)."""
+"""A stored reply: the msgpack of the ``ok`` map, or the pair (error code, text)."""
 PlacedReply = tuple[int, int, int, Reply | NewName]
-"""Log index and position of the operation, mark, reply."""
+"""A stored reply with its origin: (log index, position, mark that identifies the operation,
+reply)."""
 KeptReply = Reply | NewName | PlacedReply
 _PLACED: Final = 4
 UNIT_BYTES: Final = 1_024
 UNREADABLE: Final = 1
-"""The mark of a malformed operation."""
+"""The value that is stored in place of the checksum when an operation is malformed."""
 
 
 def tail_of(kept: KeptReply) -> tuple[Any, ...]:
-    """(index, position, mark, reply), or (reply,) up to cluster version 2."""
+    """Return a stored reply as the tuple (index, position, mark, reply), or as (reply,) up to
+    cluster version 2."""
     if isinstance(kept, tuple) and len(kept) == _PLACED:
         return kept
     return (kept,)
@@ -48,12 +50,14 @@ def units_of(kept: KeptReply) -> int:
 
 
 def mark_of(operation: Operation) -> int:
-    """The mark of a valid operation: a checksum above :data:`UNREADABLE`."""
+    """Return the checksum that identifies a valid operation in a retry. It is always above
+    :data:`UNREADABLE`."""
     return crc32(msgpack.packb(operation.to_wire())) + UNREADABLE + 1
 
 
 def is_same(body: Body, mark: int, answer: dict[str, Any]) -> bool:
-    """Whether ``body`` is the operation with this mark and reply."""
+    """Return whether the retried ``body`` is the same operation for which ``mark`` and ``answer``
+    were stored."""
     try:
         operation = parse(body, NEWEST)
     except P2PError:

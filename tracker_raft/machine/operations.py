@@ -35,13 +35,14 @@ OUTSIDE_SESSIONS: Final = (
     RAISE_VERSION,
     *(op for op, cls in _LOGGED.items() if cls not in WRITES),
 )
-"""A tuple, because it is searched for values that may not be hashable."""
+"""The names of the logged operations that need no client session. This is a tuple, because it is
+searched for values that may not be hashable."""
 LOG_OPERATIONS: Final = frozenset({*_LOGGED, *OUTSIDE_SESSIONS})
 """Names of all operations in the log. Any other stops the node."""
 ROW_OPERATIONS: Final = frozenset({Publish.op})
 """Names of the operations that may be arrays. Any other array stops the node."""
 WIDE: Final = (PublishMany.op, CommitStage.op)
-"""Those whose :func:`width` may be more than 1."""
+"""The names of the operations that may take several positions in an entry (:func:`width`)."""
 
 
 def width(body: Body) -> int:

@@ -1,4 +1,4 @@
-"""What the machine needs of each part of its state. Pure."""
+"""Defines the interface that each part of the replicated state implements. Pure."""
 
 from __future__ import annotations
 
@@ -12,7 +12,8 @@ class StatePart(ABC):
 
     @abstractmethod
     def tables(self) -> tuple[Table, ...]:
-        """How its rows are written to a snapshot, checked and loaded, in that snapshot's order."""
+        """Return the descriptions of how this part's rows are written, checked and loaded, in
+        snapshot order."""
 
 
 class TimedPart(StatePart):
@@ -23,7 +24,8 @@ class TimedPart(StatePart):
 
     @abstractmethod
     def next_expiry_ms(self, time_ms: int) -> int | None:
-        """When it next needs an entry, after one at ``time_ms``; None: never."""
+        """Return the logical time at which this part next needs a log entry, after one at
+        ``time_ms``. None means never."""
 
     def is_due(self, time_ms: int, now_ms: int) -> bool:
         """Whether :meth:`next_expiry_ms` is at ``now_ms`` or earlier."""

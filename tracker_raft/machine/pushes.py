@@ -34,36 +34,38 @@ from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.signatures import time_of
 
 RUNNING_MAX: Final = 1_000
-"""Pushes with a lease in a cluster."""
+"""The most pushes that may run in a cluster at once."""
 RUNNING_PER_KEY_MAX: Final = 250
 RUNNING_PER_NAME_MAX: Final = 16
 SHARING_MAX: Final = 16
-"""Processes that push the same content under one name. One more ends the lease of the first."""
+"""The most processes that may push the same content under one name. One more ends the lease of the
+first."""
 REMEMBERED_MS: Final = 30 * 86_400_000
-"""An unfinished push is remembered for so long after its last lease."""
+"""How long an unfinished push is remembered after its last lease."""
 FINISHED_MS: Final = 86_400_000
-"""A finished one, for the pushes that began before it and are still hashing."""
+"""How long a finished push is remembered, for the sake of earlier pushes that are still hashing."""
 REMEMBERED_MAX: Final = 20_000
 REMEMBERED_PER_NAME_MAX: Final = 64
-"""Beyond these two, the one that is due first is forgotten."""
+"""The most ended pushes remembered for one name. Beyond this or :data:`REMEMBERED_MAX`, the one
+that expires first is forgotten."""
 ENDED_MAX: Final = 64
-"""Leases that one entry ends, and pushes that it forgets."""
+"""The most push leases that one entry ends, and the most pushes that it forgets."""
 
 Leased = ops.RenewStage | ops.CommitStage
 
 
 class Plan(NamedTuple):
-    """What staging a content now would give."""
+    """The version number, order and possible hosts that a push would get if it were staged now."""
 
     version: int
     order: int
     lost: tuple[str, ...]
     able: list[str]
-    """The agents that may take it, in no order."""
+    """The agents that may take a copy of the version, in no order."""
 
 
 class PushTable(TimedPart):
-    """A method that raises has changed nothing."""
+    """Stages, commits and ends pushes. A method that raises has changed nothing."""
 
     def __init__(self, registry: Registry, copies: CopyTable) -> None:
         self._registry = registry
@@ -73,11 +75,13 @@ class PushTable(TimedPart):
     # -- staging ----------------------------------------------------------------------------------
 
     def next_order(self, name: str, now_ms: int) -> int:
-        """The place of a push that begins now."""
+        """Return the number that orders a push that begins now after all earlier pushes of
+        ``name``."""
         return max((1, now_ms, *(one.order + 1 for one in self._attempts.of_name(name))))
 
     def check(self, wanted: ops.CheckPush, actor: Actor | None, now_ms: int) -> Plan:
-        """Raises what :meth:`stage` raises."""
+        """Check whether a push could be staged, and return its plan. Raises the refusals of
+        :meth:`stage`."""
         name, history = wanted.name, self._registry.history(wanted.name)
         earlier, order = self._earlier(wanted), self.next_order(name, now_ms)
         if earlier is None:
@@ -110,7 +114,7 @@ class PushTable(TimedPart):
         return bool(higher) and higher <= before and NEWEST not in attempt.lost
 
     def _earlier(self, wanted: ops.CheckPush) -> Attempt | None:
-        """The push that this one repeats."""
+        """Return the unfinished push that ``wanted`` retries, if there is one."""
         found = self._attempts.get(wanted.name, wanted.content)
         if found is None or wanted.anew or found.step == Step.FINISHED:
             return None
@@ -138,8 +142,9 @@ class PushTable(TimedPart):
                 )
 
     def stage(self, wanted: ops.Stage, actor: Actor | None, now_ms: int) -> dict[str, Any]:
-        """Raises :class:`Conflict`, :class:`LimitReached`, :class:`TooFewHosts`, :class:`Outdated`
-        or :class:`BadRequest`."""
+        """Reserve a version number under a lease, and choose the agents for its copies. Raises
+        :class:`Conflict`, :class:`LimitReached`, :class:`TooFewHosts`, :class:`Outdated` or
+        :class:`BadRequest`."""
         name, content, question = wanted.name, wanted.content, wanted.question
         version, order, lost, able = self.check(question, actor, now_ms)
         history, earlier = self._registry.history(name), self._earlier(question)
@@ -188,7 +193,7 @@ class PushTable(TimedPart):
         return {"file": file, "retry": earlier is not None, "created": not history.has(version)}
 
     def renew(self, wanted: ops.RenewStage, now_ms: int) -> dict[str, Any]:
-        """Raises :class:`NotFound`."""
+        """Renew the lease of a push. Raises :class:`NotFound`."""
         attempt, history = self._leased(wanted), self._registry.history(wanted.name)
         self._attempts.put(attempt._replace(until_ms=now_ms + attempt.lease_ms))
         times_ms = (time_of(pointer) for _, pointer in history.pointers)
@@ -206,7 +211,8 @@ class PushTable(TimedPart):
     # -- committing -------------------------------------------------------------------------------
 
     def commit(self, wanted: ops.CommitStage, actor: Actor | None, now_ms: int) -> dict[str, Any]:
-        """Raises :class:`NotFound`, :class:`Conflict`, :class:`LimitReached`, :class:`Outdated` or
+        """Publish a staged version and move its tags, if it has all its copies. Raises
+        :class:`NotFound`, :class:`Conflict`, :class:`LimitReached`, :class:`Outdated` or
         :class:`BadRequest`."""
         name, registry = wanted.name, self._registry
         attempt, history = self._leased(wanted), registry.history(name)
@@ -257,7 +263,8 @@ class PushTable(TimedPart):
         }
 
     def _won(self, winner: Attempt, taken: Sequence[str]) -> None:
-        """The pushes that began before can no longer have these tags, while those exist."""
+        """Record that ``winner`` has committed and taken these tags. Earlier pushes can no longer
+        have the tags while they exist."""
         history = self._registry.history(winner.name)
         won, step = _present((*winner.won, *taken), history), max(winner.step, Step.COMMITTED.value)
         self._attempts.put(winner._replace(step=step, won=won, won_order=winner.order))
@@ -282,7 +289,7 @@ class PushTable(TimedPart):
         return done | {"aborted": attempt.version if attempt.is_running else 0}
 
     def _end(self, attempt: Attempt, now_ms: int) -> None:
-        """End its lease."""
+        """End the lease of a push, and remember the push for a while."""
         attempts = self._attempts
         until_ms = now_ms + (FINISHED_MS if attempt.step == Step.FINISHED else REMEMBERED_MS)
         attempts.put(attempt._replace(pushes=(), until_ms=until_ms, kept=None))
@@ -295,7 +302,8 @@ class PushTable(TimedPart):
             attempts.drop(*attempts.remembered[0][1:])
 
     def forget(self, name: str) -> None:
-        """The name was removed, and its numbers begin again. Pushes with a lease go on."""
+        """Forget the ended pushes of a removed name, whose version numbers begin again. Pushes with
+        a lease go on."""
         for one in self._attempts.of_name(name):
             if not one.pushes:
                 self._attempts.drop(name, one.content)
@@ -330,7 +338,7 @@ def _key_of(actor: Actor | None) -> str:
 def _require_turn(
     name: str, history: VersionHistory, version: int, tags: Sequence[str], lost: Sequence[str]
 ) -> None:
-    """Raises :class:`Conflict` if ``version`` would take a tag or the bare name from a later
+    """Raise :class:`Conflict` if ``version`` would take a tag or the bare name from a later
     push."""
     taken = [
         (f"{name}@{tag}", at)

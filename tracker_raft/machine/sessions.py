@@ -68,7 +68,8 @@ from tracker_raft.protocol.entries import Body
 from tracker_raft.support.structs import dataclass
 
 TOUCHED_MAX: Final = 1_024
-"""Sessions that may wait to be reported, which takes some milliseconds."""
+"""The most changed sessions that wait to be added to the state hash. Adding them takes some
+milliseconds."""
 
 
 @dataclass(slots=True)
@@ -77,24 +78,26 @@ class Session:
     used_ms: int
     low: int = 1
     replies: dict[int, KeptReply] = field(default_factory=dict)
-    """By seq. The reply to a publish may be stored as the new name until it is reported: most are
-    dropped before their bytes are needed."""
+    """The recorded replies by sequence number. The reply to a publish may be stored as the new name
+    until it is hashed, because most are dropped before their bytes are needed."""
     fresh: list[int] = field(default_factory=list)
-    """Seqs of replies not reported yet; some may have been dropped."""
+    """The sequence numbers of the replies that are not yet in the state hash. Some may already be
+    dropped."""
     reported: dict[int, int] = field(default_factory=dict)
-    """Hashes of the reported replies by seq."""
+    """The hash of each reply that is in the state hash, by sequence number."""
     last_reported: tuple[int, int] | None = None
-    """(low, used_ms) as last reported."""
+    """The session's (low, used_ms) as the state hash last received them."""
     last_hash: int = 0
     secret_hash: bytes = b""
     actor: Actor | None = None
-    """Who opened it; None: the cluster had no identity."""
+    """The user who opened the session, or None if the cluster had no identity."""
     long: int = 0
-    """Size of its replies beyond one unit each."""
+    """The KiB that the session's replies take beyond the first KiB of each."""
 
     @property
     def end(self) -> tuple[bytes | str, ...]:
-        """The optional last fields of its row."""
+        """The optional last fields of the session's snapshot row: the hash of its secret, and its
+        actor."""
         if self.actor is not None:
             return self.secret_hash, *self.actor
         return (self.secret_hash,) if self.secret_hash else ()
@@ -105,29 +108,30 @@ class SessionTable(TimedPart):
 
     def __init__(self, limits: MachineLimits, digest: Digest, accounts: AccountTable) -> None:
         self.opened = 0
-        """Sessions ever opened; the newest has this number."""
+        """The number of sessions ever opened, which is also the number of the newest one."""
         self._limits = limits
         self._digest = digest
         self._accounts = accounts
         self._now_ms = self._reported_ms = 0
-        """The time of the last :meth:`expire`, and that time at the last report. Sessions touched
-        since were used no earlier."""
+        """The time of the last :meth:`expire`, and that time when the state hash was last updated.
+        Sessions that changed since then were used no earlier."""
         self._sessions: SortedDict[int, Session] = SortedDict()
         self._touched: dict[int, Session] = {}
-        """Sessions changed since the last report."""
+        """The sessions that have changed since the state hash was last updated."""
         self._by_use: SortedDict[int, dict[int, None]] = SortedDict()
-        """Sessions by reported used_ms, the longest unused first."""
+        """The sessions by the time of last use that the state hash has, longest unused first."""
         self._pack = msgpack.Packer(use_bin_type=True).pack
         self.index = 0
         """Log index of the current entry."""
         self.repeats = 0
-        """Number of recorded replies returned to repeats so far, if they have a log position."""
+        """The number of retried writes that were answered with a recorded reply that has a log
+        position."""
         self._guarded = False
         self._skip_max = INTEGER_MAX
         self.have_actors = False
         """Whether any session since the start had an :class:`Actor`."""
         self._units = 0
-        """Size of all recorded replies."""
+        """The total size of all recorded replies, in KiB."""
         digest.join(self)
 
     def guard(self, guarded: bool) -> None:
@@ -136,17 +140,19 @@ class SessionTable(TimedPart):
         self._skip_max = self._limits.session_skip_max if guarded else INTEGER_MAX
 
     def secret_hash(self, number: int) -> bytes | None:
-        """The hash of a session's secret; empty: it has none; None: the session is unknown."""
+        """Return the hash of a session's secret. It is empty if the session has no secret, and None
+        if the session is unknown."""
         session = self._sessions.get(number)
         return None if session is None else session.secret_hash
 
     def actor(self, number: int) -> Actor | None:
-        """Who opened a session, if it exists and the cluster has an identity."""
+        """Return the user who opened a session, if it exists and the cluster has an identity."""
         session = self._sessions.get(number)
         return None if session is None else session.actor
 
     def account(self, number: int) -> Account | None:
-        """The account of a session; None if nobody has one."""
+        """Return the quota account of a session, or None if the session is unknown or no client has
+        an identity."""
         session = self._sessions.get(number) if self.have_actors else None
         return None if session is None else session.account
 
@@ -241,7 +247,8 @@ class SessionTable(TimedPart):
     def recall(
         self, number: int, seq: int, low: int, now_ms: int, body: Body
     ) -> dict[str, Any] | None:
-        """The recorded reply of write ``seq``; None: run the write, then :meth:`record` its reply.
+        """Return the recorded reply of write ``seq``. None means that the caller must run the write
+        and then :meth:`record` its reply.
 
         A recorded reply may have ``at``, the log position of the operation. Counts as use of the
         session and raises its low. Raises :class:`SessionExpired`, :class:`BadRequest`,
@@ -294,7 +301,7 @@ class SessionTable(TimedPart):
         return {**answer, "at": (index, position)}
 
     def _require_room(self, number: int, session: Session) -> None:
-        """Raises :class:`LimitReached` if no further reply may be recorded."""
+        """Raise :class:`LimitReached` if no further reply may be recorded for this session."""
         if not self._guarded:
             return
         own, limits = len(session.replies) + session.long, self._limits
@@ -326,7 +333,7 @@ class SessionTable(TimedPart):
     ) -> None:
         """Record the reply of a write that :meth:`recall` let run, unless it closed its session.
 
-        ``mark``: of the operation (:func:`~tracker_raft.machine.kept_reply.mark_of`).
+        ``mark`` identifies the operation (:func:`~tracker_raft.machine.kept_reply.mark_of`).
         """
         session = self._sessions.get(number)
         if session is None:
@@ -344,7 +351,8 @@ class SessionTable(TimedPart):
         now_ms: int,
         bodies: Sequence[Body],
     ) -> list[dict[str, Any] | None]:
-        """:meth:`recall` for several different writes; a refusal is returned as the reply."""
+        """Return the recorded reply of each of several different writes, or None for one that must
+        run. Unlike :meth:`recall`, this returns a refusal as the reply."""
         replies: list[dict[str, Any] | None] = []
         get, touched, window = self._sessions.get, self._touched, self._limits.session_window_max
         skip = self._skip_max
@@ -377,8 +385,8 @@ class SessionTable(TimedPart):
         files: Iterable[NewName],
         positions: Iterable[int],
     ) -> None:
-        """:meth:`record` the replies of publishes of new names. A reply below low is skipped: a
-        later write of the same entry may have raised low."""
+        """Record the replies to publishes of new names. A reply below the session's ``low`` is
+        skipped, as a later write of the same entry may have raised it."""
         sessions, index, guarded = self._sessions, self.index, self._guarded
         for number, seq, file, at in zip(numbers, seqs, files, positions, strict=True):
             session = sessions[number]
@@ -412,7 +420,7 @@ class SessionTable(TimedPart):
     # -- reporting to the digest ------------------------------------------------------------------
 
     def settle(self) -> None:
-        """Report all changes since the last call."""
+        """Add all changes of sessions and replies since the last call to the state hash."""
         touched, self._touched = self._touched, {}
         self._reported_ms = self._now_ms
         moved = {
@@ -443,7 +451,8 @@ class SessionTable(TimedPart):
             self.settle()
 
     def _untell(self, sessions: Mapping[int, Session]) -> None:
-        """Withdraw the reports of these sessions."""
+        """Remove the last reported state of these sessions from the state hash and the expiry
+        index."""
         reported = [
             (number, one.last_hash, *one.last_reported)
             for number, one in sessions.items()
@@ -461,7 +470,8 @@ class SessionTable(TimedPart):
                 del self._by_use[used_ms]
 
     def _packed(self, session: Session, seq: int) -> tuple[Any, ...]:
-        """The fields of a reply's row after its seq."""
+        """Return the fields that follow the sequence number in a reply's snapshot row, packing the
+        reply if needed."""
         *place, reply = tail_of(session.replies[seq])
         if isinstance(reply, tuple) and len(reply) != 2:
             reply = self._pack(bound(reply))
@@ -471,11 +481,13 @@ class SessionTable(TimedPart):
     # -- snapshot ---------------------------------------------------------------------------------
 
     def tables(self) -> tuple[Table, ...]:
-        """``sessions``: (number, low, used_ms), the hash of the secret and the fields of the actor,
-        as far as there are any, by used_ms and number.
+        """Describe the snapshot tables ``sessions`` and ``replies``.
 
-        ``replies``: (session, seq, reply) or (session, seq, index, position, mark, reply), by
-        session and seq.
+        A session is (number, low, used_ms), then the hash of its secret and the fields of its actor
+        if it has them. Sessions are sorted by used_ms and number.
+
+        A reply is (session, seq, reply) or (session, seq, index, position, mark, reply). Replies
+        are sorted by session and seq.
         """
         sessions, replies = row_checks.each(_check_session), row_checks.each(_check_reply)
         return (
@@ -507,7 +519,8 @@ class SessionTable(TimedPart):
                     yield (used_ms, number), (number, one.low, used_ms, *one.end)
 
     def _replies_after(self, key: tuple[int, int] | None) -> Iterator[tuple[Any, Row | None]]:
-        """A session without replies yields a placeholder with seq 0, which no write has."""
+        """Yield the snapshot rows of the replies after ``key``. A session without replies yields a
+        placeholder with seq 0, which no write has."""
         last, last_seq = key or (0, 0)
         for number in self._sessions.irange(last):
             replies = self._sessions[number].replies
@@ -542,7 +555,7 @@ class SessionTable(TimedPart):
 
 
 def _answer(reply: Reply | NewName) -> dict[str, Any]:
-    """The reply map of a recorded reply."""
+    """Decode a recorded reply into the map that is sent to the client."""
     if isinstance(reply, bytes):
         return {"ok": msgpack.unpackb(reply)}
     if len(reply) == 2:
@@ -562,7 +575,8 @@ def _check_session(
 
 
 def _check_reply(session: int, seq: int, *tail: Any) -> None:
-    """A reply alone, or after its log position and mark."""
+    """Validate a recorded reply in a snapshot. ``tail`` is the reply, alone or after its log
+    position and mark."""
     *place, reply = tail
     row_checks.numbers(session, seq, *place)
     if len(place) not in (0, 3):

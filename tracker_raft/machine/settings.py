@@ -29,7 +29,8 @@ _MODES: Final = (IdentityMode.OFF, IdentityMode.OFFERED, IdentityMode.REQUIRED)
 
 
 class ReplicatedSettings(StatePart):
-    """Changed by the operation ``set_retention``."""
+    """The cluster's settings: the retention policy, which ``set_retention`` changes, the identity
+    mode and the time of the last backup."""
 
     def __init__(self, digest: Digest) -> None:
         self._digest = digest
@@ -37,26 +38,28 @@ class ReplicatedSettings(StatePart):
 
     @property
     def versions_kept(self) -> int:
-        """Versions without a tag kept of each name; 0: the maximum."""
+        """The number of untagged versions that each name keeps, where 0 means the maximum."""
         return self._values.get("versions_kept", 0)
 
     @property
     def unseeded_after_ms(self) -> int:
-        """Logical time without a peer until a record reports it; 0: never."""
+        """How long a version may have no peer before its record says so. 0 means never."""
         return self._values.get("unsourced_after_ms", 0)
 
     @property
     def remove_unseeded_after_ms(self) -> int:
-        """Logical time without a peer until a version is removed; 0: never."""
+        """How long a version may have no peer before it is removed. 0 means never."""
         return self._values.get("remove_unsourced_after_ms", 0)
 
     @property
     def identity(self) -> IdentityMode:
-        """Off for a cluster that has had an identity from the start."""
+        """How far the cluster is in turning identity on. It stays off for a cluster that has had an
+        identity from the start."""
         return _MODES[self._values.get(IDENTITY, 0)]
 
     def set_identity(self, mode: IdentityMode) -> None:
-        """Raises :class:`Conflict` unless this is the present state or the next one."""
+        """Set the identity mode. Raises :class:`Conflict` unless ``mode`` is the current mode or
+        the next one."""
         present = self.identity
         if _MODES.index(mode) not in (_MODES.index(present), _MODES.index(present) + 1):
             raise Conflict(f"identity is {present}, so it cannot become {mode}; nothing was done")
@@ -64,12 +67,13 @@ class ReplicatedSettings(StatePart):
 
     @property
     def backup_made_s(self) -> int:
-        """Unix time of the last backup by the clock that made it; 0: none was noted."""
+        """The Unix time of the last backup, by the clock that made it, or 0 if none was
+        recorded."""
         return self._values.get(BACKUP, 0)
 
     def note_backup(self, made_s: int) -> None:
-        """The newest note counts, not the latest time: else one wrong clock would hide that later
-        backups are missing."""
+        """Record the time of a backup, even if it is earlier than the stored one. Otherwise one
+        wrong clock would hide that later backups are missing."""
         self._set(BACKUP, made_s)
 
     def change(self, wanted: SetRetention) -> dict[str, Any]:
@@ -98,7 +102,7 @@ class ReplicatedSettings(StatePart):
     # -- snapshot ---------------------------------------------------------------------------------
 
     def tables(self) -> tuple[Table, ...]:
-        """``settings``: (name, number) in the order of names."""
+        """Describe the snapshot table ``settings``: (name, number), sorted by name."""
         check = row_checks.each(_check_setting)
         return (
             Table(

@@ -76,9 +76,11 @@ class Tables:
             self.origins,
             self.publishers,
         )
-        """In the order of a snapshot, which is part of its format, and of expiry."""
+        """All parts of the state, in the order in which they expire and are written to a snapshot.
+        That order is part of the format."""
 
     def shown(self, record: FileRecord) -> dict[str, Any]:
-        """A version as look-ups by name have it."""
+        """Return a version's record as a look-up by name sends it, with its signers and the time of
+        the publisher list."""
         shown, time_ms = self.access.shown(record), self.publishers.time_ms(record.name)
         return shown | {"publishers_ms": time_ms} if time_ms else shown

@@ -1,4 +1,4 @@
-"""The replicated state machine: log entries in, replies out. Pure, total, deterministic.
+"""Applies log entries to the replicated state, and returns the replies. Pure, total, deterministic.
 
 Rules
 -----
@@ -83,7 +83,8 @@ _HEAD: Final = ("applied", "time_ms", "sessions_opened", "horizon_index", "horiz
 
 
 def _places_of(outcomes: Sequence[Outcome], positions: Sequence[int]) -> dict[int, tuple[int, int]]:
-    """Remove and return the places of earlier runs from the replies to repeated operations."""
+    """Remove from each reply to a repeated operation the log position at which it first ran. Return
+    these, keyed by the position in this entry."""
     again = {}
     for outcome, position in zip(outcomes, positions, strict=True):
         if isinstance(outcome, dict) and "at" in outcome:
@@ -92,7 +93,7 @@ def _places_of(outcomes: Sequence[Outcome], positions: Sequence[int]) -> dict[in
 
 
 class TrackerMachine:
-    """The whole state of one tracker. One thread at a time."""
+    """The whole replicated state of one tracker. Only one thread may use it at a time."""
 
     def __init__(self, limits: MachineLimits = _LIMITS) -> None:
         self.time_ms = 0
@@ -104,15 +105,15 @@ class TrackerMachine:
         self._digest = Digest()
         self._tables = tables = Tables(limits, self._digest)
         self.changes = tables.changes
-        """Changes of files, for watches. Read only."""
+        """The recent changes of names, for watches. Callers only read it."""
         self.placements = tables.placements
-        """Which agents should have what. Read only."""
+        """The placements, which say what each agent should have. Callers only read them."""
         self.namespaces = tables.namespaces
-        """Who sees and writes which names. Read only."""
+        """The namespaces, which say who may see and write which names. Callers only read them."""
         self.settings = tables.settings
-        """The replicated settings. Read only."""
+        """The replicated settings. Callers only read them."""
         self.rollover = tables.rollover
-        """The replacement of the authorities. Read only."""
+        """The state of the replacement of the certificate authorities. Callers only read it."""
         self._sessions, self._registry = tables.sessions, tables.registry
         self._timed = [part for part in tables.parts if isinstance(part, TimedPart)]
         self._expiring = [part for part in self._timed if type(part).expire is not TimedPart.expire]
@@ -169,8 +170,8 @@ class TrackerMachine:
     def _run(
         self, operations: Sequence[LoggedOperation], positions: Sequence[int], together: bool
     ) -> list[Outcome]:
-        """Run the operations in order, publishes together where possible. ``together``: all of them
-        are publishes of the same kind."""
+        """Run the operations in order, with publishes in batches where possible. ``together`` says
+        that all of them are publishes of the same kind."""
         outcomes: list[Outcome] = []
         parts = self._sessions, self._registry, self.time_ms
         groups = [(1, operations)] if together else groupby(operations, kind_of)
@@ -188,7 +189,8 @@ class TrackerMachine:
         return outcomes
 
     def _must_run_alone(self, publishes: Sequence[LoggedOperation]) -> bool:
-        """Whether any of these changes more than the registry, or may not be allowed."""
+        """Return whether these publishes must run one by one, because one needs a check of rights
+        or ends a binding to an origin."""
         namespaces, origins = self._tables.namespaces, self._tables.origins
         if namespaces and namespaces.concern(publishes):
             return True
@@ -197,7 +199,7 @@ class TrackerMachine:
     def _note_publishes(
         self, operations: Sequence[LoggedOperation], first: int, outcomes: Sequence[Outcome]
     ) -> None:
-        """Note the publishes of new names that ran together."""
+        """Add a batch of publishes of new names to the audit trail."""
         actor = self._sessions.actor
         pairs = enumerate(zip(operations, outcomes, strict=True), first)
         self._tables.audit.note_publishes(
@@ -241,7 +243,7 @@ class TrackerMachine:
         return reply
 
     def _outside(self, body: dict[str, Any], position: int) -> dict[str, Any]:
-        """Run an operation outside of sessions."""
+        """Run an operation that needs no client session, such as opening one or renewing leases."""
         op = body["op"]
         if op == RENEW_MANY:
             renewed = self._tables.swarm.renew(body.get("peers"), self.time_ms)
@@ -300,8 +302,8 @@ class TrackerMachine:
         self._changed = changed
 
     def on_assignments(self, assigned: Callable[[], None] | None) -> None:
-        """Call ``assigned`` after each entry that changed what agents should have. As
-        :meth:`on_changes`."""
+        """Call ``assigned`` after each entry that changed what agents should have. It must return
+        quickly and not raise."""
         self._assigned = assigned
 
     def take_over_from(self, before: TrackerMachine) -> None:
@@ -312,8 +314,8 @@ class TrackerMachine:
                 notify()
 
     def for_new_cluster(self, index: int) -> TrackerMachine:
-        """The state of a new cluster that begins at entry ``index``: files, settings, keys and
-        time.
+        """Return the state for a cluster that is restored from this one, and begins at entry
+        ``index``. It has the files, settings, keys and time.
 
         It has no leases, request sessions, changes, join tokens or role requests. Clients may still
         have numbers of the old cluster (sessions, log positions), which the new one must not reuse.
@@ -337,10 +339,11 @@ class TrackerMachine:
     def query(
         self, operation: Operation, actor: Actor | None = None, now_ms: int = 0
     ) -> dict[str, Any]:
-        """The ``ok`` map of one of :data:`~tracker_raft.protocol.commands.READS`.
+        """Run a read (:data:`~tracker_raft.protocol.commands.READS`), and return the ``ok`` map of
+        its reply.
 
-        ``actor``: who asks; None: the cluster has no identity. ``now_ms``: logical time, if it is
-        later than the newest entry; ``audit`` counts from it.
+        ``actor`` is the caller, or None in a cluster without identity. ``now_ms`` is the logical
+        time, if that is later than the newest entry; ``audit`` counts from it.
 
         Raises :class:`~tracker_raft.errors.NotFound`, and :class:`BadRequest` for other operations.
         """
@@ -350,11 +353,13 @@ class TrackerMachine:
         return HANDLERS[type(operation)](operation, self._tables, call)
 
     def secret_hash(self, session: int) -> bytes | None:
-        """The hash of a session's secret; empty: it has none; None: the session is unknown."""
+        """Return the hash of a session's secret. It is empty if the session has no secret, and None
+        if the session is unknown."""
         return self._sessions.secret_hash(session)
 
     def refusal(self, actor: Actor | None, names: Sequence[str]) -> Forbidden | None:
-        """Why ``actor`` may not write these names, as far as the applied entries tell."""
+        """Return the error that ``actor`` would get for writing these names, if any, by the entries
+        applied so far."""
         try:
             self.namespaces.check(actor, names)
         except Forbidden as error:
@@ -362,17 +367,19 @@ class TrackerMachine:
         return None
 
     def quota(self, actor: Actor, kind: str) -> int:
-        """One of :data:`~tracker_raft.protocol.quotas.KINDS`; 0: no limit."""
+        """Return the quota of ``actor`` for one of :data:`~tracker_raft.protocol.quotas.KINDS`,
+        where 0 means no limit."""
         account = self._tables.accounts.of(actor.key)
         return self._tables.accounts.quota(account, kind, is_operator=actor.is_operator)
 
     def session_key(self, session: int) -> str:
-        """The key of the principal who opened a session; empty: there is none."""
+        """Return the key id of the user who opened a session, or an empty string."""
         actor = self._sessions.actor(session)
         return "" if actor is None else actor.key
 
     def role_of(self, token: bytes) -> str | None:
-        """The role of those who join with this token; None: it was never added, or has ended."""
+        """Return the role that a join token grants, or None if the token is unknown or has
+        expired."""
         return self._tables.access.role_of(token, self.time_ms)
 
     def key_left_ms(self, key: str) -> int:
@@ -419,7 +426,8 @@ class TrackerMachine:
         return self._tables.access.is_revoked(key)
 
     def capacity_for(self, wanted: Join) -> SwarmCapacity | None:
-        """The tables in which ``wanted`` adds a row; None: it only renews."""
+        """Return the use and limit of each table to which this join adds a row, or None if it only
+        renews."""
         return self._tables.swarm.capacity_for(wanted)
 
     def lease_left_ms(self, peer: str) -> int | None:
@@ -430,17 +438,19 @@ class TrackerMachine:
         return expires_ms - self.time_ms
 
     def is_due(self, now_ms: int) -> bool:
-        """Whether :meth:`next_expiry_ms` is at ``now_ms`` or earlier; cheaper than calling that."""
+        """Return whether anything expires or is due by ``now_ms``. This is cheaper than
+        :meth:`next_expiry_ms`."""
         return any(part.is_due(self.time_ms, now_ms) for part in self._timed)
 
     def next_expiry_ms(self) -> int | None:
-        """The earliest logical time at which something expires or a sweep is due; None: never."""
+        """Return the earliest logical time at which something expires or a sweep is due. None means
+        never."""
         times = (part.next_expiry_ms(self.time_ms) for part in self._timed)
         return min((time_ms for time_ms in times if time_ms is not None), default=None)
 
     @property
     def state_hash(self) -> str:
-        """64 hexadecimal digits, equal for equal states.
+        """The hash of the whole state as 64 hexadecimal digits. Equal states have equal hashes.
 
         Covers logical time, all tables and recorded replies, but not ``applied`` or the texts of
         recorded refusals. The cost does not depend on the size of the state.
@@ -451,7 +461,8 @@ class TrackerMachine:
         return self._digest.hex(*scalars, self.version)
 
     def counts(self) -> dict[str, int]:
-        """Sizes of the tables. ``contents``: those that at least one peer serves."""
+        """Return the sizes of the tables. ``contents`` counts the contents that at least one peer
+        serves."""
         return {
             "files": len(self._registry),
             "versions": self._registry.versions,
@@ -462,7 +473,7 @@ class TrackerMachine:
         }
 
     def overview(self) -> Overview:
-        """Reads for people who watch the cluster."""
+        """Return a read-only view of names and swarms for monitoring."""
         return Overview(self._registry, self._tables.swarm)
 
     def __repr__(self) -> str:
@@ -505,7 +516,7 @@ class TrackerMachine:
 
     @classmethod
     def loader(cls, limits: MachineLimits = _LIMITS) -> SnapshotLoader[TrackerMachine]:
-        """Loads a snapshot chunk by chunk.
+        """Return a loader that builds a machine from a snapshot, chunk by chunk.
 
         :meth:`~SnapshotLoader.finish` returns the machine, if the state hash computed from what was
         loaded equals the one in the snapshot.

@@ -27,7 +27,7 @@ V = TypeVar("V")
 
 
 class WideDict(Generic[K, V]):
-    """Keys and values, as in a dict."""
+    """A mapping that is split into many dicts, so that no resize pauses for long."""
 
     __slots__ = ("_parts",)
 
@@ -58,7 +58,7 @@ class WideDict(Generic[K, V]):
     # -- many at once ----------------------------------------------------------------------------
 
     def homes(self, keys: Iterable[K]) -> list[dict[K, V]]:
-        """The dict that each of ``keys`` belongs to."""
+        """Return the inner dict that each of ``keys`` belongs to."""
         parts = self._parts
         return [parts[hash(key) & _MASK] for key in keys]
 
@@ -75,7 +75,7 @@ def _part() -> dict[Any, Any]:
 
 
 def any_in(homes: Sequence[dict[K, V]], keys: Iterable[K]) -> bool:
-    """Whether any of ``keys`` is in its dict."""
+    """Return whether any of ``keys`` is in the corresponding dict of ``homes``."""
     return any(map(contains, homes, keys))
 
 
@@ -92,5 +92,6 @@ def set_each(homes: Sequence[dict[K, V]], keys: Iterable[K], values: Iterable[V]
 def set_each_default(
     homes: Sequence[dict[K, V]], keys: Iterable[K], values: Iterable[V]
 ) -> list[V]:
-    """``setdefault`` for each of ``keys``; returns the resulting values."""
+    """Call ``setdefault`` for each key on its dict in ``homes``, and return the resulting
+    values."""
     return [*map(dict.setdefault, homes, keys, values)]

@@ -40,9 +40,9 @@ TOKEN_TTL_MAX_MS: Final = 30 * 86_400_000
 SECRET_BYTES_MAX: Final = 64
 REQUEST_BYTES_MAX: Final = 4096
 LINE_CHARS_MAX: Final = 4096
-"""Of a join line."""
+"""The greatest length of a join line."""
 KEY_CHARS_MIN: Final = 8
-"""First digits of a key id that select a user."""
+"""The fewest leading digits of a key id that can select a user."""
 _USES_MAX: Final = MachineLimits().token_uses_max
 
 
@@ -50,9 +50,9 @@ class IdentityMode(StrEnum):
     """Whether those who connect to a tracker need a certificate."""
 
     OFF = "off"
-    """There are none."""
+    """The cluster uses no certificates."""
     OFFERED = "offered"
-    """Connections with and without one are accepted."""
+    """Connections are accepted with and without a certificate."""
     REQUIRED = "required"
 
 
@@ -69,25 +69,26 @@ def check_role(value: object) -> str:
 
 
 def check_principal(value: object) -> str:
-    """The name of a principal."""
+    """Return ``value`` if it is a valid name for the holder of a certificate, or raise
+    :class:`BadRequest`."""
     if type(value) is not str or not NODE_ID.fullmatch(value):
         raise BadRequest(f"name is {brief(value)}, expected {NODE_ID.pattern}")
     return value
 
 
 class Actor(NamedTuple):
-    """Who writes, as the certificate of the connection says. Trackers log it; clients cannot set
-    it."""
+    """The author of a write, as the certificate of the connection names it. Trackers log it;
+    clients cannot set it."""
 
     role: str
     name: str
     key: str
     host: str
-    """The address that they connected from."""
+    """The address that the author connected from."""
 
     @property
     def is_operator(self) -> bool:
-        """Whether it may do everything: trackers may, too."""
+        """Whether the author may do everything, as operators and trackers may."""
         return self.role in (AccessRole.OPERATOR, AccessRole.TRACKER)
 
 
@@ -110,7 +111,8 @@ class AddToken(Operation):
     """The hash of the secret (:func:`tracker_raft.identity.join_line.token_of`)."""
     role: str
     name: str = ""
-    """The name in the certificates; empty: the one that the joining side asks for."""
+    """The name in the certificates that the token yields. If it is empty, whoever joins chooses the
+    name."""
     uses: int = 1
     ttl_ms: int = 900_000
 
@@ -187,7 +189,7 @@ class Keys(Operation):
 
 @control("authority", role=READER, phrase=None, anonymous=True)
 class ReadAuthority(Operation):
-    """The certificates of both authorities, for anybody.
+    """Read the certificates of the authorities for trackers and for clients. Anybody may ask.
 
     Reply: ``{"trackers": bytes, "clients": bytes}``, as PEM. Compare the hash of the first with
     that in the join line before you believe it.
@@ -221,7 +223,7 @@ class Enroll(Operation):
 
 @control("renew_certificate", role=READER, phrase=None, anonymous=True)
 class RenewCertificate(Operation):
-    """A new certificate for the key of this connection, with the same role and name.
+    """Issue a new certificate for the key of this connection, with the same role and name.
 
     Reply: ``{"certificate", "trackers", "clients": bytes, "addresses": [str...]}``. ``forbidden``
     when the key is revoked.
@@ -280,14 +282,15 @@ class ObtainIdentity(Operation):
 
 @internal("use_token", since=3, phrase="joined with the line {detail}")
 class UseToken(Operation):
-    """``key`` joins with ``token`` and asks for ``name``. Outside of sessions: the key makes it
-    idempotent. Reply: ``{"role": str, "name": str}``, for the certificate."""
+    """Record that ``key`` joins with ``token`` and asks for ``name``. This needs no request
+    session, because the key makes it idempotent. Reply: ``{"role": str, "name": str}``, for the
+    certificate."""
 
     token: bytes
     key: str
     name: str
     host: str = ""
-    """The address that it joins from."""
+    """The address that the key's holder joins from."""
 
     def __post_init__(self) -> None:
         check_content("token", self.token)

@@ -31,7 +31,7 @@ def check_note_id(value: object) -> None:
 
 @read("audit", role=OPERATOR)
 class Audit(Operation):
-    """Who changed what, in the order of the log.
+    """Read the audit trail, which says who changed what, in the order of the log.
 
     Reply: ``{"changes": [{"index", "position", "ago_ms", "role", "user", "key", "host", "action",
     "name", "detail"}...], "next": [index, position] or nil}``. Read on from ``next``: a page may
@@ -42,11 +42,11 @@ class Audit(Operation):
     position: int = 0
     """The log position to read from."""
     user: str = ""
-    """Only changes by the principal with this name, or whose key id begins with this."""
+    """Selects the changes by the principal that has this name, or whose key id begins with this."""
     prefix: str = ""
-    """Only changes of file names with this prefix."""
+    """Selects the changes to names that have this prefix."""
     within_ms: int = 0
-    """Only changes of the last so many ms of logical time; 0: all."""
+    """The greatest age of the changes to list, in logical time. 0 lists all."""
 
     def __post_init__(self) -> None:
         check_int("index", self.index, 0, INTEGER_MAX)
@@ -58,14 +58,16 @@ class Audit(Operation):
 
 @internal("note_action", since=3, phrase=None)
 class NoteAction(Operation):
-    """Logged by trackers only, for changes that are not operations of a request session: ``by`` did
-    ``action``. Reply: ``{}``. A repeat with the same ``id`` has no effect."""
+    """Record in the audit trail that ``by`` did ``action``. Only trackers log this, for changes
+    that are not operations of a request session. Reply: ``{}``. A repeat with the same ``id`` has
+    no effect."""
 
     by: Actor
     action: str
     detail: str
     id: bytes = b""
-    """:data:`NOTE_ID_BYTES` random bytes, as a tracker sends it again if a leader is lost."""
+    """An id of :data:`NOTE_ID_BYTES` random bytes that reveals repeats. A tracker sends the note
+    again if a leader is lost."""
 
     def __post_init__(self) -> None:
         check_actor(self.by)

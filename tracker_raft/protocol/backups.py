@@ -20,8 +20,8 @@ class NoteBackup(Operation):
     """
 
     made_s: int
-    """Unix time by the clock of the machine that made it. Not logical time, which stands still in a
-    cluster without writes."""
+    """The Unix time of the backup, by the clock of the machine that made it. Logical time would
+    stand still in a cluster without writes."""
 
     def __post_init__(self) -> None:
         check_int("made_s", self.made_s, 1, INTEGER_MAX)

@@ -40,11 +40,12 @@ from tracker_raft.protocol.signatures import (
 )
 
 BATCH_FILES_MAX: Final = 1_000
-"""Files in one operation. Its size has the limit of any operation, half of a log entry."""
+"""The most files that one operation publishes. Like any operation, it must also fit into half of a
+log entry."""
 _SIGNED_BYTES: Final = VALUE_BYTES + TOGETHER_MAX * HASH_BYTES
-"""One signature, with the hashes of the files that it covers."""
+"""The size of one signature in a batch, with the hashes of the files that it covers."""
 _DESCRIBED_BYTES: Final = VALUE_BYTES + DESCRIBED * HASH_BYTES
-"""The signature of one file in a batch with metadata."""
+"""The size of one file's signature in a batch with metadata."""
 
 
 class NewFile(NamedTuple):
@@ -81,16 +82,19 @@ class PublishMany(Operation):
     manifest_bytes: tuple[int, ...]
     piece_bytes: tuple[int, ...]
     owners: tuple[str, ...] = ()
-    """Empty when no file has an owner; ``groups`` and ``replaces`` likewise."""
+    """The owner of each file, or empty when no file has one. ``groups`` and ``replaces`` follow the
+    same rule."""
     groups: tuple[str, ...] = ()
     replaces: tuple[bool, ...] = ()
     signer: bytes = b""
-    """The beginning of each signature, which is the same for all; empty: they are not signed."""
+    """The first bytes of the files' signatures, which are the same for all. Empty means that the
+    files are not signed."""
     signatures: bytes = b""
-    """For each four files in order a signature, followed by the hashes of their statements. With
-    ``meta``, each file has a signature of its own, followed by three hashes."""
+    """The signatures of the files: one for every four files in order, followed by the hashes of
+    their statements. With ``meta``, each file has a signature of its own, followed by three
+    hashes."""
     versions: tuple[int, ...] = ()
-    """The versions that are signed; empty: 1 for each file."""
+    """The version number that each file is signed for. Empty means version 1 for all."""
     meta: str = ""
     """The metadata of each file, as in ``publish``."""
 
@@ -133,7 +137,8 @@ class PublishMany(Operation):
 
     @classmethod
     def of(cls, files: Sequence[NewFile], meta: str = "") -> Self:
-        """An operation that is not signed. Raises :class:`BadRequest` or :class:`TooLarge`."""
+        """Build an unsigned operation that publishes ``files``. Raises :class:`BadRequest` or
+        :class:`TooLarge`."""
         if not files:
             _count(())
         columns: Any = tuple(zip(*files, strict=True))
@@ -163,7 +168,7 @@ class PublishMany(Operation):
 
     @property
     def whole_signatures(self) -> list[bytes]:
-        """One for each file; none if they are not signed."""
+        """The complete signature of each file, or an empty list if the files are not signed."""
         if not self.signer:
             return []
         size, together = (_DESCRIBED_BYTES, 1) if self.meta else (_SIGNED_BYTES, TOGETHER_MAX)
@@ -199,7 +204,7 @@ class PublishMany(Operation):
 
 @read("next_versions", role=PUBLISHER)
 class NextVersions(Operation):
-    """What a publisher must know to sign the next versions of up to 1,000 names.
+    """Read what a publisher must know to sign the next versions of up to 1,000 names.
 
     Reply: ``{"next": [[version, time_ms]...]}``: the number of the next version of each name, and
     the time of its newest signature, which the next one must exceed; 0 for none. From cluster
@@ -231,7 +236,7 @@ def _check_column(what: str, column: Any, count: int) -> None:
 
 
 def _check_each(files: Sequence[NewFile]) -> None:
-    """Raises :class:`BadRequest` with the position of the first invalid file."""
+    """Check each file, and raise :class:`BadRequest` with the position of the first invalid one."""
     for at, file in enumerate(files):
         try:
             Publish(*file)

@@ -23,17 +23,19 @@ UNTAGGED = "untagged"
 KINDS = (PUBLISHED, REPLACED, VERSION_REMOVED, REMOVED, TAGGED, UNTAGGED)
 
 KIND_BYTES_MAX = 64
-"""Length of a kind, and of a tag."""
+"""The greatest length of the fields ``kind`` and ``tag`` of a change."""
 
 Place = tuple[int, int]
-"""Log index, and position of the operation in that entry. A watch from a place includes it."""
+"""A position in the log: the index of an entry, and the position of an operation in that entry. A
+watch that starts at a place includes it."""
 
 NOWHERE: Place = (0, 0)
-"""The place of a reply that reflects no entry."""
+"""The log position given in a reply that reflects no log entry."""
 
 
 def place_of(value: object) -> Place:
-    """Decode a place. Raises :class:`BadRequest`."""
+    """Decode a log position, which is a pair of an entry's index and a position in it. Raises
+    :class:`BadRequest`."""
     if not isinstance(value, (tuple, list)) or len(value) != 2:
         raise BadRequest(f"a place is {type(value).__name__}, expected index and position")
     index, position = value
@@ -50,18 +52,18 @@ class Change(AsJson):
     index: int
     position: int
     kind: str
-    """``published``: version 1 of a new name. ``replaced``: the next version of a name.
-    ``version_removed``: one of several versions was removed. ``removed``: the name was removed.
-    ``tagged``: :attr:`tag` now refers to this version. ``untagged``: the tag was removed. Removing
-    a version removes its tags."""
+    """The kind of change. ``published``: version 1 of a new name. ``replaced``: the next version of
+    a name. ``version_removed``: one of several versions was removed. ``removed``: the name was
+    removed. ``tagged``: :attr:`tag` now refers to this version. ``untagged``: the tag was removed.
+    Removing a version removes its tags."""
     file: FileRecord
     """The version that was published, removed, tagged or untagged. The newest one, if all versions
     were removed together."""
     newest: int
     """The newest version of the name after the change; 0 when the name is removed."""
     dropped: int
-    """The version dropped because the name had more versions than are kept; 0 for none. The newest
-    of several."""
+    """The version that was dropped because the name had more versions than are kept, or 0 for none.
+    If several were dropped, this is the newest."""
     tag: str = ""
     """The tag, for ``tagged`` and ``untagged``."""
     also_dropped: tuple[int, ...] = ()
@@ -93,7 +95,8 @@ class Change(AsJson):
 
     @classmethod
     def from_wire(cls, message: Mapping[str, Any]) -> Change:
-        """Raises :class:`BadRequest`. Accepts unknown kinds, which newer trackers may send."""
+        """Decode a change from a reply, or raise :class:`BadRequest`. Unknown kinds are accepted,
+        because newer trackers may send them."""
         try:
             index, position = place_of(message["at"])
             also = message.get("also_dropped", ())

@@ -84,8 +84,8 @@ SINCE: Final = {
 """The cluster version from which an operation may be logged."""
 
 RENEW_MANY: Final = "renew"
-"""Internal log operation ``{"op": "renew", "peers": [peer...]}``: the requests ``renew`` of one
-second together."""
+"""The name of the internal log operation ``{"op": "renew", "peers": [peer...]}``, which combines
+the lease renewals of one second."""
 
 
 def parse(message: Mapping[str, Any]) -> Operation:

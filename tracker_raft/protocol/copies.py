@@ -1,4 +1,5 @@
-"""Operations on copies: which agents hold a content, which must, and who may let go. Pure.
+"""Operations on copies: which agents hold a content, which must hold it, and which may evict it.
+Pure.
 
 A copy counts while an agent with a lease says that it holds the content verified and synced to
 disk. Agents of release 0.2.0 say nothing of the kind, so their copies never count.
@@ -30,19 +31,20 @@ from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.roles import OPERATOR, PUBLISHER, READER
 
 KEPT_COPIES_MAX: Final = 100
-"""Of one kept version. A placement can have more."""
+"""The most copies that can be requested for one kept version. A placement can have more."""
 CONTENTS_MAX: Final = 250
-"""In one list of a request, and in a page of a reply."""
+"""The most content ids in one list of a request, and in one page of a reply."""
 READY_MARK_BYTES: Final = 8
 READY_MAX: Final = 1_000
-"""More than there can be placements."""
+"""The most assignments that an agent can report as ready. It exceeds the limit on placements."""
 FAILURES_MAX: Final = 1_000
-"""More than an agent has assignments."""
+"""The most failed fetches in one report. No agent has that many assignments."""
 
 
 def ready_mark(reference: str, record: FileRecord | None, *, fetch_only: bool = False) -> bytes:
-    """Stands for one assignment with all that an agent verifies of it. ``fetch_only``: the host
-    has the files of a preheated version, and does not claim to run it."""
+    """Return the short hash by which an agent reports an assignment as ready. It covers the
+    reference and all that the agent verifies of ``record``. ``fetch_only`` says that the host has
+    the files of a preheated version, and does not claim to run it."""
     fields: list[object] = [reference]
     if record is not None:
         fields += record.version, bytes(record.content), record.signature, record.pointer
@@ -65,13 +67,14 @@ def _check_after(value: object) -> None:
 
 @write("register_agent", since=4, role=READER, names=None, phrase=None)
 class RegisterAgent(ReportAgent):
-    """``report_agent`` of an agent that reports its copies. It begins each lease with this.
+    """Register an agent that reports its copies. The agent begins each lease with this form of
+    ``report_agent``.
 
-    Another ``run`` than before means another process, whose copies are not known yet.
+    A new value of ``run`` means a new process, whose copies are not known yet.
     """
 
     run: int = 1
-    """A random number that the process keeps."""
+    """A random number that identifies the agent's process for as long as it runs."""
 
     def __post_init__(self) -> None:
         ReportAgent.__post_init__(self)
@@ -92,9 +95,11 @@ class ReportCopies(Operation):
     held: tuple[bytes, ...] = ()
     lost: tuple[bytes, ...] = ()
     room_bytes: int = 0
-    """What its store could take if it evicted all that is not pinned, placed or in use."""
+    """The bytes that the agent's store could take if it evicted all that is not pinned, placed or
+    in use."""
     ready: bytes = b""
-    """The :func:`ready_mark` of each placed name that a job on its host gets now."""
+    """The joined hashes (:func:`ready_mark`) of the placed names that are ready for jobs on the
+    agent's host."""
 
     def __post_init__(self) -> None:
         check_peer(self.peer)
@@ -117,7 +122,7 @@ class ReportFailures(Operation):
 
     peer: str
     failures: tuple[tuple[bytes, str], ...] = ()
-    """Each content with the reason."""
+    """Pairs of a content id and the reason why the agent cannot get that content."""
 
     def __post_init__(self) -> None:
         check_peer(self.peer)
@@ -132,7 +137,8 @@ class ReportFailures(Operation):
 
 @write("release_copies", since=4, role=READER, names=None, phrase=None)
 class ReleaseCopies(Operation):
-    """Ask whether a store may evict these contents. Those that it may do not count any more.
+    """Ask whether an agent's store may evict these contents. Those that it may evict no longer
+    count as copies.
 
     Reply: ``{"needed": [content...]}``, those that must stay. For an agent that is not registered
     they include all that have no name here: its store may belong to another cluster.
@@ -164,7 +170,7 @@ class ReadHeldCopies(Operation):
 
 @read("needed_copies", role=OPERATOR)
 class ReadNeededCopies(Operation):
-    """What the cluster would lack without this agent.
+    """List the copies that the cluster would lack without ``agent``.
 
     Reply: ``{"copies": [{"name", "planned": bool}...], "after": content}``. ``name`` is
     ``NAME@vN``. ``planned``: the trackers replace the copy by themselves. ``after`` is for the next
@@ -188,12 +194,13 @@ class KeepVersion(Operation):
 
     name: str
     copies: int = 2
-    """0: keep it no longer."""
+    """The number of copies to keep. 0 stops keeping the version."""
     on: str = ""
     apart: str = ""
     """The peer id of an agent that gets a copy only if no other can."""
     or_fewer: bool = False
-    """No copy is missing while there are as many as agents can be chosen now."""
+    """Whether fewer copies suffice while too few agents can be chosen, as long as each of those
+    agents has one."""
 
     def __post_init__(self) -> None:
         split_reference(self.name)
@@ -208,7 +215,7 @@ class KeepVersion(Operation):
 
 @read("copies", role=READER)
 class ReadCopies(Operation):
-    """Who holds the version that ``name`` refers to.
+    """Read which agents hold the version that ``name`` refers to.
 
     Reply: ``{"file": FileRecord, "wanted": int, "held": int, "hosts": [...], "holders": [peer...],
     "apart": text}``. ``wanted`` is 0 unless it is kept. ``hosts``: the agents chosen for that, as
@@ -230,7 +237,7 @@ class ReadMissingCopies(Operation):
 
     prefix: str = ""
     after: str = ""
-    """Only those after this ``NAME@vN``."""
+    """The ``NAME@vN`` after which the page begins."""
     limit: int = 100
 
     def __post_init__(self) -> None:
@@ -241,7 +248,7 @@ class ReadMissingCopies(Operation):
 
 @write("drain", since=4, role=OPERATOR, names=None, phrase="{detail}")
 class Drain(Operation):
-    """Choose the agents of ``host`` for no copies, and replace those that they have.
+    """Stop choosing the agents of ``host`` for copies, and replace the copies that they hold.
 
     ``host``: the name of a host, or the peer id of one agent. Reply: ``{"agents": [peer...]}``, the
     first 100 that it means. ``not_found`` if there is none; with ``undo``, if it is not drained.

@@ -35,22 +35,24 @@ ENTRY_VERSION = 1
 ROWS_SINCE: Final = 2
 """The cluster version from which on a publish is logged as an array."""
 ROW, SIGNED_ROW = 6, 7
-"""Length of the array of a publish with default owner, group and replace, and of one that is
-signed."""
+"""The number of items in a publish that is logged as an array with the default owner, group and
+replace: without and with a signature."""
 _IN_ENTRY = wire.pack({"ops": []})[:-1]
-"""The bytes before the array of operations."""
+"""The msgpack bytes that precede the array of operations in a minimal log entry."""
 _BELOW = 2**63
 INDEX_MAX: Final = 2**62
 """The highest log index, term or version."""
 _NUMBERS_BYTES_MAX: Final = 19
-"""The header of an operation, its session and its seq."""
+"""The most bytes that the array header, the session and the sequence number take at the start of an
+encoded operation."""
 _MAPS, _BODIES = frozenset({dict}), frozenset({dict, tuple})
 
 Body = dict[str, Any] | tuple[Any, ...]
 """An operation: a map of its fields with its name as ``op``, or an array that begins with the
 name."""
 LoggedOperation = tuple[int, int, int, Body]
-"""An operation in an entry: session, seq, low, body."""
+"""An operation in a log entry: its request session, its sequence number, the lowest sequence number
+that the client still waits for, and its body."""
 
 
 class Entry(NamedTuple):
@@ -59,7 +61,7 @@ class Entry(NamedTuple):
     time_ms: int
     operations: tuple[LoggedOperation, ...]
     wall_ms: int = 0
-    """Unix time by the leader's clock; 0: the entry has none."""
+    """The Unix time of the entry by the leader's clock, or 0 if the entry has none."""
 
 
 def operation_name(body: Body) -> Any:
@@ -169,7 +171,8 @@ def unpack_operations(data: bytes, count: int) -> tuple[LoggedOperation, ...]:
 
 
 def _check(rows: tuple[Any, ...], bodies_are: frozenset[type]) -> None:
-    """Raises :class:`BadRequest` unless all rows are operations.
+    """Raise :class:`BadRequest` unless each row is an operation: session, seq, low and a body of a
+    type in ``bodies_are``.
 
     Every tracker checks every operation, so this checks column by column with built-in functions. A
     single row, as in each entry while there is one client, is faster to check directly.

@@ -23,9 +23,10 @@ from tracker_raft.protocol.commands import (
 from tracker_raft.protocol.wire import Message
 
 FIELDS: Final = ("session", "seq", "low", "secret", "level", "seen", "deadline_ms")
-"""The keys beside ``id`` and ``op``. Each is checked only where it has a meaning."""
+"""The keys of a request besides ``id``, ``op`` and the operation's own fields. Each is checked only
+where it has a meaning."""
 FEATURES_MAX: Final = 32
-"""Features in the hello of a client."""
+"""The most features that a client may list in its hello."""
 _LEVELS: Final = {level.value: level for level in Level}
 
 
@@ -38,7 +39,8 @@ def number_of(message: Message) -> int:
 
 
 def numbered(message: Message) -> tuple[int, int, int]:
-    """Session, seq and low of a write."""
+    """Return the checked numbers of a write: its request session, its sequence number, and the
+    lowest sequence number that the client still waits for."""
     session, seq, low = message.get("session"), message.get("seq"), message.get("low")
     if (
         type(session) is type(seq) is type(low) is int
@@ -63,7 +65,8 @@ def level_of(message: Message) -> Level:
 
 
 def check_hello(message: Message) -> None:
-    """Raises :class:`BadRequest`, or :class:`Unsupported` for another version of the protocol."""
+    """Check the first message of a client. Raises :class:`BadRequest` if it is no valid hello, or
+    :class:`Unsupported` for another version of the protocol."""
     if message.get("op") != "hello":
         raise BadRequest(f"first operation is {brief(message.get('op'))}, expected 'hello'")
     protocol = message.get("protocol")
@@ -84,7 +87,8 @@ def request_id(session: int, seq: int) -> str:
 
 
 def request_of(message: Message) -> str:
-    """The id of any request."""
+    """Return the id of a request for errors and logs: ``session/seq`` for a write, and otherwise
+    its field ``id``."""
     session, seq = message.get("session"), message.get("seq")
     if type(session) is int and type(seq) is int:
         return request_id(session, seq)

@@ -9,8 +9,9 @@ from __future__ import annotations
 from typing import Final
 
 NO_ROOM: Final = "no room"
-"""The store cannot evict enough to stay within its limit."""
+"""The phrase in a failure report when the store cannot evict enough to stay within its limit."""
 NO_SPACE: Final = "no space"
-"""The disk is full. The system's own text for ENOSPC has these words too, with a capital."""
+"""The phrase in a failure report when the disk is full. The system's own text for ENOSPC has these
+words too, with a capital."""
 NO_PEER: Final = "no peer"
-"""Nobody has sent the files."""
+"""The phrase in a failure report when no peer has sent the files."""

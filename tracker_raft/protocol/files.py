@@ -58,16 +58,20 @@ class Publish(Operation):
     group: str = ""
     replace: bool = False
     signature: bytes = b""
-    """Of the publisher (:mod:`tracker_raft.protocol.signatures`), for the next version of the name.
-    ``outdated`` if it is for another one. Empty: the version is not signed."""
+    """The publisher's signature (:mod:`tracker_raft.protocol.signatures`) for the next version of
+    the name. One for another version is refused with ``outdated``. Empty means that the version is
+    not signed."""
     meta: str = ""
     """The metadata as text (:mod:`tracker_raft.protocol.meta`). It needs cluster version 7."""
     clear_meta: bool = False
-    """If this is set, an empty ``meta`` differs from the metadata of the newest version."""
+    """Whether an empty ``meta`` asks for a version without metadata. Otherwise it matches whatever
+    metadata the newest version has."""
     expected_newest: int = 0
-    """``conflict`` unless this is the newest version; 0: any. It needs cluster version 7."""
+    """The version that must be the newest, or else the reply is ``conflict``. 0 skips the check. It
+    needs cluster version 7."""
     gives_up: int = 0
-    """As in ``tag``, for the release of the bare name."""
+    """The number of the bare name's release that this publication undoes. The reply is ``conflict``
+    unless that is the present release and has not completed. 0 skips the check."""
 
     def __post_init__(self) -> None:
         check_name(self.name)
@@ -128,8 +132,8 @@ def publish_row(message: Mapping[str, Any]) -> PublishRow:
 
 
 def is_plain(row: tuple[Any, ...]) -> bool:
-    """Whether these eight fields pass a quick check, as most do. Others may be valid too:
-    :class:`Publish` checks them in full."""
+    """Return whether the eight fields of a publish pass a quick validity check, as most do. Others
+    may be valid too: :class:`Publish` checks them in full."""
     name, content, size, manifest_bytes, piece_bytes, owner, group, replace = row
     return (
         type(name) is str
@@ -149,7 +153,8 @@ def is_plain(row: tuple[Any, ...]) -> bool:
 
 
 _PLAIN_NAMES: Final = re.compile(f"{PLAIN_NAME.pattern}(?:@{PLAIN_NAME.pattern})*")
-"""Names joined by ``@``, which no name contains."""
+"""The pattern that checks many ordinary names at once. They are joined by ``@``, which no name
+contains."""
 
 
 def plain_columns(
@@ -159,8 +164,8 @@ def plain_columns(
     manifests: Sequence[Any],
     pieces: Sequence[Any],
 ) -> bool:
-    """:func:`is_plain` for one or more files, given as one sequence per field. Takes a third of the
-    time per file."""
+    """Return whether one or more files, given as one sequence per field, all pass the quick
+    validity check. This takes a third of the time per file that :func:`is_plain` takes."""
     return (
         {*map(type, contents)} == {bytes}
         and {*map(len, contents)} == {CONTENT_ID_BYTES}
@@ -200,8 +205,8 @@ class Remove(Operation):
 
     name: str
     pointer: bytes = b""
-    """When the newest of several versions is removed: the signed statement which one is the newest
-    then. ``outdated`` if it names another one."""
+    """The signed statement of which version becomes the newest, for when the newest of several
+    versions is removed. The reply is ``outdated`` if it names another one."""
 
     def __post_init__(self) -> None:
         split_version(self.name)

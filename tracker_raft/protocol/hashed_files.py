@@ -18,7 +18,8 @@ _MIB: Final = 1 << 20
 
 
 class HashedDraft(NamedTuple):
-    """The fields of ``describe_origin``."""
+    """The id and the layout of the draft manifest of a file that is bound by its hash. The fields
+    are those of ``describe_origin``."""
 
     draft: bytes
     manifest_bytes: int
@@ -32,7 +33,8 @@ def hashed_name(digest: bytes, size: int) -> str:
 
 
 def version_of(digest: bytes) -> str:
-    """No origin has such a version, so no other binding has the same draft."""
+    """Return the text that stands in for the origin's version of a file that is bound by its hash.
+    No real origin has such a version, so no other binding has the same draft."""
     return f"\0hash\0{digest.hex()}"
 
 

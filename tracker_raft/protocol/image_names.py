@@ -28,7 +28,7 @@ _PATH: Final = re.compile(f"{_COMPONENT}(?:/{_COMPONENT})*")
 
 
 def registry_of(text: str) -> str:
-    """Return the one spelling of a registry, or empty text if it is malformed."""
+    """Return the canonical spelling of a registry, or empty text if it is malformed."""
     registry = text.lower()
     found = text.isascii() and len(text) <= NAME_CHARS_MAX and _REGISTRY.fullmatch(registry)
     if not found or int(found[1] or 0) > 65535:
@@ -44,7 +44,8 @@ def names_a_registry(url: str) -> bool:
 
 
 def _is_host(text: str) -> bool:
-    """This is how Docker tells a registry from the first part of a path."""
+    """Return whether the first part of an image's name is a registry's host and not part of the
+    path, by Docker's rule."""
     return text == "localhost" or "." in text or ":" in text
 
 
@@ -53,7 +54,8 @@ def is_path(text: str) -> bool:
 
 
 def full_path(registry: str, path: str) -> str:
-    """Docker Hub keeps its official images below ``library``."""
+    """Return a repository's path, with ``library/`` in front for an official image of Docker
+    Hub."""
     return f"library/{path}" if registry == DOCKER_HUB and "/" not in path else path
 
 

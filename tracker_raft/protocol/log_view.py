@@ -11,7 +11,8 @@ from tracker_raft.errors import P2PError
 from tracker_raft.protocol.entries import as_map, unpack_entry
 
 LogEntry = tuple[bytes, int, int]
-"""Command, index, term. The command of a tracker's entry begins with a zero byte."""
+"""An entry of the Raft log: its command, index and term. The command of a tracker's entry begins
+with a zero byte."""
 
 MEMBERS: Final = b"\x10"
 """First byte of an entry with the cluster's configuration."""
@@ -48,7 +49,8 @@ def _members(packed: bytes) -> dict[str, Any]:
 
 
 def _described(command: bytes) -> dict[str, Any]:
-    """``time_ms`` and ``operations`` of a tracker's entry; ``note`` for any other entry."""
+    """Decode a log entry for display. Return ``time_ms`` and ``operations`` for a tracker's entry,
+    and a ``note`` for any other."""
     if command[:1] == MEMBERS:
         return _members(command[1:])
     if command[:1] != b"\x00":

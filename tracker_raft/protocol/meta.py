@@ -91,12 +91,12 @@ def meta_of_pairs(pairs: Iterable[str]) -> Metadata:
 
 
 def meta_text(meta: Mapping[str, str]) -> str:
-    """Return checked metadata as operations hold it."""
+    """Return checked metadata as operations hold it: ``KEY=VALUE`` lines, sorted by key."""
     return "\n".join(f"{key}={meta[key]}" for key in sorted(meta))
 
 
 def meta_of_text(text: str) -> Metadata:
-    """Undo :func:`meta_text`."""
+    """Parse the ``KEY=VALUE`` lines that :func:`meta_text` made."""
     return Metadata(line.partition("=")[::2] for line in text.split("\n")) if text else NO_META
 
 

@@ -29,15 +29,15 @@ from tracker_raft.protocol.roles import PUBLISHER, READER
 
 
 class NamespaceRole(StrEnum):
-    """What a key may do in a namespace, as far as its certificate allows it in the cluster. Each
-    role has the rights of those before it."""
+    """The role of a key in a namespace. It grants no more than the key's certificate allows in the
+    cluster. Each role has the rights of those before it."""
 
     READER = "reader"
-    """See the names while the namespace is closed."""
+    """A reader may see the names even while the namespace is closed."""
     PUBLISHER = "publisher"
-    """Publish, tag and remove names."""
+    """A publisher may also publish, tag and remove names."""
     OWNER = "owner"
-    """Also give roles to others, and dissolve the namespace."""
+    """An owner may also give roles to others, and dissolve the namespace."""
 
 
 def namespace_of(name: str) -> str:
@@ -53,7 +53,8 @@ def check_namespace(value: object) -> str:
 
 
 def check_user(value: object) -> str:
-    """The name of a user, or the id of a key or its first digits."""
+    """Return ``value`` if it can name a user: by name, by key id, or by the first digits of that
+    id."""
     return check_text("user", value, LABEL_BYTES_MAX, empty=False)
 
 
@@ -70,7 +71,7 @@ def role_given(role: str, ok: Reply) -> str:
     phrase="created the namespace {name}: {detail}",
 )
 class CreateNamespace(Operation):
-    """Make ``owner`` the owner of a namespace; empty: the caller.
+    """Create a namespace that belongs to ``owner``, or to the caller if ``owner`` is empty.
 
     Reply: that of :class:`Grant`. ``conflict`` when it exists, and ``forbidden`` when it has names
     already or ``owner`` is somebody else, unless an operator asks.
@@ -200,7 +201,7 @@ class Namespaces(Operation):
 
 @read("namespace", role=READER)
 class NamespaceMembers(Operation):
-    """Who has a role in a namespace.
+    """List the keys that have a role in a namespace.
 
     Reply: ``{"members": [{"key", "name", "role"}...]}``, in the order of the keys. ``name`` is
     empty for a key that the cluster forgot.

@@ -20,9 +20,10 @@ from tracker_raft.versions import NEWEST, OLDEST
 Reply = dict[str, Any]
 """The ``ok`` map of a reply."""
 AuditRows = Iterator[tuple[int, str, str]]
-"""For each change: the offset of its log position, the file name or namespace, and a detail."""
+"""The rows that an operation adds to the audit trail. Each has the offset of its log position, the
+file name or namespace, and a detail."""
 ID_CHARS: Final = 16
-"""Digits of a key id or token in an audit row."""
+"""The number of leading digits of a key id or a token that an audit row shows."""
 
 
 class Level(StrEnum):
@@ -31,7 +32,7 @@ class Level(StrEnum):
     LINEARIZABLE = "linearizable"
     """Reflects every operation acknowledged before the read was sent; probes a majority."""
     SESSION = "session"
-    """At least as new as ``seen``, the newest log index in a reply to this client."""
+    """The read is at least as new as ``seen``, the newest log index in a reply to this client."""
     LOCAL = "local"
     """The state that this tracker has applied, without waiting."""
 
@@ -44,19 +45,23 @@ class Kind(Enum):
 
 
 class Declaration(NamedTuple):
-    """What the decorator of an operation says."""
+    """The properties that an operation's decorator declares, such as its kind and who may send
+    it."""
 
     kind: Kind
     since: int | None
-    """The cluster version from which it may be logged; None: it never is."""
+    """The cluster version from which the operation may be logged. None means that it is never
+    logged."""
     role: AccessRole | None
-    """The least role that may send it; None: no client may."""
+    """The least role that may send the operation. None means that no client may."""
     phrase: str | None
-    """Its audit rows as words, with ``{name}`` and ``{detail}``; None: it leaves no row."""
+    """The template that words the operation's audit rows, with ``{name}`` and ``{detail}``. None
+    means that it leaves no row."""
     names: str | None = None
-    """The field with the name or names that it changes, whose namespace must allow that."""
+    """The field that holds the name or names that the operation changes. Their namespace must allow
+    the change."""
     anonymous: bool = False
-    """Whether a connection without a certificate may send it."""
+    """Whether a connection without a certificate may send the operation."""
 
 
 class Operation:
@@ -72,16 +77,17 @@ class Operation:
     declared: ClassVar[Declaration]
 
     def check_request(self) -> None:
-        """Checks for new requests only. Those of ``__post_init__`` also run on the log, so they can
-        never become stricter. Raises :class:`BadRequest`."""
+        """Run the checks that apply to new requests only. Those of ``__post_init__`` also run on
+        the log, so they can never become stricter. Raises :class:`BadRequest`."""
 
     def audit(self, ok: Reply) -> AuditRows:
-        """What a write with this reply changed. The rows are replicated state: other words for them
-        need a new cluster version."""
+        """Yield an audit row for each change that this write made, given its reply ``ok``. The rows
+        are replicated state, so other words for them need a new cluster version."""
         return iter(())
 
     def to_wire(self) -> dict[str, Any]:
-        """``{"op": name, field: value...}``; fields at their default are omitted."""
+        """Return the request map ``{"op": name, field: value...}``, without the fields that have
+        their default."""
         message: dict[str, Any] = {"op": self.op}
         for name, default in _fields(type(self)):
             value = getattr(self, name)

@@ -44,7 +44,7 @@ from tracker_raft.protocol.roles import PUBLISHER, READER
 URL_BYTES_MAX: Final = NAME_BYTES_MAX
 READERS: Final = 8
 READERS_MAX: Final = 64
-"""Parts of one origin that are read at a time."""
+"""The most parts of one origin that may be read at a time."""
 PARTS_MAX: Final = 4_096
 PART_PIECES_MAX: Final = 1_024
 PIECES_MAX: Final = 1 << 20
@@ -60,7 +60,8 @@ _SECRETS: Final = re.compile(
 
 
 def check_url(value: object) -> str:
-    """The form of a URL. This check is that of the log and never changes."""
+    """Return ``value`` if it has the form of a URL. This check also runs on the log, so it never
+    changes."""
     url = check_text("url", value, URL_BYTES_MAX, empty=False)
     if not _URL.fullmatch(url):
         raise BadRequest("url: expected SCHEME://... in printable ASCII, such as https://host/file")
@@ -105,13 +106,14 @@ class BindOrigin(Operation):
     name: str
     url: str = field(repr=False)
     sha256: bytes = b""
-    """Of the file there; empty: not known."""
+    """The SHA-256 of the file at the origin, or empty if it is not known."""
     readers: int = READERS
-    """Parts that all peers together read at a time."""
+    """The number of parts of the origin that all peers together read at a time."""
     bytes_s: int = 0
-    """How fast all peers together read; 0: no limit."""
+    """The highest rate at which all peers together read the origin, or 0 for no limit."""
     meta: str = ""
-    """The metadata, as in ``publish``, that the reader who publishes the name gives it."""
+    """The metadata, as in ``publish``, that the version gets when a peer has read the origin and
+    publishes the name."""
 
     def __post_init__(self) -> None:
         check_name(self.name)
@@ -168,7 +170,7 @@ class BindHash(Operation):
 
 @write("claim_part", since=3, role=READER, names=None, phrase=None)
 class ClaimPart(Operation):
-    """Ask for a part to read.
+    """Ask the trackers for a part of a name's origin that ``peer`` is to read.
 
     Reply: ``{"fence": int, "part": int, "done": int, "lease_ms": int, "bytes_s": int}``. ``done``:
     pieces of it that were reported before. ``bytes_s``: the share of the caller in the rate, 0
@@ -178,10 +180,11 @@ class ClaimPart(Operation):
     name: str
     peer: str
     draft: bytes = b""
-    """The description that the caller knows. There is a part only if it is the present one. Empty:
-    none; that gets part 0 at most."""
+    """The id of the origin's draft manifest that the caller knows. The caller gets a part only if
+    that draft is the present one. If this is empty, it gets at most part 0, the listing of the
+    files."""
     lost: int = 0
-    """Read this part again, because no peer has all of it any more."""
+    """The number of a part to read again, because no peer has all of it any more."""
 
     def __post_init__(self) -> None:
         check_name(self.name)
@@ -193,18 +196,19 @@ class ClaimPart(Operation):
 
 @write("describe_origin", since=3, role=READER, names=None, phrase=None)
 class DescribeOrigin(Operation):
-    """What the claimant of part 0 found at the origin. Reply: ``{}``."""
+    """Record the draft manifest of an origin. The peer that claimed part 0 sends this after it has
+    listed the files there. Reply: ``{}``."""
 
     name: str
     peer: str
     fence: int
     draft: bytes
-    """The content id of the draft."""
+    """The content id of the origin's draft manifest, which has a stand-in for each hash."""
     manifest_bytes: int
     size: int
     pieces: int
     part_pieces: int
-    """Pieces of each part but the last."""
+    """The number of pieces in each part of the origin but the last."""
     in_order: bool = False
     """The origin serves no ranges, so one peer reads all parts in order."""
 
@@ -239,7 +243,8 @@ class ReportPart(Operation):
     done: int = 0
     """Pieces of the part that were reported before."""
     hashes: bytes = b""
-    """The SHA-256 of each further piece, joined. Empty: only renew."""
+    """The joined SHA-256 hashes of the newly read pieces. If it is empty, the report only renews
+    the claim."""
 
     def __post_init__(self) -> None:
         check_name(self.name)
@@ -261,7 +266,7 @@ class ReleasePart(Operation):
     part: int
     fence: int
     reason: str = ""
-    """Why it was not read; shown with the name."""
+    """The reason why the part was not read. It is shown with the name."""
     changed: bool = False
     """The files at the origin are not those of the draft any more: everything begins anew."""
 

@@ -25,12 +25,14 @@ SCHEME: Final = "hf://"
 PREFIX: Final = f"{MIRROR_NAMESPACE}/repos/"
 BOUND_TO: Final = "mirror://hub"
 IMAGES: Final = "oci-mirror/images/"
-"""Publishers can still place images once the namespace of the layers is closed."""
+"""The prefix of the names of placed images. It lies outside the namespace of the layers, so
+publishers can still place images once that is closed."""
 NO_HUB_MIRROR: Final = "this agent has no mirror; start it with --hf"
 NO_IMAGE_MIRROR: Final = "this agent has no mirror for images; start it with --oci"
 TOO_OLD: Final = "this agent is too old for images; upgrade it to 0.6.0, and start it with --oci"
 _ROUNDS: Final = f"{PREFIX}:"
-"""An agent before release 0.6.0 takes such a name for a malformed repository, and fails at once."""
+"""The prefix of the names under which images are assigned to agents. An agent before release 0.6.0
+takes such a name for a malformed repository, and fails at once."""
 _REPO: Final = re.compile(r"\w[\w.-]*(?:/\w[\w.-]*){0,2}(?:@[^/@]+)?(?:/.+)?", re.ASCII)
 _PAGE: Final = re.compile(
     r"https://(?:huggingface|hf)\.co/((?:datasets/|spaces/)?+[\w.-]+(?:/[\w.-]+)??)"
@@ -76,7 +78,8 @@ def placed_prefix(text: str) -> str:
 
 
 def is_repo(name: str) -> bool:
-    """Whether a mirror fetches it: a repository of the Hub, or an image."""
+    """Return whether ``name`` stands for a repository of the Hugging Face Hub or an image, which a
+    mirror fetches."""
     return name.startswith((PREFIX, IMAGES))
 
 
@@ -85,24 +88,28 @@ def is_image(name: str) -> bool:
 
 
 def repo_url(name: str) -> str:
-    """The URL of such a name; any other name as it is."""
+    """Return the ``hf://`` or ``oci://`` URL that the name of a placed repository or image stands
+    for. Any other name is returned as it is."""
     if is_image(name):
         return image_names.SCHEME + unquote(without_round(name).removeprefix(IMAGES))
     return SCHEME + unquote(name.removeprefix(PREFIX)) if is_repo(name) else name
 
 
 def round_url(number: int) -> str:
-    """The URL to which an image's name is bound in one round."""
+    """Return the URL to which an image's name is bound in the round ``number``. Each ``place`` of
+    the image begins a round."""
     return f"mirror://image/{number:016x}"
 
 
 def in_round(name: str, bound_to: str) -> str:
-    """The name under which agents get an image that is bound to this URL, which may be empty."""
+    """Return the name under which an image is assigned to agents. It contains the number of the
+    latest ``place``, taken from the URL ``bound_to``, which may be empty."""
     return f"{_ROUNDS}{bound_to.rpartition('/')[2][:16]}/{name.removeprefix(IMAGES)}"
 
 
 def without_round(name: str) -> str:
-    """The placed name for an assigned one."""
+    """Return the name under which an image was placed, given the name with a round number under
+    which it is assigned. Any other name is returned as it is."""
     if not name.startswith(_ROUNDS):
         return name
     return IMAGES + name.removeprefix(_ROUNDS).partition("/")[2]
@@ -114,10 +121,12 @@ def no_mirror_for(name: str) -> str:
 
 
 def image_failure(message: str) -> str:
-    """An agent's report on an image, with the true reason if the agent knows no images."""
+    """Return an agent's failure message about an image, or the true reason if the message shows
+    that the agent is too old for images."""
     return TOO_OLD if message == NO_HUB_MIRROR or message.startswith(f"{SCHEME}:") else message
 
 
 def mark_of(name: str) -> bytes:
-    """Stands for the content id in agents' reports."""
+    """Return the hash that stands in for the content id of a placed repository or image in agents'
+    reports."""
     return hashlib.sha256(f"placed\0{name}".encode()).digest()

@@ -43,14 +43,14 @@ class RolloutState(StrEnum):
     """How far an agent is with a name that it should have."""
 
     HAS = "has"
-    """All of the present version."""
+    """The agent has all of the present version."""
     FETCHING = "fetching"
     WAITING = "waiting"
-    """It has not begun."""
+    """The agent has not begun."""
     FAILED = "failed"
-    """It may try again."""
+    """The agent has failed, and may try again."""
     GONE = "gone"
-    """Its lease has ended."""
+    """The agent's lease has ended."""
 
 
 def has_files(state: str, switch: str | None, percent: int) -> bool:
@@ -73,15 +73,17 @@ class AddPlacement(Operation):
     name: str
     on: str = ""
     copies: int = 0
-    """The number of agents that are to have it; 0: all that match."""
+    """The number of agents that are to have the name. 0 means all that match."""
     ttl_ms: int = 0
-    """The placement ends after this time; 0: never."""
+    """The time after which the placement ends. 0 means that it never ends."""
     ahead: bool = False
-    """Also if the name, tag or version is yet to come. Needs cluster version 5."""
+    """Whether to place the reference even if its name, tag or version does not exist yet. It needs
+    cluster version 5."""
     at_once: int = 0
     """Up to this many hosts switch to a version at a time; 0: all. Needs cluster version 5."""
     at_once_percent: int = 0
-    """The same as a share of the placement's live hosts, rounded down, but at least one."""
+    """The most hosts that switch at a time, as a percentage of the placement's live hosts. The
+    result is rounded down, but is at least one."""
 
     def __post_init__(self) -> None:
         check_bool("ahead", self.ahead)
@@ -146,7 +148,7 @@ class ReadPlacements(Operation):
     prefix: str = ""
     after: str = ""
     after_on: str = ""
-    """Only those after the placement with this name and selector."""
+    """The selector of the placement after which the page begins. ``after`` is its name."""
     limit: int = 100
 
     def __post_init__(self) -> None:
@@ -173,7 +175,7 @@ class ReadRollout(Operation):
 
     name: str
     after: str = ""
-    """Only agents after this peer id."""
+    """The peer id after which the page begins."""
     limit: int = 100
 
     def __post_init__(self) -> None:
@@ -184,7 +186,8 @@ class ReadRollout(Operation):
 
 @control("assignments", role=READER, phrase=None)
 class AwaitAssignments(Operation):
-    """Wait up to ``wait_ms`` until what agent ``peer`` should have is not ``revision`` any more.
+    """Wait up to ``wait_ms`` until the names assigned to the agent ``peer`` differ from those of
+    ``revision``.
 
     Reply: ``{"revision": text, "assignments": [{"name", "file": FileRecord}...]}``, complete, also
     if nothing changed. ``not_found`` when the agent has no lease: it must report first. An
@@ -193,7 +196,8 @@ class AwaitAssignments(Operation):
 
     peer: str
     revision: str = ""
-    """Of the last reply; empty: reply at once."""
+    """The revision of the assignments in the last reply. If it is empty, the tracker replies at
+    once."""
     wait_ms: int = 30_000
 
     def __post_init__(self) -> None:

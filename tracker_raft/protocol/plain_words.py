@@ -1,4 +1,4 @@
-"""What error messages call each operation. Pure.
+"""The plain words by which error messages name each operation. Pure.
 
 Trackers keep the names of the wire in their refusals, because replies are part of the replicated
 state and older clients look for those names. The command line rewords them with :func:`reworded`.
@@ -110,7 +110,8 @@ WORDS: Final = {
     "versions": "listing the versions",
     "watch": "watching for changes",
 }
-"""By the name on the wire. Each is the subject of a sentence, such as "... did not happen"."""
+"""The plain words for each operation, by its name on the wire. Each is the subject of a sentence,
+such as "... did not happen"."""
 
 _TOO_EARLY: Final = r"(the cluster is at version \d+, )'(\w+)' needs (?=\d)"
 _UNKNOWN: Final = r"\boperation '(\w+)' is not known (here|to the leader)"
@@ -122,8 +123,8 @@ def in_words(op: str) -> str:
 
 
 def reworded(text: str, command: str | None = None) -> str:
-    """An error's text without the names of operations. ``command``: what the user typed, which
-    replaces the operation before the first colon."""
+    """Return an error's text with plain words in place of the names of operations. ``command`` is
+    what the user typed, and replaces the operation before the first colon."""
     subject, colon, rest = text.partition(": ")
     if colon and (subject in WORDS or subject in WORDS.values()):
         text = f"{command or in_words(subject)}: {rest}"

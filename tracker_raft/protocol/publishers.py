@@ -23,30 +23,33 @@ from tracker_raft.protocol.signatures import CLUSTER_BYTES, SIGNATURE_BYTES, Sig
 from tracker_raft.support.structs import dataclass
 
 LISTED_MAX: Final = 512
-"""Keys in a list, including the former ones."""
+"""The most keys in a list of publishers, including the former ones."""
 EARLIER_CLUSTERS_MAX: Final = 16
 CHAIN_BYTES_MAX: Final = 65_536
-"""All lists of a namespace together. The longest list takes a third of it."""
+"""The largest size of all of a namespace's lists of publishers together. The longest list takes a
+third of it."""
 _ID_BYTES: Final = 32
 
 
 @dataclass(frozen=True, slots=True)
 class PublisherList:
-    """Who may sign the names of a namespace. Keys are ids in hexadecimal."""
+    """A signed list of the keys that may sign the names of a namespace. Keys are ids in
+    hexadecimal."""
 
     namespace: str
     signature: Signature
     owners: frozenset[str]
-    """They may publish, and sign the next list."""
+    """The keys that may publish, and sign the next list."""
     publishers: frozenset[str]
     former: Mapping[str, int]
     """Removed keys, each with the time up to which its signatures count; 0: none does."""
     earlier_clusters: tuple[bytes, ...] = ()
-    """Signatures for these clusters count too: their backups were restored."""
+    """The ids of the clusters whose backups were restored into this one. Signatures made for them
+    count too."""
 
     @property
     def keys(self) -> frozenset[str]:
-        """Those who may publish now."""
+        """The keys that may publish now: the owners and the publishers."""
         return self.owners | self.publishers
 
     @property
@@ -64,7 +67,7 @@ class PublisherList:
         return data
 
     def text(self) -> bytes:
-        """What the value of its signature is a signature of."""
+        """Return the bytes that the list's signature signs."""
         return self.signature.signed(self.signature.publishers(self.namespace, self.body()))
 
     def packed(self) -> bytes:
@@ -72,7 +75,8 @@ class PublisherList:
 
     @classmethod
     def parse(cls, namespace: str, data: object) -> Self:
-        """Checks the form, not the signature. Raises :class:`BadRequest`."""
+        """Decode a list of publishers. This checks its form, not its signature. Raises
+        :class:`BadRequest`."""
         try:
             if type(data) is not bytes or len(data) > CHAIN_BYTES_MAX:
                 raise ValueError
@@ -124,8 +128,8 @@ def _sized(value: object, size: int) -> bytes:
     phrase="signed the list of publishers of {name}: {detail}",
 )
 class SignPublishers(Operation):
-    """Store the next list of a namespace. ``after_ms``: the time of the newest stored one; 0: there
-    is none. ``anew``: drop the earlier lists.
+    """Store the next signed list of publishers of a namespace. ``after_ms`` is the time of the
+    newest stored list, or 0 if there is none. ``anew`` drops the earlier lists.
 
     Reply: ``{}``. ``outdated`` if ``after_ms`` differs, and ``forbidden`` if the caller is not the
     signer, or without ``anew`` no owner in the newest list.
@@ -156,7 +160,7 @@ class SignPublishers(Operation):
 
 @read("publishers", role=READER)
 class ReadPublishers(Operation):
-    """The chain of a namespace.
+    """Read the successive signed lists of publishers of a namespace.
 
     Reply: ``{"lists": [bytes...]}``, oldest first; empty if there is none, or the caller may not
     see the namespace.

@@ -17,11 +17,11 @@ from tracker_raft.protocol.operation import (
 from tracker_raft.protocol.roles import OPERATOR, READER
 
 KINDS: Final = ("names", "size", "sessions", "requests_s")
-"""What has a quota: published names, the bytes of their versions together, open request sessions,
-and requests per second at each tracker."""
+"""The things that a quota limits: published names, the bytes of their versions together, open
+request sessions, and requests per second at each tracker."""
 UNLIMITED: Final = 0
 AS_ALL: Final = -1
-"""In :class:`SetQuota`: no own quota, so the common one holds."""
+"""The value in :class:`SetQuota` that removes a key's own quota, so that the common one holds."""
 
 
 @write("set_quota", since=3, role=OPERATOR, names=None, phrase="changed a quota: {detail}")
@@ -29,9 +29,11 @@ class SetQuota(Operation):
     """Set the quota of a key. Reply: that of :class:`ReadQuota`."""
 
     key: str = ""
-    """Empty: the common quota, of all keys that have none of their own."""
+    """The id of the key whose quota is set. Empty sets the common quota, of all keys that have none
+    of their own."""
     names: int | None = None
-    """:data:`UNLIMITED`, :data:`AS_ALL`, or the limit; None: unchanged. The others too."""
+    """The most names that the key may publish, or :data:`UNLIMITED` or :data:`AS_ALL`. None leaves
+    the limit unchanged. The other limits take the same values."""
     size: int | None = None
     sessions: int | None = None
     requests_s: int | None = None
@@ -51,14 +53,15 @@ class SetQuota(Operation):
 
 @read("quota", role=READER)
 class ReadQuota(Operation):
-    """What a key uses, and what it may use.
+    """Read a key's quota, and how much of it the key uses.
 
     Reply: ``{"used": {"names", "size", "sessions"}, "quota": {"names", "size", "sessions",
     "requests_s"}, "common": {...}}``. ``common`` has the same fields as ``quota``. 0: no limit.
     """
 
     key: str = ""
-    """Empty: that of the caller. Only operators may ask for others."""
+    """The id of the key whose quota is read, or empty for the caller's. Only operators may ask for
+    others."""
 
     def __post_init__(self) -> None:
         if self.key != "":

@@ -34,10 +34,11 @@ from tracker_raft.support.structs import dataclass
 
 ADDRESS_BYTES_MAX = 300
 TAGS_MAX = 1_000
-"""In one record. Trackers keep eight per name; a later release may keep more."""
+"""The most tags that a client accepts in one file record. Trackers keep eight per name; a later
+release may keep more."""
 SIGNERS_MAX = 2
 PUBLISHED_MS_MAX = 253_402_300_799_999
-"""The end of the year 9999, the last one that ``datetime`` has."""
+"""The latest time of publication: the end of the year 9999, the last one that ``datetime`` has."""
 
 
 @deprecated.keywords(unsourced_ms="unseeded_ms")
@@ -51,7 +52,7 @@ class FileRecord(AsJson):
     name: str
     version: int
     content: ContentId
-    """``str()`` of it gives 64 hexadecimal digits."""
+    """The content id of the version. ``str()`` of it gives 64 hexadecimal digits."""
     size: int
     manifest_bytes: int
     piece_bytes: int
@@ -63,14 +64,16 @@ class FileRecord(AsJson):
     """How long no peer has served this content; 0 until the time set by ``set_retention`` has
     passed. On the wire it is ``unsourced_ms``."""
     signature: bytes = b""
-    """Of the publisher (:mod:`tracker_raft.protocol.signatures`); empty: it is not signed."""
+    """The publisher's signature (:mod:`tracker_raft.protocol.signatures`), or empty if the version
+    is not signed."""
     pointer: bytes = b""
-    """In a look-up by tag, the signed statement where the tag points. After the newest version was
-    removed, the one which version is the newest now."""
+    """The signed statement that the reference points to this version. A look-up by tag has one, and
+    so does a look-up of the newest version after a newer one was removed."""
     signers: tuple[tuple[str, str], ...] = ()
-    """In a look-up by name: pairs of key id and name of those who signed, as the trackers say."""
+    """The key id and the name of each signer, as the trackers report them in a look-up by name."""
     publishers_ms: int = 0
-    """In a look-up by name: the time of the newest list of publishers in its namespace; 0: none."""
+    """The time of the newest list of publishers in the name's namespace, or 0 if there is none. A
+    look-up by name sets it."""
     published_ms: int = 0
     """:attr:`published_at` as Unix time in milliseconds; 0: it is unknown."""
     publisher: str = ""
@@ -135,7 +138,8 @@ class FileRecord(AsJson):
 
     @classmethod
     def from_wire(cls, message: Mapping[str, Any]) -> FileRecord:
-        """Raises :class:`BadRequest` for a missing or invalid field."""
+        """Decode a file record from a reply. Raises :class:`BadRequest` for a missing or invalid
+        field."""
         try:
             return cls(
                 check_name(message["name"]),
@@ -218,7 +222,8 @@ class PeerRecord(AsJson):
 
     @classmethod
     def from_wire(cls, message: Mapping[str, Any]) -> PeerRecord:
-        """Raises :class:`BadRequest` for a missing or invalid field."""
+        """Decode a peer record from a reply. Raises :class:`BadRequest` for a missing or invalid
+        field."""
         try:
             address = check_text("address", message["address"], ADDRESS_BYTES_MAX, empty=False)
             Address.parse(address)

@@ -21,20 +21,21 @@ from tracker_raft.protocol.roles import READER
 RELEASES_KEPT: Final = 32
 """The trackers remember this many releases of each placed reference."""
 RELEASE_FIELDS: Final = "no_command", "lagging"
-"""A cluster below version 7 ignores these fields, as trackers of release 0.5.0 do."""
+"""The fields of agents' switch reports that a cluster below version 7 ignores, as trackers of
+release 0.5.0 do."""
 
 
 class ReleaseState(StrEnum):
     """Says what has become of a release."""
 
     IN_PROGRESS = "in_progress"
-    """The reference names its version, and some hosts do not run it yet."""
+    """The reference names the release's version, and some hosts do not run it yet."""
     COMPLETE = "complete"
-    """All hosts have come to run its version."""
+    """All hosts have come to run the release's version."""
     HALTED = "halted"
-    """A switch to its version has failed, so no further host takes it."""
+    """A switch to the release's version has failed, so no further host takes it."""
     SUPERSEDED = "superseded"
-    """Another release began before it was complete."""
+    """Another release began before this one was complete."""
     UNDONE = "undone"
     """The reference has gone back to an earlier release."""
 
@@ -50,11 +51,11 @@ class ReadReleases(Operation):
     """
 
     name: str = ""
-    """Only the references of this name, which has no tag and no version."""
+    """The name, without a tag or version, whose references are listed. Empty means any name."""
     prefix: str = ""
-    """Only the references that begin with this text."""
+    """The text that the listed references must begin with."""
     after: str = ""
-    """Only those after this reference."""
+    """The reference after which the page begins."""
     limit: int = 100
 
     def __post_init__(self) -> None:

@@ -49,8 +49,9 @@ class Tag(Operation):
     """The signed statement that the tag refers to ``version``. ``outdated`` if it is not newer than
     the present one. Empty: it is not signed."""
     gives_up: int = 0
-    """``conflict`` unless the present release of ``name@tag`` has this number, and has not
-    completed; 0: not checked. It needs cluster version 7."""
+    """The number of the release of ``name@tag`` that this move undoes. The reply is ``conflict``
+    unless that is the present release and has not completed. 0 skips the check. It needs cluster
+    version 7."""
 
     def __post_init__(self) -> None:
         check_name(self.name)

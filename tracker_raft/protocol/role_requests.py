@@ -31,7 +31,7 @@ REQUEST_MESSAGE_BYTES_MAX: Final = 256
 
 
 class RequestState(StrEnum):
-    """What became of a role request."""
+    """The state of a request for a role in a namespace."""
 
     OPEN = "open"
     ACCEPTED = "accepted"
@@ -46,8 +46,8 @@ def check_namespace_role(value: object) -> str:
 
 @write("request_role", since=3, role=READER, names=None, phrase=None)
 class RequestRole(Operation):
-    """Ask the owners of a namespace for a role. Asking again changes the role and the text, not the
-    end.
+    """Ask the owners of a namespace for a role. Asking again changes the role and the message, but
+    not when the request expires.
 
     Reply: ``{"ttl_ms": int}``, the time in which the request can be accepted. ``conflict`` when the
     caller has that role already, and when the request was refused, unless the namespace is closed
@@ -57,7 +57,7 @@ class RequestRole(Operation):
     namespace: str
     role: str = NamespaceRole.PUBLISHER.value
     message: str = ""
-    """For the owners."""
+    """The requester's message to the owners of the namespace."""
 
     def __post_init__(self) -> None:
         check_namespace(self.namespace)
@@ -82,7 +82,8 @@ class AnswerRequest(Operation):
     namespace: str
     user: str
     role: str = ""
-    """Accept, if at most this role is asked for; empty: refuse."""
+    """The highest role to grant: the request is accepted if it asks for no more. Empty refuses the
+    request."""
 
     def __post_init__(self) -> None:
         check_namespace(self.namespace)
@@ -103,9 +104,9 @@ class RoleRequests(Operation):
     """
 
     namespace: str = ""
-    """Only requests to this one; empty: all."""
+    """The namespace whose requests are listed. Empty means all namespaces."""
     after: str = ""
-    """Only requests after this one, given as ``NAMESPACE/KEY``."""
+    """The request after which the page begins, given as ``NAMESPACE/KEY``."""
     limit: int = 100
 
     def __post_init__(self) -> None:

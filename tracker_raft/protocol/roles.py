@@ -11,20 +11,21 @@ CLIENT_DAYS: Final = 7
 
 
 class AccessRole(StrEnum):
-    """What a principal may do (:mod:`tracker_raft.identity.rights`)."""
+    """The role in a certificate, which says what its holder may do
+    (:mod:`tracker_raft.identity.rights`)."""
 
     READER = "reader"
-    """Fetch files and pass on their pieces."""
+    """A reader may fetch files and pass on their pieces."""
     PUBLISHER = "publisher"
-    """Also publish, tag and remove names."""
+    """A publisher may also publish, tag and remove names."""
     OPERATOR = "operator"
-    """Also invite, revoke, change members, take backups, read the log."""
+    """An operator may also invite, revoke, change members, take backups and read the log."""
     TRACKER = "tracker"
     """A member of the cluster. It also links with other trackers."""
 
     @property
     def days(self) -> int:
-        """For how long its certificates are valid."""
+        """The number of days for which a certificate with this role is valid."""
         return TRACKER_DAYS if self is AccessRole.TRACKER else CLIENT_DAYS
 
 

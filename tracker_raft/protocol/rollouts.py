@@ -25,7 +25,8 @@ from tracker_raft.versions import ROLLOUTS_SINCE
 
 @write("report_switch", since=ROLLOUTS_SINCE, role=READER, names=None, phrase=None)
 class ReportSwitch(ReportTurn):
-    """``turn`` of an agent that also says what its host runs.
+    """Report a step of a host's switch to a version, as ``turn`` does, and also which version the
+    host runs.
 
     The reply has more keys: ``runs`` and ``down`` as the trackers have recorded them, and ``back``
     if the host has a turn while the reference names a version that has been rolled out before.
@@ -36,12 +37,14 @@ class ReportSwitch(ReportTurn):
     down: bool = False
     """The last command failed or was interrupted, so the server may be out of service."""
     interrupted: bool = False
-    """With the step ``done``: the command began, and ended without a verdict."""
+    """Whether the switch command began, but ended with neither success nor failure. It is valid
+    only with the step ``done``."""
     no_command: bool = False
-    """The host only moves a link, so it proves no version. This needs cluster version 7."""
+    """Whether the host has no switch command and only moves a link, so that it cannot prove a
+    version good. This needs cluster version 7."""
     lagging: bool = False
-    """With the step ``ask``: the host wants this version even if a later one supersedes it. From
-    cluster version 7 on, the reply has ``stale`` if it may not take that version."""
+    """Whether the host, in the step ``ask``, wants this version even if a later one supersedes it.
+    From cluster version 7 on, the reply has ``stale`` if it may not take that version."""
 
     def __post_init__(self) -> None:
         ReportTurn.__post_init__(self)
@@ -94,7 +97,7 @@ class SkipHost(Operation):
 
     name: str
     host: str
-    """A host name or a peer id."""
+    """The host to skip, given by its name or by the peer id of its agent."""
 
     def __post_init__(self) -> None:
         split_reference(self.name)
@@ -113,7 +116,7 @@ class SkipHost(Operation):
     phrase="preheated {name}: {detail}",
 )
 class Preheat(AddPlacement):
-    """``place`` for hosts that only fetch: they take no turn and run no switch command.
+    """Place a name on hosts that only fetch it: they take no turn and run no switch command.
 
     The placement in the reply has ``"fetch_only": true``. It cannot have a limit.
     """

@@ -20,7 +20,7 @@ from tracker_raft.protocol.roles import OPERATOR
 
 
 class RotateMode(StrEnum):
-    """What ``rotate_authorities`` does."""
+    """The ways in which ``rotate_authorities`` can replace the certificate authorities."""
 
     BEGIN = "begin"
     """Make new authorities. The old ones are accepted until all clients' certificates have
@@ -28,7 +28,7 @@ class RotateMode(StrEnum):
     NOW = "now"
     """Make new authorities, and accept no others as soon as all trackers have them."""
     FINISH = "finish"
-    """Accept no others from now on."""
+    """Accept only the new certificate authorities from now on."""
 
 
 @control("rotate_authorities", role=OPERATOR, phrase="replaced the authorities: {detail}")
@@ -59,7 +59,7 @@ class BeginRollover(Operation):
     clients: bytes
     nodes: tuple[str, ...]
     urgent: bool = False
-    """Accept no others as soon as all trackers have them."""
+    """Whether to refuse the old authorities as soon as all trackers have the new ones."""
 
     def __post_init__(self) -> None:
         check_content("trackers", self.trackers)
@@ -75,14 +75,15 @@ class RolloverStep(StrEnum):
     HOLD = "hold"
     """The tracker with ``key`` has the new authorities' keys, and a certificate by them."""
     ISSUE = "issue"
-    """All trackers have them: from now on, the new authorities issue all certificates."""
+    """All trackers have the new authorities, which issue all certificates from now on."""
     FINISH = "finish"
-    """Accept no others from now on."""
+    """Only the new authorities are accepted from now on."""
 
 
 @internal("advance_rollover", since=3, phrase=None)
 class AdvanceRollover(Operation):
-    """The next step towards the authority ``trackers``; it may be repeated. Reply: ``{}``."""
+    """Record a step in replacing the certificate authorities. ``trackers`` identifies the new
+    authority for trackers. A step may be repeated. Reply: ``{}``."""
 
     trackers: bytes
     step: str

@@ -34,7 +34,7 @@ from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.fields import brief
 
 SIGNED: Final = b"p2p-cluster signed 1\0"
-"""Precedes the hashes in what is signed."""
+"""The prefix of the bytes that a publisher signs. The hashes of the statements follow it."""
 PUBLICATION: Final = "p2p-cluster publication 1"
 DESCRIPTION: Final = "p2p-cluster description 1"
 POINTER: Final = "p2p-cluster pointer 1"
@@ -42,50 +42,54 @@ PUBLISHERS: Final = "p2p-cluster publishers 1"
 TIMED_FIELDS: Final = ("signature", "pointer", "signer")
 """Fields of operations that begin with the time of a signature."""
 SIGNED_FIELDS: Final = (*TIMED_FIELDS, "signatures", "versions", "pointers")
-"""All that belong to signatures."""
+"""All fields of operations that belong to signatures."""
 AHEAD_MS_MAX: Final = 86_400_000
 """How far the clock of a publisher may be ahead."""
 
 _SIGNER: Final = Struct(">Q16s32s")
 _LAYOUT: Final = Struct(">Q16s32sI64s")
 SIGNATURE_BYTES: Final = _LAYOUT.size
-"""124: time in ms, cluster, key, version, and the signature proper. The hashes follow, unless there
-is only one."""
+"""The length of a packed signature, 124 bytes: time in ms, cluster, key, version, and the Ed25519
+signature. The hashes of its statements follow, unless there is only one."""
 VALUE_BYTES: Final = 64
-"""The signature proper."""
+"""The length of the Ed25519 signature itself."""
 HASH_BYTES: Final = 16
-"""Nobody but the publisher could use two statements with the same hash, so 128 bits are enough."""
+"""The length of a signed statement's hash. Nobody but the publisher could use two statements with
+the same hash, so 128 bits are enough."""
 TOGETHER_MAX: Final = 4
-"""Statements with one signature. More would cost more memory than they save time."""
+"""The most statements that one signature covers. More would cost more memory than they save
+time."""
 DESCRIBED: Final = 3
-"""Statements in the signature of a version with metadata."""
+"""The number of statements that the signature of a version with metadata covers."""
 _LENGTHS: Final = frozenset(SIGNATURE_BYTES + HASH_BYTES * n for n in range(TOGETHER_MAX + 1))
 SIGNER_BYTES: Final = _SIGNER.size
-"""56: the first three of them, which the signatures of a batch share."""
+"""The length of a signature's time, cluster and key, 56 bytes, which the signatures of a batch
+share."""
 CLUSTER_BYTES: Final = 16
 _VERSION: Final = slice(SIGNER_BYTES, SIGNER_BYTES + 4)
 _FIRST: Final = (1).to_bytes(4, "big")
 _PUBLIC_KEY: Final = bytes.fromhex("302a300506032b6570032100")
-"""What precedes an Ed25519 key in its SubjectPublicKeyInfo."""
+"""The bytes that precede an Ed25519 key in its SubjectPublicKeyInfo."""
 
 
 class Signature(NamedTuple):
     """A signature, or with an empty ``value`` what is about to be signed."""
 
     time_ms: int
-    """Unix time by the publisher's clock."""
+    """The Unix time of the signature, by the publisher's clock."""
     cluster: bytes
-    """The start of the cluster's id."""
+    """The first bytes of the id of the cluster that the signature is for."""
     key: bytes
-    """The public key."""
+    """The signer's public key."""
     version: int
     value: bytes = b""
     hashes: bytes = b""
-    """Of all statements that it covers; empty: there is only one."""
+    """The joined hashes of all statements that the signature covers, or empty if it covers only
+    one."""
 
     @classmethod
     def parse(cls, data: bytes) -> Self:
-        """Raises :class:`BadRequest`."""
+        """Decode a packed signature without verifying it. Raises :class:`BadRequest`."""
         check_signature("signature", data)
         return cls(*_LAYOUT.unpack_from(data))._replace(hashes=data[SIGNATURE_BYTES:])
 
@@ -94,12 +98,12 @@ class Signature(NamedTuple):
 
     @property
     def shared(self) -> bytes:
-        """What the signatures of a batch have in common."""
+        """The packed time, cluster and key, which the signatures of a batch have in common."""
         return _SIGNER.pack(self.time_ms, self.cluster, self.key)
 
     def signed(self, statement: bytes) -> bytes:
-        """What the value must be a signature of, if this covers ``statement``; empty: it does
-        not."""
+        """Return the bytes that ``value`` must sign, or empty bytes if this signature does not
+        cover ``statement``."""
         own = hash_of(statement)
         starts = range(0, len(self.hashes), HASH_BYTES)
         covered = [self.hashes[start : start + HASH_BYTES] for start in starts]
@@ -107,7 +111,7 @@ class Signature(NamedTuple):
 
     @property
     def signer(self) -> str:
-        """The id of the key."""
+        """The id of the key that signed."""
         return key_id(self.key)
 
     def publication(
@@ -167,8 +171,8 @@ def version_of(data: bytes) -> int:
 
 
 def check_time(data: bytes, now_ms: int) -> None:
-    """Raises :class:`BadRequest` for a signature from the future: every later one must exceed its
-    time, so one from the end of time would be the last."""
+    """Raise :class:`BadRequest` for a signature dated more than a day ahead. Every later signature
+    must exceed its time, so one from the far future would be the name's last."""
     if time_of(data) > now_ms + AHEAD_MS_MAX:
         raise BadRequest(
             f"signed at {time_of(data)} ms, more than a day after {now_ms}; nothing was done. Set "

@@ -28,7 +28,7 @@ from tracker_raft.protocol.roles import PUBLISHER
 from tracker_raft.protocol.signatures import check_signature, time_of
 
 PUSH_TAGS_MAX: Final = 64
-"""In one request. A name can have fewer."""
+"""The most tags in one request of a push. The limit for a name may be lower."""
 STAGE_LEASE_MS: Final = 30_000
 STAGE_LEASE_MIN_MS: Final = 1_000
 STAGE_LEASE_MAX_MS: Final = 600_000
@@ -59,7 +59,8 @@ def _check_push(name: object, content: object, push: object) -> None:
 
 @read("check_push", role=PUBLISHER)
 class CheckPush(Operation):
-    """Refuse what ``stage`` would refuse now. Without ``content``, what depends on it is left out.
+    """Check a push without beginning it: refuse what ``stage`` would refuse now. Without
+    ``content``, the checks that depend on it are skipped.
 
     Reply: ``{"version": int, "began": int}``: the number to sign for, and the place of a push that
     begins now. ``unsupported`` before cluster version 5.
@@ -106,20 +107,23 @@ class Stage(Operation):
     manifest_bytes: int = 1
     piece_bytes: int = PIECE_BYTES_MIN
     tags: tuple[str, ...] = ()
-    """Those that the commit will move. They are only checked."""
+    """The tags that the commit of the push will move. Staging only checks them."""
     copies: int = 2
     on: str = ""
     apart: str = ""
     or_fewer: bool = False
     anew: bool = False
-    """It is no retry, even if an unfinished push of this content is remembered."""
+    """Whether to treat this as a new push and not a retry, even if the trackers remember an
+    unfinished push of this content."""
     began: int = 0
-    """From a ``check_push`` at the start of the push; 0: it begins now."""
+    """The place of this push in the order of pushes, as ``check_push`` returned it at the start. 0
+    means that the push begins now."""
     lease_ms: int = STAGE_LEASE_MS
     signature: bytes = b""
-    """With the time :data:`STAGED_AT_MS`. ``outdated`` if it is for another version."""
+    """The publisher's signature of the staged version, with the time :data:`STAGED_AT_MS`. The
+    reply is ``outdated`` if it is for another version."""
     meta: str = ""
-    """As in ``publish``."""
+    """The metadata of the version as ``KEY=VALUE`` lines, as in ``publish``."""
 
     def __post_init__(self) -> None:
         _check_push(self.name, self.content, self.push)
@@ -179,11 +183,14 @@ class CommitStage(Operation):
     push: int
     tags: tuple[str, ...] = ()
     signature: bytes = b""
-    """Replaces that of ``stage`` if the version becomes the newest."""
+    """The publisher's signature that replaces the one given to ``stage`` if the version becomes the
+    newest."""
     pointers: tuple[bytes, ...] = ()
-    """One for each tag, as in ``tag``; or none."""
+    """One signed statement for each tag that it points to this version, as in ``tag``. It may be
+    empty."""
     meta: str = ""
-    """That of this push's ``stage``. Pushes that share a lease may differ in it."""
+    """The metadata that this push gave to ``stage``. Pushes that share a lease may have different
+    metadata."""
 
     def __post_init__(self) -> None:
         check_meta_text(self.meta)
@@ -215,7 +222,7 @@ class CommitStage(Operation):
     phrase="cancelled the push of {name} {detail}",
 )
 class EndStage(Operation):
-    """End a lease.
+    """End the lease of a push.
 
     Reply: ``{"aborted": int, "committed": bool}``. ``aborted``: the version that is no longer
     staged, or 0.

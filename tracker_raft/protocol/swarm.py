@@ -27,7 +27,7 @@ from tracker_raft.protocol.roles import READER
 _LIMITS = MachineLimits()
 ADDRESS_BYTES_MAX = 262
 INVITED_MAX = 32
-"""Peers invited by one operation."""
+"""The most peers that one operation can invite to connect."""
 TOKEN_BYTES = 16
 """Length of an invitation's token."""
 

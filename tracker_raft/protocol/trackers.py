@@ -37,7 +37,8 @@ class Ping(Operation):
 
 @control("transfer_leadership", role=OPERATOR, phrase=None)
 class TransferLeadership(Operation):
-    """To the leader: transfer leadership to ``to`` (None: the most up-to-date follower).
+    """Ask the leader to transfer leadership to the tracker ``to``. None means the most up-to-date
+    follower.
 
     Reply: ``{"leader": id}`` once that tracker leads; ``no_leader`` from a follower;
     ``unavailable`` when the transfer failed.
@@ -52,8 +53,8 @@ class TransferLeadership(Operation):
 
 @control("add_node", role=OPERATOR, phrase="added the tracker {detail}")
 class AddNode(Operation):
-    """To the leader: add a node that waits to join (``node --join``). It is a learner until it has
-    caught up, then a voter.
+    """Ask the leader to add a node that waits to join (``node --join``). The node is a learner
+    until it has caught up, and then a voter.
 
     Reply: ``{"node", "incarnation", "index"}`` once that is logged; a repeated request gets the
     same. ``birth``, ``raft`` and ``endpoint`` are those in the node's ``status``.
@@ -73,7 +74,7 @@ class AddNode(Operation):
 
 @control("remove_node", role=OPERATOR, phrase="removed the tracker {detail}")
 class RemoveNode(Operation):
-    """To the leader: remove ``node`` from the cluster.
+    """Ask the leader to remove ``node`` from the cluster.
 
     Reply: ``{"node", "incarnation", "index"}`` once that is committed; a repeated request gets the
     same. A leader asked to remove itself transfers leadership and replies ``no_leader``: ask the

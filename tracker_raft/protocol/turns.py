@@ -33,7 +33,7 @@ _AT_ONCE: Final = re.compile(r"([0-9]{1,9}) *(%?)")
 
 
 class TurnStep(StrEnum):
-    """What an agent reports about a switch."""
+    """The steps that an agent reports while its host switches to a version."""
 
     ASK = "ask"
     DONE = "done"
@@ -44,7 +44,7 @@ class TurnStep(StrEnum):
 
 
 class SwitchState(StrEnum):
-    """How far a host is with a switch."""
+    """The state of a host's switch to a version."""
 
     QUEUED = "queued"
     SWITCHING = "switching"
@@ -54,8 +54,8 @@ class SwitchState(StrEnum):
 
 
 def parse_at_once(value: object) -> tuple[int, int]:
-    """``3``, ``"3"`` or ``"25%"`` as hosts and percent, one of which is 0. Raises
-    :class:`BadRequest`."""
+    """Parse how many hosts may switch at once: ``3``, ``"3"`` or ``"25%"``. Return the hosts and
+    the percent, one of which is 0. Raises :class:`BadRequest`."""
     if type(value) is int:
         number, is_percent = value, False
     elif isinstance(value, str) and (found := _AT_ONCE.fullmatch(value.strip())):
@@ -71,7 +71,8 @@ def parse_at_once(value: object) -> tuple[int, int]:
 
 
 def require_turns(version: int) -> None:
-    """Raises :class:`Unsupported` if a cluster at ``version`` has no turns."""
+    """Raise :class:`Unsupported` if a cluster at ``version`` is too old to let hosts take turns to
+    switch."""
     if version < TURNS_SINCE:
         raise turns_too_early(f"the cluster is at version {version}")
 
@@ -96,17 +97,18 @@ class ReportTurn(Operation):
     peer: str
     run: int
     name: str
-    """As it was placed."""
+    """The reference that switches, written as it was placed."""
     version: int
     content: bytes
     step: str
-    """A :class:`TurnStep`."""
+    """The step of the switch that the agent reports, as a value of :class:`TurnStep`."""
     message: str = ""
     """Why the switch failed."""
     previous: int = 0
-    """The version that the host returns to; 0: none."""
+    """The version that the host returns to after a failed switch, or 0 if it has none."""
     serial: int = 0
-    """Rises with each report of a run. One that a later report has overtaken changes no row."""
+    """A number that rises with each report of one agent process. A report that arrives after a
+    later one changes nothing."""
 
     def __post_init__(self) -> None:
         check_peer(self.peer)
@@ -154,7 +156,7 @@ class ReadSwitches(Operation):
     """
 
     after: str = ""
-    """Only those after this reference."""
+    """The reference after which the page begins."""
     limit: int = 100
 
     def __post_init__(self) -> None:

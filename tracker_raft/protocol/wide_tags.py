@@ -19,8 +19,8 @@ FEATURE: Final = "wide_tags"
 
 
 def check_tags_allowed(operation: Operation, version: int) -> None:
-    """Raises :class:`Unsupported` for a write with a wide tag in a cluster at ``version``, if that
-    is too early."""
+    """Raise :class:`Unsupported` if a write has a tag with capitals or a leading digit, and a
+    cluster at ``version`` is too old for such tags."""
     if version >= WIDE_TAGS_SINCE:
         return
     if tag := _wide_tag_of(operation):
@@ -29,7 +29,8 @@ def check_tags_allowed(operation: Operation, version: int) -> None:
 
 @contextmanager
 def explaining_older_trackers(operation: Operation) -> Iterator[None]:
-    """Around a call. An older tracker refuses a wide tag as malformed, which hides the cure."""
+    """Turn an older tracker's refusal of a tag with capitals or a leading digit into an error that
+    says to upgrade. That tracker only calls the tag malformed."""
     try:
         yield
     except BadRequest as error:
@@ -52,7 +53,9 @@ def _too_early(cause: str, tag: str) -> Unsupported:
 
 
 def check_logged_tags(operation: Operation, version: int) -> None:
-    """The same for the log, with the :class:`BadRequest` that older replicas record."""
+    """Check a logged operation as :func:`check_tags_allowed` checks a request: refuse tags that the
+    cluster ``version`` does not allow. Raises the :class:`BadRequest` that older replicas
+    record."""
     try:
         check_tags_allowed(operation, version)
     except Unsupported as error:
@@ -60,13 +63,14 @@ def check_logged_tags(operation: Operation, version: int) -> None:
 
 
 def may_have_wide_tags(packed: bytes) -> bool:
-    """A quick test of a packed reply for the keys that :func:`for_older_client` looks at."""
+    """Return whether a packed reply may have tags that older clients cannot read. This only
+    searches for the keys that :func:`for_older_client` looks at, so it is quick."""
     return b"\xa4tags" in packed or b"\xabassignments" in packed
 
 
 def for_older_client(value: Any) -> Any:
-    """A decoded reply without wide tags in its records. A placement of such a tag is assigned as
-    the version that it refers to."""
+    """Return a decoded reply without the tags that releases before 0.4.0 cannot read. A placement
+    of such a tag is assigned as the version that it refers to."""
     if isinstance(value, (tuple, list)):
         return [*map(for_older_client, value)]
     if not isinstance(value, dict):

@@ -1,4 +1,5 @@
-"""Frames: u32 big-endian length, then one msgpack map. Sans-IO; independent of the operations.
+"""Encodes and decodes frames: a u32 big-endian length, then one msgpack map. It does no I/O, and is
+independent of the operations.
 
 Rules
 -----
@@ -31,12 +32,14 @@ from tracker_raft.errors import BadRequest, TooLarge
 HEADER = struct.Struct(">I")
 HEADER_BYTES = HEADER.size
 (HTTP,) = HEADER.unpack(b"HTTP")
-"""How the reply of a web server begins, read as a length."""
+"""The first four bytes of a web server's reply, read as the length of a frame."""
 Message = dict[str, Any]
 VALUES_MAX = 16_384
-"""Twice the values of the largest request, a batch of 1,000 files in eight arrays."""
+"""The most msgpack values in a frame from a client or a peer. The largest request, a batch of 1,000
+files in eight arrays, has half as many."""
 UNCOUNTED_BYTES = 1024
-"""Whatever a body of this size holds or announces, it is decoded quickly."""
+"""The size up to which the values in a frame body are not counted. Such a body decodes quickly,
+whatever it holds or announces."""
 _MAPS = frozenset({*range(0x80, 0x90), 0xDE, 0xDF})
 _ARRAYS = frozenset({*range(0x90, 0xA0), 0xDC, 0xDD})
 """The first bytes of msgpack's containers."""
@@ -60,12 +63,14 @@ def pack(value: Any) -> bytes:
 
 
 def encode(message: Mapping[str, Any], frame_bytes_max: int) -> bytes:
-    """One frame. Raises :class:`TooLarge` when the body is over ``frame_bytes_max`` bytes."""
+    """Encode ``message`` as one frame. Raises :class:`TooLarge` when the body is over
+    ``frame_bytes_max`` bytes."""
     return frame(pack(message), frame_bytes_max)
 
 
 def frame(body: bytes, frame_bytes_max: int) -> bytes:
-    """One frame with a packed body. Raises :class:`TooLarge` like :func:`encode`."""
+    """Put the length prefix before a packed body. Raises :class:`TooLarge` when the body is over
+    ``frame_bytes_max`` bytes."""
     if len(body) > frame_bytes_max:
         raise TooLarge(f"frame of {len(body)} bytes, limit {frame_bytes_max}; not sent")
     return HEADER.pack(len(body)) + body
@@ -135,7 +140,8 @@ def has_feature(hello: Message, feature: str) -> bool:
 
 
 def decode(body: bytes | bytearray | memoryview) -> Any:
-    """Decode any msgpack value by the same rules. Raises :class:`BadRequest`."""
+    """Decode any msgpack value. Arrays become tuples. Raises :class:`BadRequest` for malformed
+    data, extension types and trailing bytes."""
     try:
         return msgpack.unpackb(
             body,
@@ -152,7 +158,8 @@ def decode(body: bytes | bytearray | memoryview) -> Any:
 
 
 class FrameDecoder:
-    """Bytes in, messages out. One per connection; must not be used after an error."""
+    """Splits the bytes of one connection into decoded messages. It must not be used after an
+    error."""
 
     def __init__(self, frame_bytes_max: int, values_max: int | None = None) -> None:
         self.frame_bytes_max = frame_bytes_max
@@ -217,7 +224,7 @@ class FrameDecoder:
 
 
 TEXT_CHARS_MAX = 600
-"""Characters of a text in a log: more than the longest name."""
+"""The most characters of a text that a log line shows. The longest name fits."""
 SECRETS = frozenset({"secret", "line"})
 """Fields that no log may show: secrets of join lines and request sessions, and whole lines."""
 

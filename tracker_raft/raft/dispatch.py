@@ -1,9 +1,9 @@
-"""Messages of other trackers, taken to the part that handles them.
+"""Routes each message from another tracker to the part of the replica that handles it.
 
-Only members are linked, and not every member may send everything (:data:`REQUIRED`). What is
-counted comes from members in force, what a leader sends from nodes that may lead. A message that
-makes no sense costs its sender the link. No message ends this node, with two exceptions: a majority
-of the members in force shows that its state has diverged
+Only members are linked, and not every member may send everything (:data:`REQUIRED`). Votes and
+acknowledgements must come from members in force, and a leader's messages from nodes that may lead.
+A malformed message closes its sender's link. No message ends this node, with two exceptions: a
+majority of the members in force shows that its state has diverged
 (:class:`~tracker_raft.raft.divergence.FatalReplicaError`), or that it was removed.
 """
 
@@ -49,14 +49,15 @@ REQUIRED = {
 campaign, as far as this node can tell. Other messages are taken from every linked node. So only
 voters raise the term here, or are counted."""
 OPERATIONS = frozenset({"forward", "answered", "forwarded", "read", "read_at", "probed"})
-"""Messages about operations and reads: the log is to move by them, or has moved."""
+"""The types of messages about operations and reads, after which the log may advance."""
 SILENT = frozenset({"append_entries", "next_node_idx", "alive", "state", "probe"})
-"""Messages that are handled, and perhaps answered, when they arrive: they need no step unless they
-changed something."""
+"""The types of messages that are handled, and perhaps answered, on arrival. They need no step of
+the replica unless they changed something."""
 
 
 def step_needed(message: Message) -> StepKind:
-    """The step to take soon for a message that changed nothing by itself."""
+    """Return the kind of step that the replica must take for a message that changed nothing on
+    arrival."""
     kind = message.get("type")
     if type(kind) is not str or message.get("reset") is True:
         return StepKind.FULL
@@ -66,15 +67,16 @@ def step_needed(message: Message) -> StepKind:
 
 
 class Receiver(Protocol):
-    """A part that handles messages of its own."""
+    """A part of the replica that handles some types of messages from other trackers."""
 
     def received(self, node: str, message: Message) -> bool:
-        """Handle the message; False: it is for another part. Raises :class:`BadRequest`,
-        ``KeyError``, ``TypeError`` or ``ValueError`` for a malformed one."""
+        """Handle the message, or return False if it is for another receiver. Raises
+        :class:`BadRequest`, ``KeyError``, ``TypeError`` or ``ValueError`` for a malformed one."""
 
 
 class Dispatcher:
-    """The way in of one replica. ``receivers`` are tried in order: the most frequent one first."""
+    """Routes a replica's incoming messages to the engine or to one of ``receivers``. The receivers
+    are tried in order, so put the busiest first."""
 
     def __init__(
         self,
@@ -93,10 +95,11 @@ class Dispatcher:
         self._elections = elections
         self._receivers = receivers
         self._votes: tuple[int, set[str]] = 0, set()
-        """Who voted for this node, and in which term: the library counts whatever comes."""
+        """A term, and the nodes that voted for this node in it. PySyncObj alone would count a
+        repeated vote twice."""
 
     def received(self, node: str, message: Message) -> None:
-        """One message of a linked node."""
+        """Route a message from the linked ``node``, or ignore it if that node may not send it."""
         if not self._is_allowed(node, message.get("type")):
             return
         if filters.is_raft(message):
@@ -130,9 +133,10 @@ class Dispatcher:
     # -- the engine's messages ---------------------------------------------------------------------
 
     def raft_message(self, node: str, message: Message, *, waited: bool = False) -> None:
-        """Filter a message and hand what is left of it to the engine.
+        """Filter a Raft message and give what is left of it to the engine.
 
-        ``waited``: an acknowledgement that waited at the durability gate.
+        ``waited`` says that the message is an acknowledgement that already waited at the durability
+        gate.
         """
         engine = self._engine
         here = filters.Situation(
@@ -184,8 +188,8 @@ class Dispatcher:
             self._answer(node, {**verdict.answer, **led})
 
     def _is_readable(self, node: str, command: bytes) -> bool:
-        """Whether a configuration entry can be read. One of a newer version is let through: it ends
-        this node, which cannot go on without it."""
+        """Return whether a configuration entry can be read, and drop the link if it is malformed.
+        An entry of a newer version passes: it ends this node, which cannot go on without it."""
         try:
             read_command(command)
         except Unsupported:
@@ -196,8 +200,8 @@ class Dispatcher:
         return True
 
     def _continue_from(self, index: int) -> None:
-        """A follower asks for the entries from ``index`` on: send them now, not with the next
-        heartbeat, unless it needs a snapshot."""
+        """Send the entries from ``index`` on, which a follower asked for, without waiting for the
+        next heartbeat. Do nothing if the follower needs a snapshot."""
         if index > self._journal.first_index:
             self._engine.send_now()
 

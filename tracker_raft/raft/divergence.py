@@ -1,4 +1,4 @@
-"""Do all replicas have the same state? Compared all the time by state hash.
+"""Detects a replica whose state differs from the others', by comparing state hashes all the time.
 
 Every replica notes its hash at every :data:`CHECK_EVERY`-th entry and sends it to the others. A
 replica whose hash differs from one that a majority of the members agrees on has diverged: it must
@@ -22,35 +22,36 @@ log = logging.getLogger(__name__)
 CHECK_EVERY = 64
 CHECKS_KEPT = 32
 HASH_CHARS = 64
-"""Of a state hash."""
+"""The length of a state hash, in characters."""
 
 
 class FatalReplicaError(Exception):
-    """Going on would risk what this node promised; the process must end."""
+    """The tracker's process must end, because going on could break Raft's guarantees."""
 
 
 class StateHashes:
-    """The hashes of all members at the same entries, the newest :data:`CHECKS_KEPT` of them.
-    Pure."""
+    """Compares the members' state hashes at the same log indexes, and keeps those of the newest
+    :data:`CHECKS_KEPT` indexes. Pure."""
 
     def __init__(self, node: str, members: int) -> None:
         self._node = node
         self._members = members
         self._voters: frozenset[str] | None = None
-        """Whose hashes count; None: everybody's."""
+        """The nodes whose hashes count toward a majority. None means that all count."""
         self._checks: dict[int, dict[str, str]] = {}
         self._reported = 0
 
     def set_voters(self, voters: frozenset[str]) -> None:
-        """These decide from now on, this node among them or not."""
+        """Count only the hashes of ``voters`` from now on, whether or not this node is among
+        them."""
         self._members, self._voters = max(1, len(voters)), voters
 
     def applied(self, index: int, state_hash: str) -> str | None:
-        """This replica has that hash at ``index``. Returns why it must stop, or None."""
+        """Record this replica's hash at ``index``. Return why the replica must stop, or None."""
         return self.received(self._node, index, state_hash)
 
     def received(self, node: str, index: int, state_hash: str) -> str | None:
-        """``node`` has that hash at ``index``. Returns why this replica must stop, or None."""
+        """Record the hash of ``node`` at ``index``. Return why this replica must stop, or None."""
         hashes = self._checks.setdefault(index, {})
         hashes[node] = state_hash
         while len(self._checks) > CHECKS_KEPT:
@@ -70,7 +71,8 @@ class StateHashes:
         return None
 
     def dispute(self, index: int) -> str | None:
-        """Once for each index where hashes differ: who has which. None otherwise."""
+        """Return a message that lists the members' hashes at ``index`` if they differ, else None.
+        Each index is reported only once."""
         hashes = self._checks.get(index, {})
         if index <= self._reported or len(set(hashes.values())) < 2:
             return None
@@ -91,15 +93,17 @@ class DivergenceCheck:
         self._hashes.set_voters(frozenset(membership.in_force.voters))
 
     def applied(self, index: int, state_hash: str) -> None:
-        """This replica has that state hash at ``index``, one of every :data:`CHECK_EVERY`. Raises
-        :class:`FatalReplicaError` when it must stop."""
+        """Send this replica's state hash at ``index`` to the other trackers, and compare it with
+        theirs. It is called for every :data:`CHECK_EVERY`-th entry. Raises
+        :class:`FatalReplicaError` when the replica must stop."""
         for node in self._links.connected:
             self._links.send(node, {"type": "state", "index": index, "hash": state_hash})
         self._judge(index, self._hashes.applied(index, state_hash))
 
     def received(self, node: str, message: Message) -> bool:
-        """Handle a state hash of ``node``; False: the message is none. Raises ``KeyError`` or
-        ``ValueError`` for a malformed one, and :class:`FatalReplicaError`."""
+        """Handle a state hash from ``node``, or return False for any other message. Raises
+        ``KeyError`` or ``ValueError`` for a malformed one, and :class:`FatalReplicaError` if this
+        replica has diverged."""
         if message.get("type") != "state":
             return False
         index, state_hash = message["index"], message["hash"]

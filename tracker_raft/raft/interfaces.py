@@ -1,4 +1,4 @@
-"""What a replica is given: time and timers, and links to the other trackers.
+"""Declares the clock, timers and links that a replica is given.
 
 The replica declares what it needs. So the same code runs on an asyncio loop with sockets, and in
 the simulation on a virtual clock.
@@ -26,7 +26,7 @@ class Reconnect(Enum):
     SAME_RUN = "same run"
     """The same process answered: only the connection broke."""
     NO_ANSWER = "no answer"
-    """A time-out or an unreachable host: proves nothing."""
+    """The attempt timed out or the host was unreachable, which proves nothing about the process."""
 
 
 class Handle(Protocol):
@@ -44,7 +44,8 @@ class Scheduler(Protocol):
 
 
 class MachineHost(Protocol):
-    """Who has the state machine: the replica. An installed snapshot brings another one."""
+    """The owner of the current state machine, which is the replica. Installing a snapshot replaces
+    the machine."""
 
     @property
     def machine(self) -> TrackerMachine: ...
@@ -69,30 +70,31 @@ class Links(Protocol):
         """Write what was queued."""
 
     def backlog(self, node: str) -> int:
-        """Bytes that wait because the link is slower than the sender."""
+        """Return how many bytes for ``node`` wait because the link is slower than the sender."""
 
     def allow(self, allowed: AllowedNodes) -> None:
         """Link with these nodes and no others from now on. Called whenever that may have
         changed."""
 
     def identity(self, node: str) -> NodeFacts:
-        """What is known of ``node``, this one included."""
+        """Return the known storage id and addresses of ``node``, which may be this node."""
 
     def is_member(self, node: str) -> bool:
-        """Whether the node linked as ``node`` is that very member: its votes and acknowledgements
-        count."""
+        """Return whether the process linked as ``node`` has that member's data directory, so that
+        its votes and acknowledgements count."""
 
     def may_lead(self, node: str) -> bool:
-        """Whether it may lead, as far as this node can tell: its appends are accepted."""
+        """Return whether ``node`` may lead, as far as this node can tell, so that its appends are
+        accepted."""
 
     def may_campaign(self, node: str) -> bool:
-        """Whether it may request votes, as far as this node can tell."""
+        """Return whether ``node`` may request votes, as far as this node can tell."""
 
     def known_storage_id(self, node: str) -> str:
         """The storage id of ``node`` as it was first met; empty if it never was."""
 
     def report_problem(self, node: str, reason: str) -> None:
-        """A message of ``node`` cannot be accepted. Shown to people; the link stays."""
+        """Report to operators why a message of ``node`` cannot be accepted. The link stays open."""
 
     def drop(self, node: str, reason: str) -> None:
         """Close the link with a member that does not follow the protocol."""

@@ -1,4 +1,5 @@
-"""What moves the log of one replica: operations handed on, entries committed, applied, answered.
+"""Advances the log of one replica: it proposes or forwards operations, and commits, applies and
+answers them.
 
 Every write passes here on each tracker, so this module holds nothing else. What only time or
 another event asks for is done in full steps (:mod:`tracker_raft.raft.replica`), a few times a
@@ -18,7 +19,8 @@ from tracker_raft.raft.wakeups import StepKind, StepScheduler
 
 
 class LogPipeline:
-    """The order of one step; :mod:`tracker_raft.raft.replica` has the argument."""
+    """Runs the parts of one step of a replica in their order. :mod:`tracker_raft.raft.replica`
+    explains that order."""
 
     def __init__(
         self,
@@ -41,7 +43,8 @@ class LogPipeline:
         self._heartbeat_s = timing.heartbeat_s
 
     def move(self, now_s: float, *, full: bool = False) -> None:
-        """Hand on, commit, apply, answer, send. ``full``: do also what only time asks for."""
+        """Take one step: propose or forward operations, commit and apply entries, answer, and send.
+        With ``full``, also tick the engine for its time-driven work."""
         engine, proposals, outgoing = self._engine, self._proposals, self._outgoing
         committed, applied = engine.raftCommitIndex, engine.raftLastApplied
         proposals.expire(now_s)
@@ -71,7 +74,8 @@ class LogPipeline:
 
     @property
     def step_kind(self) -> StepKind:
-        """The step to take when the log may move. A leadership transfer goes on in full steps."""
+        """The kind of step to request when the log can advance. A leadership transfer needs full
+        steps."""
         return StepKind.FULL if self._transfer.waits else StepKind.LOG
 
     def _due_s(self, now_s: float) -> float:

@@ -1,4 +1,4 @@
-"""One replica: operations come in, the log moves, answers go out.
+"""One tracker's replica, which takes operations, replicates them through the log and answers them.
 
 Everything runs on one loop (:mod:`tracker_raft.raft.interfaces`); nothing here is touched by a
 second thread. Work is done in *steps* (:mod:`tracker_raft.raft.wakeups`): whatever arrived since
@@ -64,8 +64,9 @@ from tracker_raft.support.net.budgets import BudgetUse
 log = logging.getLogger(__name__)
 
 STOPS = (FatalReplicaError, LocalError, Damaged, OSError)
-"""Errors of a message that end this node: its disk failed, it was removed, it diverged, or the
-message brought an entry that it does not know. Any other error ends the link it came over."""
+"""The errors that end this node when a message raises them: its disk failed, it was removed, it
+diverged, or the message brought an entry that it does not know. Any other error only closes the
+message's link."""
 
 
 class Replica:
@@ -90,7 +91,8 @@ class Replica:
         boundary: Boundary | None = None,
         wall_ms: Callable[[], int] = int,
     ) -> None:
-        """``wall_ms`` gives the Unix time that dates new versions; by default they get none."""
+        """Build the replica's parts from the ``recovered`` state, and request the first step.
+        ``wall_ms`` gives the Unix time that dates new versions. By default they get no date."""
         self.config = config
         self.boundary = boundary or Boundary(scheduler.time)
         self.machine = recovered.machine
@@ -99,7 +101,7 @@ class Replica:
         self._time = scheduler.time
         self._clock = ReadingClock()
         self.removed = False
-        """It failed because this node is no member any more."""
+        """Whether the replica stopped because this node was removed from the cluster."""
         self._on_fatal = on_fatal
         self._closed = False
         self.membership = membership_at_start(config, journal, recovered.members)
@@ -129,7 +131,7 @@ class Replica:
         )
         self._dispatcher = self._make_dispatcher()
         self._pipeline = self._make_pipeline()
-        # Two parts of a StepTaker. Every write passes here several times, so no method is between.
+        # These two StepTaker methods are bound directly, because every write calls them often.
         self.flush = self._outgoing.flush
         self.move_log = self._pipeline.move
         self.kick()
@@ -183,8 +185,10 @@ class Replica:
     ) -> None:
         """Get one operation (:func:`~tracker_raft.protocol.entries.pack_operation`) into the log.
 
-        ``own``: it is this tracker's, not a client's. ``op``: the name of an operation that the
-        cluster version may not allow yet. ``since_s``: when a client's request arrived (loop time).
+        ``own`` marks an operation of this tracker, not of a client. ``op`` names an operation that
+        the cluster version may not allow yet. ``since_s`` is when a client's request arrived, in
+        loop time.
+
         ``done`` is called once, soon after ``deadline_s`` (loop time) at the latest: with the state
         machine's reply and its position, or with ``no_leader`` or ``outcome_unknown``. Raises
         :class:`Busy`, :class:`TooLarge` or :class:`ShuttingDown`, and then does not call it.
@@ -204,32 +208,33 @@ class Replica:
         owner: str = "",
         holder: Hashable = "",
     ) -> None:
-        """Call ``done`` once, when :attr:`machine` may be queried at ``level``, or with an error:
-        :meth:`Reads.read`."""
+        """Call ``done`` once, when :attr:`machine` may be queried at ``level``, or with an error.
+        :meth:`Reads.read` explains the arguments."""
         self._proposals.reads.read(level, seen, deadline_s, done, owner=owner, holder=holder)
 
     def admission_refusal(self) -> Busy | None:
-        """Why an operation of a client is not taken in now; None: it is."""
+        """Return a :class:`Busy` error if there is no room for a client's write now, else None."""
         return self._proposals.queue.refusal()
 
     @property
     def admission(self) -> AdmissionControl:
-        """Counts the writes of clients. Read only."""
+        """The admission control, which counts the writes of clients. Callers must not change it."""
         return self._proposals.queue.admission
 
     @property
     def commits(self) -> Histogram:
-        """As the leader: durations from proposing an entry to applying it."""
+        """The durations from proposing an entry to applying it, measured while this node leads."""
         return self._proposals.commits
 
     def budgets(self) -> tuple[BudgetUse, BudgetUse]:
-        """The use of the limits of writes and reads in progress."""
+        """Return how much of the limits on writes and on reads in progress is used."""
         admission, reads = self.admission, self._proposals.reads.places
         writes = BudgetUse("writes", admission.under_way, admission.limit, admission.refused)
         return writes, reads.use("reads")
 
     def members_index(self) -> int:
-        """Index of the newest committed entry that says who the members are; 0: the settings do."""
+        """Return the index of the newest committed entry that lists the members, or 0 if they still
+        come from the settings."""
         return self.membership.settled.index
 
     def log_tail(self, limit: int) -> dict[str, Any]:
@@ -246,17 +251,20 @@ class Replica:
         deadline_s: float,
         done: ChangeDone,
     ) -> None:
-        """As the leader: :meth:`Reconfiguration.add`."""
+        """Add ``node`` to the cluster through :meth:`Reconfiguration.add`. This node must be the
+        leader."""
         self._reconfiguration.add(node, storage_id, raft, endpoint, deadline_s, done)
         self.kick()
 
     def remove_member(self, node: str, deadline_s: float, done: ChangeDone) -> None:
-        """As the leader: :meth:`Reconfiguration.remove`."""
+        """Remove ``node`` from the cluster through :meth:`Reconfiguration.remove`. This node must
+        be the leader."""
         self._reconfiguration.remove(node, deadline_s, done)
         self.kick()
 
     def transfer_leadership(self, target: str | None, patience_s: float, done: Done) -> None:
-        """As the leader: let ``target`` lead (None: whoever is most up to date).
+        """Transfer this node's leadership to ``target``, or with None to the member that is most up
+        to date.
 
         ``done`` is called once, within ``patience_s``. Raises :class:`BadRequest` for a target that
         is no other member, :class:`NoLeader` when this node does not lead.
@@ -296,7 +304,7 @@ class Replica:
         return self._elections.election
 
     def time_ms(self) -> int:
-        """Logical time now; the machine has that of the newest entry."""
+        """Return the logical time now. The state machine has only the time of the newest entry."""
         return self._clock.read_ms(self.machine.time_ms, self._time())
 
     @property
@@ -353,11 +361,12 @@ class Replica:
         self._steps.request(self._pipeline.step_kind)
 
     def log_durable(self) -> None:
-        if not self.engine.voters and not self.journal.full:  # a tick waits for this disk alone
+        if not self.engine.voters and not self.journal.full:  # a sole voter ticks once synced
             self.kick()
 
     def disk_full(self) -> None:
-        """Promise nothing. Reads go on, and the next step asks for room again."""
+        """Stop leading and campaigning, because the disk is full. Reads go on, and the next step
+        asks for room again."""
         self.engine.step_down()
         self._elections.postpone(2 * self.config.timing.election_timeout_s)
 
@@ -448,6 +457,7 @@ class Replica:
             self._steps.request(step_needed(message))
 
     def link_read(self, node: str) -> None:
-        """Act on what arrived at once; only new operations wait for others to join them."""
+        """Take a step at once for the messages that were just read from ``node``. Only new
+        operations wait, so that others can join them."""
         moves = self.engine.may_tick and self.engine.advances
         self._steps.at_once(StepKind.LOG if moves else StepKind.FLUSH)

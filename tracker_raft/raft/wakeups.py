@@ -29,13 +29,15 @@ from tracker_raft.raft.election.timeout import ElectionTimeout
 from tracker_raft.raft.interfaces import Handle, Scheduler
 
 TIMER_FLOOR_S = 0.001
-"""Deadlines are rounded up by this, so that a step finds them over, and those of one moment all."""
+"""The margin that is added to each timer, so that the step finds its deadline passed, along with
+all others of the same moment."""
 WAITING_S = 0.01
-"""A log step is this close while something waits for a leader or for an entry to arrive."""
+"""The longest pause between two steps while a request waits for a leader, or for an entry to
+arrive."""
 
 
 class StepKind(IntEnum):
-    """How much is to be done."""
+    """How much work a step of the replica does. Each kind includes the ones before it."""
 
     NOTHING = 0
     FLUSH = 1
@@ -44,7 +46,8 @@ class StepKind(IntEnum):
 
 
 class StepTaker(Protocol):
-    """Who does the work: the replica. Nothing is called any more after ``failed``."""
+    """The methods of the replica that the scheduler calls, one for each kind of step. Nothing is
+    called after ``failed``."""
 
     def flush(self) -> None: ...
     def move_log(self, now_s: float) -> None: ...
@@ -53,10 +56,11 @@ class StepTaker(Protocol):
 
 
 class StepScheduler:
-    """Calls ``taker`` for what was requested or is due."""
+    """Makes ``taker``, the replica, take a step of work whenever one was requested or a deadline is
+    due."""
 
     def __init__(self, scheduler: Scheduler, timeout: ElectionTimeout, taker: StepTaker) -> None:
-        """``timeout`` learns how late the loop is."""
+        """Begin with no step scheduled. The loop's lateness is reported to ``timeout``."""
         self.time = scheduler.time
         self._scheduler = scheduler
         self._timeout = timeout
@@ -67,12 +71,12 @@ class StepScheduler:
         self._timer: Handle | None = None
         self._timer_s = 0.0
         self.stopped = False
-        """Nothing is done any more: something failed, or the replica is closed."""
+        """Whether steps have ended for good, because something failed or the replica is closed."""
 
     # -- requested ------------------------------------------------------------------------------
 
     def request(self, kind: StepKind) -> None:
-        """Do this soon, together with whatever else arrives in this loop iteration."""
+        """Take a step of ``kind`` soon, merged with the other requests of this loop iteration."""
         if kind > self._requested and not self.stopped:
             if self._requested is StepKind.NOTHING:
                 self._requested_s = self._scheduler.time()
@@ -84,13 +88,13 @@ class StepScheduler:
         self.request(StepKind.FULL)
 
     def at_once(self, kind: StepKind) -> None:
-        """Do this now, unless as much is to be done soon."""
+        """Take a step of ``kind`` now, unless one that does as much is already requested."""
         if kind > self._requested:
             self._requested = StepKind.NOTHING
             self.guarded(self._do, kind, self._scheduler.time())
 
     def do_requested(self) -> None:
-        """Do now what was requested to be done soon."""
+        """Take the requested step now, if there is one, without waiting for the loop."""
         if self._requested is not StepKind.NOTHING:
             self.guarded(self._do_requested)
 
@@ -136,12 +140,13 @@ class StepScheduler:
     # -- due -------------------------------------------------------------------------------------
 
     def full_step_due(self, due_s: float, now_s: float) -> None:
-        """The next full step is due then at the latest."""
+        """Schedule the next full step, which also runs elections, for ``due_s`` at the latest."""
         self._full_due_s = max(due_s, now_s)
         self._set_timer(now_s)
 
     def log_step_due(self, due_s: float, now_s: float) -> None:
-        """The next log step is due then at the latest; a full step is one."""
+        """Schedule the next step that advances the log for ``due_s`` at the latest. A full step
+        counts as one."""
         self._log_due_s = max(due_s, now_s)
         self._set_timer(now_s)
 
@@ -173,7 +178,7 @@ class StepScheduler:
             self._requested = max(self._requested, due)
 
     def stop(self) -> None:
-        """Do nothing any more."""
+        """Cancel the timer, and take no further steps."""
         self.stopped = True
         if self._timer is not None:
             self._timer.cancel()

@@ -26,6 +26,7 @@ Modules, in reading order
    :mod:`.peer_polls` holds the long polls of peers: for what an agent should have
    (:mod:`.assignments`), and for calls to a peer behind a router (:mod:`.invitations`).
    :mod:`.write_queues` lets the signed writers of one name wait for each other.
+   :mod:`.reach` keeps copies at loopback addresses from counting for other hosts.
 5. :mod:`.certificates` issues certificates with the keys that :mod:`.authorities` holds.
    :mod:`.own_identity` and :mod:`.own_certificate` keep this tracker's own certificate valid.
 6. :mod:`.admin` answers for status, members and the log, and :mod:`.backups` serves snapshots.

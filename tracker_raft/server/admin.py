@@ -69,9 +69,10 @@ class Admin:
         )
         self._started_s = time.monotonic()
         self.http = ""
-        """The address of the HTTP port; empty: there is none."""
+        """The address of the HTTP port, or an empty string if there is none."""
         self.stats: Callable[[Actor | None], Awaitable[bytes]] | None = None
-        """Makes the document of ``stats`` for a caller; None until the tracker serves."""
+        """A function that builds the JSON reply to ``stats`` for a caller. It is None until the
+        tracker serves."""
 
     def request(
         self,
@@ -82,8 +83,8 @@ class Admin:
     ) -> None:
         """Run one request and call ``answer`` once, by ``deadline_s`` (loop time).
 
-        Refusals may be raised instead. ``asker``: the connection, which is charged for resources
-        held for it.
+        Refusals may be raised instead. ``asker`` is the connection, which is charged for the
+        resources held for it.
         """
         match operation:
             case commands.Ping():
@@ -153,7 +154,8 @@ class Admin:
         asker: CertificateClient,
         answer: ReplyCallback,
     ) -> Callable[[dict[str, Any] | None, P2PError | None], None]:
-        """Answer with the result of ``change``. If it succeeded, log who asked for it."""
+        """Return a callback that answers with the result of a change of members, and audits who
+        asked if it succeeded."""
 
         def settled(reply: dict[str, Any] | None, error: P2PError | None) -> None:
             if error is None:
@@ -188,7 +190,7 @@ class Admin:
         asker: CertificateClient,
         answer: ReplyCallback,
     ) -> ReplyCallback:
-        """``answer``, after a note of who asked if it succeeded."""
+        """Wrap ``answer`` so that a successful action is first recorded in the audit trail."""
 
         def settled(reply: Reply, at: Position) -> None:
             if "ok" in opened(reply):
@@ -211,7 +213,7 @@ class Admin:
         self._backups.close()
 
     async def leave(self) -> None:
-        """Before this tracker stops: transfer leadership if it leads and others are connected."""
+        """Transfer leadership before this tracker stops, if it leads and others are connected."""
         left: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
         def done(leader: str | None, error: P2PError | None) -> None:

@@ -1,4 +1,5 @@
-"""The agents that wait at this tracker for what they should have.
+"""Holds the long polls in which agents wait for their assignments, the versions that they should
+have.
 
 An agent sends the revision that it has. The reply comes as soon as there is another one. The state
 machine says which agents an entry may affect, so the others cost nothing. A change of rights is not
@@ -19,7 +20,8 @@ from tracker_raft.support.boundary import Boundary
 
 
 class AssignmentSource(Protocol):
-    """The replica. ``machine`` may be replaced at any time."""
+    """The part of the replica from which assignments are read. ``machine`` may be replaced at any
+    time."""
 
     @property
     def machine(self) -> TrackerMachine: ...
@@ -41,7 +43,8 @@ class AssignmentBoard:
         self._boundary = boundary
         self._scheduled = False
         self._early: dict[str, None] = {}
-        """Agents that get a reply once it is settled which one has what. That is done in slices."""
+        """The agents whose reply waits until all placements have chosen their agents, which happens
+        in slices."""
         # Called while an entry is applied, which must not fail: guarded.
         source.machine.on_assignments(self._changed)
 
@@ -53,8 +56,13 @@ class AssignmentBoard:
         answer: PollCallback,
         source: str = "",
     ) -> None:
-        """As :meth:`~tracker_raft.server.invitations.InvitationBoard.wait`. Raises also
-        :class:`NotFound` for an agent without a lease."""
+        """Call ``answer`` once: when the agent's assignments differ from its revision, or at the
+        deadline.
+
+        ``owner`` is the connection, and ``source`` its address, for fair limits. Raises
+        :class:`Busy`, :class:`ShuttingDown`, or :class:`NotFound` for an agent without a lease, and
+        then does not call ``answer``.
+        """
         self.polls.require_open()
         now_s = self._loop.time()
         until_s = min(now_s + wanted.wait_ms / 1000, deadline_s)

@@ -1,4 +1,4 @@
-"""The authorities of this tracker: it issues with them, and replaces them when the cluster does.
+"""Holds this tracker's certificate authorities, and replaces them when the cluster does.
 
 Rules
 -----
@@ -46,31 +46,32 @@ from tracker_raft.raft.transport.links import TcpLinks
 log = logging.getLogger(__name__)
 
 LOOK_S: Final = 1.0
-"""Time between two looks at what is to do."""
+"""The interval at which the tracker checks for its next step in replacing the authorities."""
 SUBMIT_S: Final = 10.0
 
 
 class Authorities:
-    """Both authorities, with their private keys."""
+    """The certificate authorities for trackers and for clients, with their private keys."""
 
     def __init__(self, credentials: Credentials, replica: Replica, links: TcpLinks) -> None:
-        """Raises :class:`Damaged` or :class:`LocalError` if the keys cannot be used."""
+        """Load the authorities from the directory of ``credentials``. Raises :class:`Damaged` or
+        :class:`LocalError` if the keys cannot be used."""
         self._credentials = credentials
         self._directory = credentials.directory
         self._replica = replica
         self._links = links
         links.on_authorities = self._received
         self._next = rollover.load_next(self._directory)
-        """New ones that do not issue certificates yet."""
+        """The new authorities that are stored but do not issue certificates yet."""
         self._certified_by: Ids | None = None
         """The new authorities that have certified this tracker in this run."""
         self._changing = asyncio.Lock()
-        """Held while the files of the credentials change."""
+        """The lock that is held while the files of the credentials change."""
         self._making = asyncio.Lock()
-        """Held while new ones are made or stored."""
+        """The lock that is held while new authorities are made or stored."""
         self._beginning: set[asyncio.Task[None]] = set()
         self._arrived: Issuer | None = None
-        """What another tracker sent, until it is stored."""
+        """The new authorities that another tracker sent, until they are stored."""
         self.issuer = Issuer.load(self._directory)
 
     async def certify_self(self, now: datetime.datetime) -> None:
@@ -88,8 +89,8 @@ class Authorities:
     # -- what operators ask for -------------------------------------------------------------------
 
     def rotate(self, mode: str, deadline_s: float, answer: ReplyCallback) -> None:
-        """Begin or finish a replacement: :class:`RotateAuthorities`. ``answer`` is called once.
-        Raises as :meth:`Replica.submit`, and then does not call it."""
+        """Begin or finish replacing the authorities (:class:`RotateAuthorities`), and call
+        ``answer`` once. Raises as :meth:`Replica.submit`, and then does not call it."""
         if mode == RotateMode.FINISH:
             last = self._replica.machine.rollover.last
             if last is None:
@@ -154,7 +155,8 @@ class Authorities:
             raise Unavailable("the trackers are getting new authorities; nothing was issued yet")
 
     def status(self) -> dict[str, Any]:
-        """For ``status``: the authority of the trackers, and how a replacement goes."""
+        """Return the ``status`` fields on the trackers' authority and the progress of its
+        replacement."""
         return {
             "id": self.issuer.trackers.id.hex(),
             "ends": self.issuer.trackers.expires.isoformat(),
@@ -163,7 +165,8 @@ class Authorities:
         }
 
     def _progress(self) -> dict[str, Any] | None:
-        """None: no replacement is under way."""
+        """Return the progress of replacing the authorities, or None if no replacement is under
+        way."""
         machine = self._replica.machine
         last = machine.rollover.last
         if last is None or last.is_finished(machine.time_ms):
@@ -179,7 +182,7 @@ class Authorities:
     # -- what the log asks for --------------------------------------------------------------------
 
     async def keep_current(self) -> None:
-        """Take part in replacements, until cancelled."""
+        """Do this tracker's steps in each replacement of the authorities, until cancelled."""
         while True:
             try:
                 await self._keep_arrived()
@@ -190,8 +193,8 @@ class Authorities:
             await asyncio.sleep(LOOK_S)
 
     async def _keep_arrived(self) -> None:
-        """Store what another tracker sent, if the log still names it. What it replaces may be the
-        only copy of keys that were made here meanwhile."""
+        """Store the authorities that another tracker sent, if the log still names them. The check
+        matters, as they may overwrite the only copy of keys that were made here meanwhile."""
         arrived, self._arrived = self._arrived, None
         if arrived is None:
             return
@@ -238,8 +241,8 @@ class Authorities:
                 log.info("certificates by earlier authorities are no longer accepted")
 
     async def _change(self, work: Callable[[], None], *, close: bool = True) -> None:
-        """Change the files in a thread, then use them. ``close`` as for
-        :meth:`Credentials.reload`."""
+        """Run ``work`` in a thread to change the credential files, and then reload them. ``close``
+        is passed to :meth:`Credentials.reload`."""
         async with self._changing:
             await asyncio.to_thread(work)
             self._credentials.reload(close=close)
@@ -265,8 +268,8 @@ class Authorities:
         self._links.flush()
 
     def _received(self, message: Message) -> None:
-        """Take what another tracker sent, if it is what the log names. Raises
-        :class:`BadRequest`."""
+        """Accept the authorities that another tracker sent, if they are the ones that the log
+        names. Raises :class:`BadRequest`."""
         wanted = self._replica.machine.rollover.last
         try:
             found = Issuer.parse(

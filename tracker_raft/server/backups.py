@@ -30,12 +30,12 @@ PART_BYTES: Final = 256 * 1024
 HELD_S: Final = 60.0
 """A held snapshot is released after this time without a request."""
 RESTED_S: Final = 5.0
-"""The same if its place is needed."""
+"""The idle time after which a held snapshot may be released to make room for another."""
 HELD_MAX: Final = 4
 READING_MAX: Final = 16
-"""Concurrent reads from disk."""
+"""The most snapshot parts that are read from disk at once."""
 WAITING_MAX: Final = 1_024
-"""Requests waiting for a snapshot, which they share."""
+"""The most requests that may wait for a snapshot, which they share."""
 
 
 class SnapshotClient(Hashable, Protocol):
@@ -51,14 +51,14 @@ class _Held:
     size: int
     used_s: float
     read: bool = False
-    """Its last part was requested: it is released when its place is needed."""
+    """Whether the snapshot's last part was requested, so that it may be released to make room."""
 
 
 class Backups:
     """The snapshots that one tracker takes and holds for clients."""
 
     def __init__(self, directory: Path, replica: Replica) -> None:
-        """``directory``: the data directory of the node."""
+        """Serve the snapshots in ``directory``, the node's data directory."""
         self._path = directory / snapshots.NAME
         self._replica = replica
         self._loop = asyncio.get_running_loop()
@@ -116,7 +116,8 @@ class Backups:
         self._replica.read(level, wanted.index, deadline_s, applied)
 
     def _hold(self, snapshot: Snapshot, asker: SnapshotClient) -> None:
-        """Raises :class:`Busy`, :class:`Unavailable`."""
+        """Keep the file of ``snapshot`` open for a client to read. Raises :class:`Busy` or
+        :class:`Unavailable`."""
         sha256, now_s = snapshot.sha256, self._loop.time()
         held = self._held.get(sha256)
         if held is None:

@@ -17,13 +17,14 @@ from tracker_raft.errors import BadRequest, Busy, P2PError
 from tracker_raft.support.net.budgets import Budget, Deadlines
 
 UNREAD_BYTES = 16 * 1024
-"""Unread replies beyond the kernel's buffer; above it the client's next requests wait."""
+"""The bytes of unread replies, beyond the kernel's buffer, above which a client's next requests
+wait."""
 LINGER_S = 5.0
 """Time for a client to read the error before its connection is closed."""
 
 
 class Buffered(Hashable, Protocol):
-    """A connection with buffers."""
+    """The interface of a connection whose buffered bytes are limited."""
 
     owner: str
 
@@ -47,8 +48,8 @@ class Buffers:
         self._timer: TimerHandle | None = None
 
     def received(self, connection: Buffered, size: int, *, half: bool, begun: bool) -> None:
-        """``size`` received bytes are buffered now. ``half``: part of a frame; ``begun``: of a new
-        one."""
+        """Record that ``size`` received bytes are buffered for a connection. ``half`` says that
+        they are an incomplete frame, and ``begun`` that this frame is new."""
         if not half:
             self._frames.end(connection)
         elif begun or connection not in self._frames:
@@ -56,7 +57,7 @@ class Buffers:
         self._charge(self.incoming, connection, size)
 
     def sent(self, connection: Buffered, waiting: int) -> None:
-        """``waiting`` bytes of replies are unread now."""
+        """Record that a connection now has ``waiting`` bytes of unread replies."""
         if not waiting:
             self._readers.end(connection)
             self._unread.pop(connection, None)
@@ -66,7 +67,7 @@ class Buffers:
         self._charge(self.unsent, connection, waiting)
 
     def gone(self, connection: Buffered) -> None:
-        """The connection is closed, or about to be: release its buffers."""
+        """Release the buffers of a connection that is closed, or about to be."""
         self._frames.end(connection)
         self._readers.end(connection)
         self._unread.pop(connection, None)

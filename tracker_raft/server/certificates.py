@@ -54,11 +54,12 @@ class CertificateClient(Hashable, Protocol):
         """Run ``job`` now, or in the next time slice of this connection."""
 
     def clear_hosts(self) -> Sequence[str]:
-        """Addresses of other clients that connect without TLS, as far as they fit."""
+        """Return a limited list of the addresses of other clients that connect without TLS."""
 
 
 class Asking(NamedTuple):
-    """Who asked, and how to answer once, by ``deadline_s`` (loop time)."""
+    """The context of a certificate request: the client, the deadline in loop time, and the callback
+    to call once with the reply."""
 
     client: CertificateClient
     deadline_s: float
@@ -66,8 +67,8 @@ class Asking(NamedTuple):
 
 
 class Certificates:
-    """``identity``: that of this tracker. ``members`` returns the ids of all members, ``trackers``
-    their addresses for clients."""
+    """Answers the requests to issue and renew certificates. ``identity`` is this tracker's.
+    ``members`` returns the ids of all members, and ``trackers`` their addresses for clients."""
 
     def __init__(
         self,
@@ -125,7 +126,8 @@ class Certificates:
         )
 
     def _check(self, role: str | None, wanted: commands.Enroll) -> str:
-        """The role; raises what the log would refuse, and what would be of no use."""
+        """Return the join token's ``role``. Raise if the token is invalid or for the wrong role, or
+        if the joining tracker is already a member."""
         if role is None:
             raise Forbidden(INVALID)
         if wanted.tracker and role != AccessRole.TRACKER:
@@ -205,7 +207,7 @@ class Certificates:
 
 
 def _accepted(issuer: Issuer) -> dict[str, Any]:
-    """The certificates of the authorities that count."""
+    """Return the certificates of the accepted authorities, for trackers and for clients."""
     return {"trackers": issuer.accepted[Trust.TRACKERS], "clients": issuer.accepted[Trust.CLIENTS]}
 
 

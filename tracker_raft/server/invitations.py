@@ -27,13 +27,15 @@ from tracker_raft.server.peer_polls import PeerPoll, PeerPolls, PollCallback
 from tracker_raft.support.boundary import Boundary
 
 KEPT_S: Final = 10.0
-"""Longer than a peer takes to send its next request, or to change to another tracker."""
+"""How long an invitation is kept. That is longer than a peer takes to send its next request, or to
+change to another tracker."""
 KEPT_PER_PEER: Final = 8
 KEPT_PEERS: Final = 4_096
 
 
 class InvitationBoard:
-    """The invitations at one tracker. ``has_lease``: whether a peer is known here."""
+    """Passes invitations to connect on to peers that cannot be dialed. ``has_lease`` says whether a
+    peer is known here."""
 
     def __init__(
         self,
@@ -45,11 +47,13 @@ class InvitationBoard:
         self._loop = loop
         self._has_lease = has_lease
         self._kept: OrderedDict[str, deque[tuple[float, str, bytes]]] = OrderedDict()
-        """By peer, the last one invited at the end: (valid until, address, token)."""
+        """The undelivered invitations of each peer, as (valid until, address, token). The peer that
+        was invited last is at the end."""
         self.polls = PeerPolls(loop, "peers wait for invitations", waiting_max, boundary, self._end)
 
     def invite(self, invite: Invite, caller: str) -> dict[str, Any]:
-        """The ``ok`` map of the reply. ``caller``: the source address of the request."""
+        """Deliver or store an invitation for each listed peer, and return the ``ok`` map of the
+        reply. ``caller`` is the request's source address."""
         place = reached_at(caller, invite.address)
         asked = []
         for peer in dict.fromkeys(invite.peers):
@@ -72,8 +76,8 @@ class InvitationBoard:
     ) -> None:
         """Call ``answer`` once: as soon as there are invitations, or without any at the deadline.
 
-        ``owner``: the connection; ``source``: its address, for fair limits. Raises :class:`Busy` or
-        :class:`ShuttingDown`, and then does not call ``answer``.
+        ``owner`` is the connection, and ``source`` its address, for fair limits. Raises
+        :class:`Busy` or :class:`ShuttingDown`, and then does not call ``answer``.
         """
         self.polls.require_open()
         now_s = self._loop.time()

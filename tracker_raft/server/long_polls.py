@@ -20,10 +20,10 @@ ITERATION_S: Final = 0.001
 
 
 class LongPoll(Hashable, Protocol):
-    """One request that waits."""
+    """A request that waits at the tracker for an event or for its deadline."""
 
     tick: int | None
-    """When it ends at the latest; None: it has ended."""
+    """The timer tick at which the poll ends at the latest, or None once it has ended."""
 
 
 Poll = TypeVar("Poll", bound=LongPoll)
@@ -50,13 +50,13 @@ class LongPolls(Generic[Poll]):
         polls[poll] = None
 
     def ended(self, poll: Poll) -> None:
-        """It is answered, or its connection is closed."""
+        """Stop tracking a poll that was answered, or whose connection is closed."""
         if poll.tick in self._by_tick:
             self._by_tick[poll.tick].pop(poll, None)
         poll.tick = None
 
     def due(self, polls: Iterable[Poll]) -> None:
-        """End these from the next :meth:`end_some` on."""
+        """Queue ``polls`` to be ended, starting with the next :meth:`end_some`."""
         self._due.extend(polls)
 
     def _over(self, tick: int) -> None:
@@ -68,7 +68,7 @@ class LongPolls(Generic[Poll]):
         self.end_some()
 
     def end_some(self) -> None:
-        """End as many as an iteration allows, and the others in the next ones."""
+        """End as many due polls as one iteration of the loop allows, and schedule the rest."""
         until_s = self._loop.time() + ITERATION_S
         for _ in range(min(ANSWERS_PER_ITERATION, len(self._due))):
             poll = self._due.popleft()

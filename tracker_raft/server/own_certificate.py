@@ -20,14 +20,16 @@ from tracker_raft.raft.replica import Replica
 log = logging.getLogger(__name__)
 
 RECORD_S = 86_400.0
-"""The log may be late by this much."""
+"""How far the logged expiry of this tracker's certificate may lag behind the real one before the
+key is logged again."""
 SUBMIT_S = 10.0
 LOOK_S = 600.0
-"""Time between two looks at the clock, which may be set."""
+"""The interval between checks of whether the certificate needs renewal. They repeat because the
+clock may be changed."""
 
 
 ADDRESSES_S = 10.0
-"""Time between two looks at the addresses of the trackers."""
+"""The interval between checks of whether the trackers' addresses have changed."""
 
 
 def utc() -> datetime.datetime:
@@ -42,8 +44,9 @@ async def keep_valid(
 ) -> None:
     """Renew the certificate of ``credentials`` whenever that is due, until cancelled.
 
-    Also one that was issued later than now: the clock was wrong then, and others do not accept it.
-    ``renew`` is called with the time to do it; None: by the authority in the same directory.
+    A certificate that was issued in the future is renewed too: the clock was wrong then, and others
+    do not accept it. ``renew`` does the renewal, given the time. None uses the authority in the
+    same directory.
     """
     jitter = random.random()
     while True:
@@ -90,8 +93,8 @@ async def _renew(
 
 
 class OwnKey:
-    """Logs the key of this tracker, which needs nobody's leave to renew its certificate. So it is
-    among the keys that operators see and can revoke."""
+    """Records this tracker's key in the log, so that operators can see and revoke it. A tracker
+    renews its certificate without asking, so nothing else would record it."""
 
     def __init__(self, credentials: Credentials, replica: Replica) -> None:
         self._credentials = credentials

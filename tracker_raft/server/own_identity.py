@@ -30,14 +30,15 @@ log = logging.getLogger(__name__)
 
 LOOK_S: Final = 1.0
 FIRST_LOOK_S: Final = 0.05
-"""Peers refuse the tickets of a tracker whose key is not in the log yet. And a tracker that only
-offers identity admits everybody until it sees that the log requires it."""
+"""The short interval at which the log is checked until it has this tracker's key and identity is
+required. Peers refuse the tickets of a tracker whose key is not in the log yet. And a tracker that
+only offers identity admits everybody until it sees that the log requires it."""
 JOIN_S: Final = 20.0
 
 
 class OwnIdentity:
-    """``directory``: for the credentials of this tracker. ``own`` protects its ports, with or
-    without credentials."""
+    """Obtains this tracker's credentials, and keeps them valid. ``directory`` stores them. ``own``
+    protects the tracker's ports, with or without credentials."""
 
     def __init__(
         self,
@@ -49,7 +50,7 @@ class OwnIdentity:
     ) -> None:
         self.protection = own
         self.authorities: Authorities | None = None
-        """None: the cluster has no identity."""
+        """The certificate authorities, or None if the cluster has no identity."""
         self._directory = directory
         self._replica = replica
         self._links = links
@@ -62,13 +63,13 @@ class OwnIdentity:
 
     @property
     def mode(self) -> IdentityMode:
-        """What this tracker demands now."""
+        """Whether certificates are off, offered or required at this tracker."""
         if self.protection.credentials is None:
             return IdentityMode.OFF
         return IdentityMode.OFFERED if self.protection.offered else IdentityMode.REQUIRED
 
     def status(self) -> dict[str, Any]:
-        """For ``status``."""
+        """Return the ``status`` fields on this tracker's identity, certificate and authorities."""
         own, authorities = self.protection.credentials, self.authorities
         return {
             "identity": str(self.mode),
@@ -120,7 +121,8 @@ class OwnIdentity:
     # -- while the tracker runs --------------------------------------------------------------------
 
     def set_mode(self, mode: str, deadline_s: float, answer: ReplyCallback) -> None:
-        """Log ``mode``, if the trackers are ready for it: :class:`SetIdentity`."""
+        """Log a change of the cluster's identity mode (:class:`SetIdentity`), if the trackers are
+        ready for it."""
         if self.mode is IdentityMode.REQUIRED:
             raise Conflict("this cluster requires certificates already; nothing was done")
         if mode == IdentityMode.REQUIRED:
@@ -129,7 +131,8 @@ class OwnIdentity:
         self._replica.submit(packed, deadline_s, answer, op=SetIdentity.op)
 
     def _require_ready(self) -> None:
-        """Raise :class:`Conflict` if a member could not link with the others any more."""
+        """Raise :class:`Conflict` if requiring certificates would cut a member off from the
+        others."""
         machine = self._replica.machine
         nodes = [one.node for one in self._links.allowed.in_force.configuration.members]
         for node in nodes:
@@ -165,7 +168,8 @@ class OwnIdentity:
 
 
 def _obtain(directory: Path, links: TcpLinks, line: JoinLine | None) -> Credentials:
-    """For a thread, also because of the imports, which are slow."""
+    """Return this tracker's credentials: stored ones, new ones from joining with ``line``, or those
+    of a new identity. Run it in a thread, as it blocks and its imports are slow."""
     from tracker_raft.client.trust.joining import join_as_tracker
     from tracker_raft.identity.issuer import found_identity
 

@@ -29,21 +29,21 @@ from tracker_raft.raft.replica import Replica
 from tracker_raft.versions import SESSIONS_GUARDED
 
 PROVEN_MAX: Final = 1_024
-"""Sessions remembered per connection. When an older one is dropped, its secret must be sent
-again."""
+"""The most sessions that a connection remembers as verified. When an older one is dropped, its
+secret must be sent again."""
 SECRET_BYTES_MIN, SECRET_BYTES_MAX = 16, 64
 
 Settled = Callable[[P2PError | None], None]
 
 
 class User(NamedTuple):
-    """Who writes in a session."""
+    """The credentials with which a client writes in a session."""
 
     proven: dict[int, None]
     """The sessions that the connection may use."""
     secret: bytes
     key: str
-    """Of its certificate; empty: it has none."""
+    """The key id of the client's certificate, or an empty string if it has none."""
 
     def __repr__(self) -> str:
         return f"<User {self.key!r}>"

@@ -19,20 +19,20 @@ from tracker_raft.support.structs import dataclass
 STOPPING: Final = "this tracker is stopping; try another one"
 
 PollCallback = Callable[[Reply], None]
-"""Takes the reply. Called once."""
+"""A callback that receives the reply to a long poll, exactly once."""
 
 
 @dataclass(slots=True, eq=False)
 class PeerPoll:
-    """One request that waits."""
+    """A long poll that waits for an event about one peer."""
 
     peer: str
     owner: Hashable
-    """Its connection."""
+    """The connection that sent the request."""
     answer: PollCallback
     claim: Reservation
     tick: int | None = None
-    """As in :class:`~tracker_raft.server.long_polls.LongPoll`."""
+    """The timer tick at which the poll ends at the latest, or None once it has ended."""
 
 
 class PeerPolls:
@@ -66,8 +66,8 @@ class PeerPolls:
     def wait(
         self, peer: str, until_s: float, owner: Hashable, answer: PollCallback, source: str
     ) -> None:
-        """Call ``answer`` once, when the request is settled. ``source``: the address of its
-        connection. Raises :class:`Busy`, and then does not call ``answer``."""
+        """Start a long poll for ``peer``, and call ``answer`` once when it ends. ``source`` is the
+        connection's address. Raises :class:`Busy`, and then does not call ``answer``."""
 
         def refused(error: P2PError) -> None:
             self.settle(poll, error.to_wire())
@@ -79,7 +79,7 @@ class PeerPolls:
         self._owned.setdefault(owner, {})[poll] = None
 
     def of(self, peer: str) -> list[PeerPoll]:
-        """Those that wait for news about ``peer``."""
+        """Return the long polls that wait for an event about ``peer``."""
         return list(self._waiting.get(peer, ()))
 
     def due(self, peers: Iterable[str]) -> None:

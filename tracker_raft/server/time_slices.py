@@ -45,33 +45,37 @@ if TYPE_CHECKING:
 
 RECEIVE_BYTES = 64 * 1024
 RECEIVING_MAX = 4
-"""Connections that receive more of a long request in one round. Memory for 64 KiB takes 0.1 ms."""
+"""The most connections that receive more of a long request in one round. Allocating 64 KiB takes
+0.1 ms."""
 ROUND_S = 0.01
 """CPU time of a round, a quarter of the heartbeat period. With wall-clock time, a process on a
 shared processor could end its round without having handled anything."""
 SHORT_ROUND_S = 0.001
-"""The part of a round for waiting connections, unless most sources wait with few requests on each
-connection. A write of another client waits for it at each message between the trackers. For a crowd
-longer rounds have less overhead, and nobody is ahead of it, unless its requests take longer than
-:data:`SLICE_S`."""
+"""The time in each round for serving the connections that wait. It is short, because another
+client's write waits for it at each message between the trackers.
+
+If most sources wait, with few requests on each connection, they get a whole round instead. That has
+less overhead and holds up no one else, unless their requests take longer than :data:`SLICE_S`.
+"""
 SHARED_ROUND_S = 0.0005
-"""The same while several sources use the tracker. Half as long costs a flood up to 45 % more CPU
-per request."""
+"""The time in each round for waiting connections while several sources use the tracker. Halving the
+time costs a flood of requests up to 45 % more CPU per request."""
 SHARED_FOR_S = 0.05
-"""They do if requests of two sources were handled within this time."""
+"""The tracker counts as shared if it has handled requests of two sources within this time."""
 FREE_SHARE = 0.25
-"""The first part of a round, in which CPU time is not measured."""
+"""The fraction at the start of a round in which CPU time is not measured."""
 LOOK_EVERY = 8
-"""Requests between two checks of the clock."""
+"""The number of requests that are handled between two checks of the clock."""
 LOOK_S = 0.0005
-"""After a request that took longer, the clock is checked at once."""
+"""The duration of a request above which the clock is checked right after it."""
 
 CREDIT_S = ROUND_S
-"""The largest advantage after an idle period."""
+"""The largest head start in the fair queue that a client can gain by being idle."""
 SLICE_S = 0.0005
 """Time for a waiting connection before the next one is served."""
 CALM_AFTER = 32
-"""A source floods no more when so many of its connections were served within their slices."""
+"""The number of times that a source's connections must finish within their slices before it stops
+counting as flooding."""
 RESTED_MAX = 1024
 _numbers = count()
 
@@ -96,14 +100,15 @@ class Share:
         self.connections = 0
         self.used_s = used_s
         self.now_s = 0.0
-        """Virtual time among its connections."""
+        """The virtual clock for fair queueing among this source's connections."""
         self.queued = False
         self.floods = 0
-        """Above 0: its connections had more requests than fit into a slice, lately. A single
-        request on each of many connections does not count."""
+        """A countdown that is above 0 while this source floods: its connections lately had more
+        requests than fit a slice. A single request on each of many connections does not count."""
         self.round_number = 0
         self.further_s = 0.0
-        """Time used in that round for all but the first request of each connection."""
+        """The time that this source used in round ``round_number``, apart from each connection's
+        first request."""
         self.waiting: list[tuple[float, int, ScheduledConnection]] = []
 
 
@@ -112,7 +117,7 @@ class ScheduledConnection(Protocol):
 
     share: Share
     used_s: float
-    """In the virtual time of its source."""
+    """The time that this connection has used, on its source's virtual clock."""
     queued: bool
 
     def handle(self) -> None:
@@ -125,8 +130,8 @@ class ScheduledConnection(Protocol):
 
 
 class RoundBudget:
-    """Shared by the connections of one tracker: the time of a round, a receive buffer, and the time
-    at which replies are sent."""
+    """Divides the event loop's time fairly among a tracker's connections. It also owns their shared
+    receive buffer, and decides when replies are sent."""
 
     def __init__(
         self,
@@ -134,43 +139,46 @@ class RoundBudget:
         boundary: Boundary | None = None,
         consensus_first: Callable[[], object] = lambda: None,
     ) -> None:
-        """``consensus_first()``: do now what consensus is to do soon."""
+        """Set up the scheduler. It calls ``consensus_first`` to run pending Raft work ahead of
+        waiting connections."""
         self._consensus_first = consensus_first
         self._boundary = boundary or Boundary()
         self.buffer = bytearray(RECEIVE_BYTES)
         self.view = memoryview(self.buffer)
         self._loop = loop
         self._ends_s: float | None = None
-        """The CPU time at which the round ends; None: not determined yet."""
+        """The CPU time at which the round ends, or None until that is determined."""
         self._not_before_s = 0.0
         """The time until which CPU time is not measured."""
         self._left = 0
         self._over = False
         self._asked = False
         self._had_long = False
-        """See :meth:`note_long`."""
+        """Whether this round had a request that takes longer than a round (:meth:`note_long`)."""
         self._round_number = 0
         """Number of the current round."""
         self._answered: list[ScheduledConnection] = []
         self._receiving: deque[ScheduledConnection] = deque()
         self._now_s = 0.0
-        """Virtual time among the sources."""
+        """The virtual clock for fair queueing among the sources."""
         self._shares: dict[str, Share] = {}
         self._rested: dict[str, float] = {}
         """Time used by sources without a connection, in case they connect again."""
         self._waiting: list[tuple[float, int, Share]] = []
         self._flooding = 0
-        """Sources that flood."""
+        """The number of sources that send more requests than fit their time slices."""
         self._left_over = 0
-        """Sources whose requests did not fit into the last round."""
+        """The number of sources whose requests did not fit into the last round."""
         self._first_new = 0
-        """They have lower numbers in :attr:`_waiting` than this."""
+        """The sequence number that divides :attr:`_waiting`: sources left over from the last round
+        have lower numbers."""
         self._serving: ScheduledConnection | None = None
         self._handled: ScheduledConnection | None = None
         self._slice_s = 0.0
         """Time used by :attr:`_handled`, the last connection that was handled, without a break."""
         self._latest: Share | None = None
-        """The source of the last request, and when it was another one than before."""
+        """The source of the last request. ``_changed_s`` is the time at which that source last
+        changed."""
         self._changed_s = -SHARED_FOR_S
 
     # -- sources ---------------------------------------------------------------------------------
@@ -184,7 +192,7 @@ class RoundBudget:
         return share
 
     def left(self, share: Share) -> None:
-        """A connection of this source is closed."""
+        """Unregister a closed connection of this source."""
         share.connections -= 1
         if not share.connections:
             del self._shares[share.source]
@@ -201,8 +209,8 @@ class RoundBudget:
         return self._had_long or self._left_over > 0 or self._flooding > 0
 
     def note_long(self) -> None:
-        """The request that is being handled takes longer than a round. Whatever else has arrived
-        waits, and then those who used least time go first."""
+        """Record that the current request takes longer than a round. All other requests then wait,
+        and the connections that used least time go first."""
         self._had_long = True
         if not self._asked:
             self._ask()
@@ -238,8 +246,9 @@ class RoundBudget:
         return True
 
     def _is_over(self) -> bool:
-        """Reading the CPU time is a system call, and most rounds are short. So the first part of a
-        round is measured by the wall clock, which CPU time cannot exceed."""
+        """Return whether the round has used up its CPU time. Reading the CPU time is a system call,
+        and most rounds are short. So the first part of a round is measured by the wall clock, which
+        CPU time cannot exceed."""
         now_s = self._loop.time()
         if now_s < self._not_before_s:
             return False
@@ -279,7 +288,7 @@ class RoundBudget:
         connection.used_s = begun_s + took_s
 
     def _take_note(self, share: Share) -> None:
-        """A request of another source than before is handled."""
+        """Record that the current request comes from another source than the last one."""
         if self._latest is not None:
             self._changed_s = self._loop.time()
         self._latest = share
@@ -325,7 +334,7 @@ class RoundBudget:
         self._loop.call_at(self._loop.time(), self._next)
 
     def _next(self) -> None:
-        """Serve those that wait, then leave the rest of the round to what arrives next."""
+        """Serve the waiting connections, and leave the rest of the round to new requests."""
         self._asked = self._over = self._had_long = False
         self._left = 0
         self._round_number += 1
@@ -339,7 +348,7 @@ class RoundBudget:
         self._left_over, self._first_new = len(self._waiting), next(_numbers)
 
     def _serve_waiting(self, begun_s: float) -> None:
-        """Serve them for their part of a round, at least one request."""
+        """Serve the waiting connections for their part of a round, and for at least one request."""
         crowd = 2 * (self._left_over - self._flooding) > len(self._shares)
         shared = self._loop.time() < self._changed_s + SHARED_FOR_S
         short_s = SHARED_ROUND_S if shared else SHORT_ROUND_S

@@ -55,7 +55,7 @@ from tracker_raft.support.structs import dataclass
 ITERATION_S: Final = 0.001
 """Time for examining changes in one iteration."""
 PACKED_MAX: Final = 16
-"""Packed replies shared by equal requests, until the next entry is applied."""
+"""The most packed replies that are cached for equal watches, until the next entry is applied."""
 
 InSlice = Callable[[Any, Callable[[], None]], None]
 """Runs a job in a time slice of a connection."""
@@ -75,10 +75,11 @@ class _Group:
     """Watches of one prefix by one principal."""
 
     actor: Actor | None
-    """One of them: they differ in the address only."""
+    """The caller of one of the group's watches. The others differ from it only in their address."""
     waiting: dict[_Waiting, None] = field(default_factory=dict)
     found: Place | None = None
-    """Position of the first matching change. Then it gets no further watches."""
+    """The log position of the first matching change. Once it is set, the group takes no further
+    watches."""
 
 
 @dataclass(slots=True, eq=False)
@@ -93,7 +94,7 @@ class _Waiting:
     claim: Reservation | None = None
     tick: int | None = None
     group: _Group | None = None
-    """None: ``place`` is not applied yet."""
+    """The group that this watch waits in, or None while its start position is not applied yet."""
 
 
 class Watches:
@@ -115,9 +116,10 @@ class Watches:
         self._boundary = boundary
         self._in_slice = in_slice
         self._groups: dict[str, dict[Hashable, _Group]] = {}
-        """By prefix and principal, until a change matches."""
+        """The groups of waiting watches by prefix and principal. A group leaves when a change
+        matches it."""
         self._lengths: dict[int, int] = {}
-        """Number of prefixes of each length."""
+        """The number of watched prefixes of each length."""
         self._ahead: SortedDict[Place, dict[_Waiting, None]] = SortedDict()
         """Watches from a position that is not applied yet."""
         self._owned: dict[Hashable, dict[_Waiting, None]] = {}
@@ -147,10 +149,9 @@ class Watches:
         """Call ``answer`` once: when there is a matching change, or after ``wanted.wait_ms``, by
         ``deadline_s`` (loop time) at the latest.
 
-        ``owner``: the connection; ``source``: its address, for fair limits; ``actor``: who
-        asks, for the names that it may see. At the limit, the
-        oldest watch of the connection with the most is answered early, and its client sends it
-        again.
+        ``owner`` is the connection, and ``source`` its address, for fair limits. ``actor`` is the
+        caller, who gets only the names that it may see. At the limit, the oldest watch of the
+        connection with the most is answered early, and its client sends it again.
 
         Raises :class:`Compacted`, :class:`Busy`, :class:`LimitReached` or :class:`ShuttingDown`,
         and then does not call ``answer``.
@@ -201,7 +202,7 @@ class Watches:
         self._boundary.guard("watch", self.changed)
 
     def changed(self) -> None:
-        """There are new changes: examine them in the next iteration of the event loop."""
+        """Schedule new changes to be examined in the next iteration of the event loop."""
         if len(self) and not self._scheduled:
             self._scheduled = True
             self._loop.call_soon(self._examine_and_answer)
@@ -231,7 +232,8 @@ class Watches:
         self._reach(self.seen)
 
     def _reach(self, place: Place) -> None:
-        """Changes from ``place`` on are examined next: they concern the watches up to there."""
+        """Activate the watches that start at or before ``place``, from which changes are examined
+        next."""
         while self._ahead and self._ahead.peekitem(0)[0] <= place:
             for waiting in self._ahead.popitem(0)[1]:
                 self._join_group(waiting)
@@ -274,7 +276,8 @@ class Watches:
         self._boundary.guard("watch", waiting.answer, reply, self._applied)
 
     def _reply(self, waiting: _Waiting) -> Reply:
-        """Raises :class:`Compacted` or :class:`NoLeader`."""
+        """Return the reply to a watch, sharing it among equal watches. Raises :class:`Compacted` or
+        :class:`NoLeader`."""
         wanted = waiting.wanted
         actor = waiting.actor
         alike = (
@@ -366,5 +369,5 @@ class Watches:
 
 
 def _principal(actor: Actor | None) -> Hashable:
-    """Who asks, wherever from."""
+    """Return the caller's role and key, which identify it whatever its address."""
     return actor and (actor.role, actor.key)

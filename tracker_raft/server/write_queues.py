@@ -20,7 +20,8 @@ from tracker_raft.support.structs import dataclass
 HOLD_S: Final = 1.0
 """The first writer of a queue loses its place after this time, so a stalled one blocks nobody."""
 POLL_S: Final = 1.0
-"""A request waits this long at most. The place stays for the next request."""
+"""The longest time that one request waits in a queue. The writer keeps its place for its next
+request."""
 
 
 @dataclass(slots=True, eq=False)
@@ -28,10 +29,10 @@ class _Place:
     name: str
     writer: int
     owner: Hashable
-    """The connection that took it."""
+    """The connection that holds this place in the queue."""
     claim: Reservation
     expiry: Handle | None = None
-    """Set once it is first."""
+    """The timer that ends the writer's turn. It is set once the writer is first in the queue."""
 
     @property
     def key(self) -> str:
@@ -39,7 +40,8 @@ class _Place:
 
 
 class WriteQueues:
-    """All queues of this tracker. They have up to ``places_max`` places, shared fairly."""
+    """The queues in which signing writers of one name take turns. They have up to ``places_max``
+    places, shared fairly."""
 
     def __init__(self, loop: Scheduler, places_max: int, boundary: Boundary) -> None:
         self._loop = loop

@@ -1,5 +1,5 @@
 """General tools for trackers, clients and peers. They decide nothing about files or consensus, so
-you can read the core without them.
+you can read the core without them. Of the rest of ``tracker_raft``, they import only the errors.
 
 These packages reach the outside:
 
@@ -13,7 +13,7 @@ These modules keep the public API strict and compatible:
 * :mod:`.arguments` checks the arguments of a call, and :mod:`.unused` warns about an ignored
   result.
 * :mod:`.values` parses sizes, rates and durations as people type them.
-  :mod:`.switch_settings` parses the settings of switch commands.
+  :mod:`.address` parses addresses, :mod:`.labels` parses labels, and :mod:`.checks` checks text.
 * :mod:`.exports` imports a public name at its first use.
 * :mod:`.deprecated` keeps former names working, and :mod:`.former_modules` former module paths.
 * :mod:`.shown` chooses the names that ``help()`` shows, and :mod:`.as_json` turns results into

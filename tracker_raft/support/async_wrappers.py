@@ -18,7 +18,7 @@ from typing import Any, Concatenate, Final, Generic, ParamSpec, Protocol, Self, 
 from tracker_raft.support.awaiting import awaited, completed
 
 BATCH: Final = 500
-"""One thread takes this many items of a listing."""
+"""The number of items that an asynchronous listing takes from the blocking one in one thread."""
 
 
 class _Closable(Protocol):
@@ -125,7 +125,8 @@ def awaitable(
 def immediate(
     method: Callable[Concatenate[Any, _P], _T],
 ) -> Callable[Concatenate[Wrapper[Any], _P], _T]:
-    """Make a plain method of one that never waits, because its result does the work."""
+    """Make a plain, not asynchronous, method that calls ``method`` of the blocking object. This
+    suits a method that never waits, because its result does the work."""
 
     @functools.wraps(method)
     def call(self: Wrapper[Any], /, *arguments: _P.args, **named: _P.kwargs) -> _T:
@@ -138,7 +139,8 @@ def immediate(
 def opening(
     method: Callable[Concatenate[Any, _P], _T], wrap: Callable[[_T], _Opened]
 ) -> Callable[Concatenate[Wrapper[Any], _P], Opening[_Opened]]:
-    """Make a method that returns an :class:`Opening` of what ``wrap`` makes of the result."""
+    """Make a method that awaits the blocking ``method`` and passes its result to ``wrap``. It
+    returns an :class:`Opening`, which also works in ``async with``."""
     wait = awaitable(method)
 
     @functools.wraps(method)

@@ -29,10 +29,12 @@ class _Work(Generic[_T]):
         self.has_result = False
         self.error: BaseException | None = None
         self.was_stopped = False
-        """The token was set when the call failed, so it probably caused the error."""
+        """Whether the call had been cancelled when it failed, which then probably caused the
+        error."""
 
     async def run(self) -> _T:
-        """Return or raise as the call does. A cancelled task also waits for the end of the call."""
+        """Run the call in a new thread, and return or raise as it does. A cancelled task also waits
+        for the end of the call."""
         import asyncio
 
         loop, ended = asyncio.get_running_loop(), asyncio.Event()

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 _DOUBLINGS_MAX = 64
-"""Beyond every limit in use. A count that grows for weeks must not overflow a float."""
+"""The most times that a pause is doubled, which is beyond every limit in use. A count that grows
+for weeks must not overflow a float."""
 
 
 def backoff_s(retries: int, min_s: float, max_s: float) -> float:

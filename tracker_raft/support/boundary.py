@@ -30,14 +30,16 @@ from tracker_raft.support.structs import dataclass
 log = logging.getLogger(__name__)
 
 LINE_EVERY_S: Final = 60.0
-"""Minimum time between two log lines about one place; failures in between are counted."""
+"""The least time between two log lines about failures at one place in the code. Failures in between
+are counted."""
 PLACES_MAX: Final = 128
-"""Places that are counted separately; further ones count as :data:`ELSEWHERE`."""
+"""The most places in the code whose failures are counted separately. Further ones count as
+:data:`ELSEWHERE`."""
 ELSEWHERE: Final = "elsewhere"
 TEXT_CHARS_MAX: Final = 120
-"""Characters of the exception's text in a log line."""
+"""The most characters of an exception's text in a log line."""
 FRAMES_MAX: Final = 8
-"""Innermost frames of a logged traceback."""
+"""The most frames in a logged traceback. The innermost ones are kept."""
 
 
 @dataclass(slots=True)
@@ -52,7 +54,8 @@ class _Place:
 
 
 class Boundary:
-    """The error boundary of one tracker, or of the peers of one process (``who``).
+    """Counts and logs unexpected exceptions, and turns them into error replies. It serves one
+    tracker, or the peers of one process, as ``who`` says.
 
     Threads may share it; counts are then approximate. ``clock`` is monotonic, in seconds.
     """

@@ -21,7 +21,8 @@ _WRAPPERS = (
 
 
 def warn(old: str, new: str | None, stacklevel: int = 2) -> None:
-    """Warn the caller of the calling function that ``old`` is ``new`` now; None: it is ignored."""
+    """Warn the caller of the calling function that ``old`` is deprecated in favour of ``new``. If
+    ``new`` is None, the warning says that ``old`` has no effect."""
     advice = " and has no effect" if new is None else f"; use {new}"
     _, level = caller(stacklevel)
     warnings.warn(f"{old} is deprecated{advice}", DeprecationWarning, stacklevel=level)
@@ -83,7 +84,8 @@ def keywords(**successors: str | None) -> Callable[[_Callable], _Callable]:
 
 
 def _with_keywords(signature: inspect.Signature, *names: str) -> inspect.Signature:
-    """For callers that check a call against the signature, as ``mock.create_autospec`` does."""
+    """Return ``signature`` with ``names`` added as optional keywords. Some callers check a call
+    against the signature, as ``mock.create_autospec`` does."""
     added = [inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=...) for name in names]
     every = sorted([*signature.parameters.values(), *added], key=lambda one: one.kind)
     return signature.replace(parameters=every)

@@ -15,10 +15,11 @@ from typing import Any
 def attach(
     package: str, names: Mapping[str, str], renamed: Mapping[str, str] | None = None
 ) -> tuple[Callable[[str], Any], Callable[[], list[str]], list[str]]:
-    """``__getattr__``, ``__dir__`` and ``__all__`` of ``package``.
+    """Return the ``__getattr__``, ``__dir__`` and ``__all__`` that let ``package`` import each
+    public name at its first use.
 
-    ``names``: by module of the package, the public names that it holds, divided by spaces.
-    ``renamed``: the successor of each deprecated name.
+    ``names`` maps each module of the package to its public names, divided by spaces. ``renamed``
+    gives the successor of each deprecated name.
     """
     successors = renamed or {}
     module_of = {name: module for module, held in names.items() for name in held.split()}

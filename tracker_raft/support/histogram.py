@@ -9,7 +9,8 @@ BOUNDS_S: Final = (
     *(0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01),
     *(0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0),
 )
-"""Upper bounds in seconds, from a sync of a fast disk to what nobody waits for."""
+"""The default upper bounds of a histogram's buckets, in seconds. They range from a sync of a fast
+disk to longer than anybody waits."""
 
 
 class Histogram:
@@ -20,8 +21,8 @@ class Histogram:
     def __init__(self, bounds: tuple[float, ...] = BOUNDS_S) -> None:
         self.bounds = bounds
         self.counts = [0] * (len(bounds) + 1)
-        """Observations above the bound before, and at most as large as this one. The last count has
-        those above all bounds."""
+        """The number of observations in each bucket: above the previous bound, and up to the
+        bucket's own. The last bucket has those above all bounds."""
         self.total = 0.0
 
     def observe(self, value: float) -> None:

@@ -19,8 +19,8 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 _COPIERS: Final = frozenset(
     {"unittest.mock", "mock.mock", "multiprocessing.managers", "xmlrpc.server"}
 )
-"""These modules build a stand-in from ``dir()``, so they get every name. Python has one hook for
-them and for ``help()``, so only the caller tells them apart."""
+"""The modules that build a stand-in for an object from ``dir()``, and so must see hidden names too.
+Python has one hook for them and for ``help()``, so only the caller tells them apart."""
 
 if TYPE_CHECKING:
     from abc import ABCMeta as _Metaclass
@@ -64,5 +64,6 @@ def _listed(cls: type, names: Iterable[str]) -> Iterable[str]:
 
 
 def _annotated(cls: type) -> Iterable[str]:
-    """An instance attribute is left out only if the class annotates it, as in ``tickets: int``."""
+    """Return the names that ``cls`` annotates, as in ``tickets: int``. Only such instance
+    attributes can be hidden from ``dir()``."""
     return getattr(cls, "__annotations__", ())

@@ -19,7 +19,7 @@ _METHODS: Final = {
     "eq": ("__eq__",),
     "order": ("__lt__", "__le__", "__gt__", "__ge__"),
 }
-"""What each argument of the decorator adds."""
+"""The methods that each argument of the ``dataclass`` decorator adds."""
 _NO_METHODS: Final = dict.fromkeys(_METHODS, False)
 
 

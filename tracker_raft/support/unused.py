@@ -22,7 +22,8 @@ _Function = TypeVar("_Function", bound=Callable[..., Any])
 
 
 class Reminder:
-    """Warns with ``text`` at the caller's line, unless :meth:`cancel` is called before its end.
+    """Warns with ``text`` at the caller's line when it is collected or the program ends, unless
+    :meth:`cancel` was called.
 
     ``depth``: how many frames of this project lie between this constructor and that caller.
     """
@@ -38,7 +39,8 @@ class Reminder:
 
 
 def until_entered(name: str) -> Reminder:
-    """The reminder of a context manager. Call this in the function or constructor ``name``."""
+    """Return a reminder that warns if a context manager is never entered. Call this in the function
+    or constructor ``name``."""
     return Reminder(f"{name}() does nothing until it is entered; write 'with {name}(...):'", 2)
 
 
@@ -77,7 +79,8 @@ class Block(AbstractContextManager[_T]):
 
 
 def must_enter(function: Callable[_P, Iterator[_T]]) -> Callable[_P, Block[_T]]:
-    """As :func:`contextlib.contextmanager`, and it warns if the result is never entered."""
+    """Decorate a generator function as :func:`contextlib.contextmanager` does, and warn if its
+    result is never entered."""
     make = contextmanager(function)
 
     @functools.wraps(function)

@@ -25,7 +25,8 @@ from tracker_raft.testing.agents import POLL_S, PUBLISHER, START_S, STORE_BYTES,
 from tracker_raft.testing.cluster import ChaosCluster, require_chaos
 
 FILLER_SHARES = 2, 4, 8, 16, 32, 64
-"""The contents that fill a store have its size, divided by each of these."""
+"""The divisors of the store's limit that give the sizes of the filler files: a half, a quarter and
+so on."""
 
 Names = tuple[str, ...]
 
@@ -211,4 +212,4 @@ AGENT_NEMESES: dict[str, Callable[[ChaosCluster], AbstractContextManager[Names]]
     "wipe-store": wipe_store,
     "fill-store": fill_store,
 }
-"""What a schedule also chooses from if the cluster has agents."""
+"""The faults of agents, by name. A schedule also chooses from them if the cluster has agents."""

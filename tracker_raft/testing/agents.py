@@ -26,12 +26,13 @@ from tracker_raft.support.arguments import (
 from tracker_raft.support.system import real_time as time
 
 STORE_BYTES = 32_000_000
-"""The limit of each store."""
+"""The size limit of each test agent's store."""
 PUBLISHER = "publisher"
-"""A host without an agent, for :meth:`Agents.run`."""
+"""The name of a simulated host without an agent, on which :meth:`Agents.run` can run commands."""
 START_S = 60.0
 WHOLE_S = 180.0
-"""For all copies to be back. The lease of a lost agent takes a minute of it."""
+"""The time limit for all copies to be restored after a fault. The lease of a lost agent takes a
+minute of it."""
 POLL_S = 0.1
 
 
@@ -44,11 +45,11 @@ class Agents:
     """
 
     def __init__(self, cluster: Cluster, directory: Path, number: int) -> None:
-        """Nothing runs before :meth:`start`."""
+        """Prepare ``number`` agents in ``directory``. None runs before :meth:`start`."""
         self.names = tuple(f"a{at}" for at in range(1, number + 1))
         self.prefix = ""
-        """Only pushed versions of names with this prefix are looked for on the disks. Set it if a
-        test publishes thousands of other names."""
+        """The prefix of the names whose pushed copies :meth:`missing` checks on the disks. Set it
+        if a test publishes thousands of other names."""
         self.options: dict[str, Sequence[object]] = {}
         """More options for an agent, from its next start on: ``options["a1"] = "--on-switch",
         "./reload.sh"``, then :meth:`kill` and :meth:`start`."""
@@ -63,30 +64,31 @@ class Agents:
         self._parent = ThreadPoolExecutor(1, "agents")
 
     def store(self, name: str) -> Path:
-        """The directory of its store."""
+        """Return the store directory of the agent ``name``."""
         return self._directory / name / "store"
 
     def socket(self, name: str) -> str:
-        """For a program that runs on its host: ``peer.fetch(..., agent=socket)``."""
+        """Return the socket path of the agent ``name``, for ``peer.fetch(..., agent=socket)``."""
         return str(self._sockets / f"{name}.sock")
 
     def log_path(self, name: str) -> Path:
-        """What it has logged since its last start."""
+        """Return the file with the log of the agent ``name`` since its last start."""
         return self._directory / name / "agent.err"
 
     def is_running(self, name: str) -> bool:
         return name in self._processes and self._processes[name].running
 
     def has(self, name: str, content: bytes) -> bool:
-        """Whether a content is on its disk, whatever the trackers believe."""
+        """Return whether ``content`` is on the disk of the agent ``name``, whatever the trackers
+        believe."""
         return (self.store(name) / "contents" / content.hex() / "manifest").exists()
 
     def holders(self, content: bytes) -> tuple[str, ...]:
-        """The agents for which :meth:`has` is true, running or not."""
+        """Return the agents that have ``content`` on their disk, running or not."""
         return tuple(name for name in self.names if self.has(name, content))
 
     def start(self, *names: str) -> None:
-        """Start those of these agents that do not run, and wait until they serve. Raises
+        """Start each named agent that does not run, and wait until it serves. Raises
         :class:`LocalError`."""
         stopped = [name for name in names if not self.is_running(name)]
         for name in stopped:
@@ -99,7 +101,7 @@ class Agents:
             self._peers[name] = self._processes[name].line(START_S).split()[-1]
 
     def kill(self, name: str) -> None:
-        """SIGKILL, if it runs."""
+        """Kill the agent ``name`` with SIGKILL, if it runs."""
         if (process := self._processes.pop(name, None)) is not None:
             process.kill()
 
@@ -125,8 +127,8 @@ class Agents:
         return CommandProcess(label, "peer", words, home, environment)
 
     def missing(self, client: TrackerClient) -> list[str]:
-        """What is placed or pushed, and not on the disks of running agents. Raises what trackers
-        raise."""
+        """Describe each placed or pushed copy that is not on the disk of a running agent. The
+        trackers' errors are passed on."""
         found = [*self._unknown(client)]
         for name, hosts, file in self._wanted(client):
             found += self._lacking(name, hosts, file)
@@ -144,7 +146,8 @@ class Agents:
     def _wanted(
         self, client: TrackerClient
     ) -> Iterator[tuple[str, tuple[RolloutHost, ...], FileRecord]]:
-        """Each placement with its hosts, and each version with those that count as holders."""
+        """Yield each placement with its hosts, and each version with the hosts that the trackers
+        count as its holders."""
         for name in {one.name for one in client.placements()}:
             with suppress(NotFound):  # it has ended meanwhile
                 if (placed := client.rollout(name)).file is not None:
@@ -181,7 +184,7 @@ class Agents:
                 time.sleep(POLL_S)
 
     def close(self) -> None:
-        """Kill all. Idempotent."""
+        """Kill all agents. A second call does nothing."""
         for name in self.names:
             self.kill(name)
         self._parent.shutdown()

@@ -1,5 +1,5 @@
-"""A run of ``p2p-cluster chaos``: a cluster under load and faults, recorded to be judged
-also later."""
+"""Carries out ``p2p-cluster chaos``: it puts a cluster under load and faults, and records the run
+so that it can be judged later too."""
 
 from __future__ import annotations
 
@@ -27,23 +27,23 @@ from tracker_raft.versions import SOFTWARE
 HISTORY_NAME = "history.jsonl"
 RUN_NAME = "run.json"
 AGENTS = 3
-"""The default of the command."""
+"""The number of agents that ``p2p-cluster chaos`` starts by default."""
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """What makes a run the same again."""
+    """The parameters of a chaos run, which are all that is needed to repeat it."""
 
     seed: int
     minutes: float
     nodes: int = 3
     nemeses: tuple[str, ...] = ()
-    """Empty: all."""
+    """The names of the faults to inject. An empty tuple means all."""
     agents: int = 0
 
     @property
     def command(self) -> str:
-        """The command line for it."""
+        """The command line that repeats this run."""
         words = [f"p2p-cluster chaos --minutes {self.minutes:g} --seed {self.seed}"]
         words += [f"--nodes {self.nodes}"] * (self.nodes != 3)
         words += [f"--agents {self.agents}"] * (self.agents != AGENTS)
@@ -52,17 +52,18 @@ class Plan:
 
 @dataclass(slots=True)
 class CampaignRun:
-    """What a run has left."""
+    """The record of a finished chaos run: its plan, its history and its observations."""
 
     plan: Plan
     began: str
-    """When, in ISO 8601 and UTC; for people."""
+    """The start of the run in ISO 8601 and UTC, for display."""
     software: str
     history: History
     evidence: Observations
 
     def save(self, directory: Path) -> None:
-        """Write two files, from which :meth:`load` makes the same run. Raises ``OSError``."""
+        """Write the run to two files in ``directory``, which :meth:`load` reads. Raises
+        ``OSError``."""
         self.history.save(directory / HISTORY_NAME)
         value = {
             "plan": asdict(self.plan),
@@ -74,8 +75,8 @@ class CampaignRun:
 
     @classmethod
     def load(cls, directory: Path) -> Self:
-        """Raises :class:`NotFound` where there is no run, :class:`Damaged` for one that cannot be
-        read."""
+        """Read a saved run from ``directory``. Raise :class:`NotFound` if there is none, and
+        :class:`Damaged` if it cannot be read."""
         try:
             value: dict[str, Any] = json.loads((directory / RUN_NAME).read_text(encoding="utf-8"))
             plan = value["plan"]
@@ -90,7 +91,8 @@ class CampaignRun:
 
 
 def carry_out(plan: Plan, progress: Callable[[str], None]) -> tuple[CampaignRun, Path]:
-    """Do what ``plan`` says; the run, and the directory where it and the data of the trackers are.
+    """Carry out a chaos run. Return its record, and the directory that holds it and the trackers'
+    data.
 
     ``progress`` is called with each fault as it begins, and when they are over. The directory is
     the caller's to remove.

@@ -1,4 +1,4 @@
-"""Faults one after the other, while a test goes on with what it does."""
+"""Injects one fault after another in the background, while a test runs."""
 
 from __future__ import annotations
 
@@ -24,17 +24,17 @@ from tracker_raft.testing.schedule import Step, schedule
 
 SEED_MAX = 1_000_000
 FAULTS_S = 300.0
-"""For :meth:`Chaos.wait_for` at most."""
+"""The default time limit of :meth:`Chaos.wait_for`, which waits for a number of faults."""
 
 
 def new_seed() -> int:
-    """One that is short enough to type."""
+    """Return a random seed that is short enough to type."""
     return random.SystemRandom().randrange(SEED_MAX)
 
 
 @checked_methods
 class Chaos:
-    """Faults on ``cluster`` during a ``with`` block, chosen by a seed.
+    """Injects faults into ``cluster`` during a ``with`` block. A seed chooses them.
 
     ::
 
@@ -57,9 +57,11 @@ class Chaos:
         history: History | None = None,
         progress: Callable[[str], None] = lambda text: None,
     ) -> None:
-        """``nemeses``: names from ``NEMESES`` and ``AGENT_NEMESES``, empty: all that can happen to
-        the cluster. ``history``: where the faults are recorded as well.
-        ``progress``: called with each fault.
+        """Prepare the faults, which begin when the block is entered.
+
+        ``nemeses`` are names from ``NEMESES`` and ``AGENT_NEMESES``; the default is all that the
+        cluster supports. The faults are also recorded in ``history``, and ``progress`` is called
+        with each.
         """
         self.seed = new_seed() if seed is None else seed
         self.done: list[Step] = []
@@ -79,8 +81,8 @@ class Chaos:
         self._reminder = until_entered("Chaos")
 
     def wait_for(self, faults: int, deadline_s: Duration = FAULTS_S) -> None:
-        """Return when ``faults`` faults have ended. Raises :class:`TimeoutError`, or what ended
-        the schedule."""
+        """Wait until ``faults`` faults have ended. Raises :class:`TimeoutError`, or the error that
+        stopped the faults."""
         deadline_s = in_seconds(deadline_s)
         with self._changed:
             enough = self._changed.wait_for(
@@ -92,8 +94,8 @@ class Chaos:
             raise TimeoutError(f"{len(self.done)} of {faults} faults within {deadline_s} s")
 
     def until(self, faults: int) -> Iterator[int]:
-        """0, 1, 2... until ``faults`` faults have ended. Any number of threads may iterate. Raises
-        what ended the schedule."""
+        """Yield 0, 1, 2 and so on until ``faults`` faults have ended. Any number of threads may
+        iterate. An error that stopped the faults is raised here."""
         for number in count():
             if self._error is not None:
                 raise self._error
@@ -102,7 +104,8 @@ class Chaos:
             yield number
 
     def wait(self, seconds: Duration) -> None:
-        """Let faults come for ``seconds``. Raises what ended the schedule."""
+        """Wait for ``seconds`` while faults are injected. An error that stopped the faults is
+        raised here."""
         seconds = in_seconds(seconds)
         with self._changed:
             self._changed.wait_for(lambda: self._error is not None, seconds)

@@ -31,10 +31,11 @@ from tracker_raft.testing.network import Network, ProxyNetwork
 from tracker_raft.testing.switches import UNDISTURBED, Switches, path_of
 
 FILES_MAX = 1_000
-"""A cluster with more names than this is replaced by a new one, which is faster than :meth:`reset`
-to an empty one."""
+"""The most names that :meth:`ChaosCluster.reset` removes. With more, it is faster to start a new
+cluster."""
 START_S = 60.0
-"""For a new cluster. Machines that run tests are busy."""
+"""The time limit for a new cluster to start. It is long because machines that run tests are
+busy."""
 AGENTS_MAX = 32
 GONE_S = 10.0
 POLL_S = 0.01
@@ -42,11 +43,13 @@ NETWORKS: dict[str, Callable[[Path], Network]] = {
     "proxy": ProxyNetwork,
     "namespaces": lambda directory: NamespaceNetwork(),
 }
-"""By the name that a test gives; the argument is the directory of the run."""
+"""The factory of each kind of network, by the name that a test gives. It takes the directory of the
+run."""
 
 
 def require_chaos(cluster: Cluster, fault: str) -> ChaosCluster:
-    """The same cluster. Raises :class:`BadRequest` if it is not a :class:`ChaosCluster`."""
+    """Return ``cluster`` if it is a :class:`ChaosCluster`. Otherwise raise :class:`BadRequest`,
+    saying that ``fault`` needs one."""
     if not isinstance(cluster, ChaosCluster):
         raise BadRequest(
             f"{fault} needs a ChaosCluster, found a {type(cluster).__name__}; start it with "
@@ -57,18 +60,20 @@ def require_chaos(cluster: Cluster, fault: str) -> ChaosCluster:
 
 @checked_methods
 class ChaosCluster(Cluster):
-    """Trackers on this machine for the faults of :mod:`tracker_raft.testing.nemeses`.
+    """A local :class:`~tracker_raft.Cluster` that supports the faults of
+    :mod:`tracker_raft.testing.nemeses`.
 
-    A :class:`~tracker_raft.Cluster` in everything else. Its data is in a temporary directory and
-    goes with it; :meth:`keep` leaves it.
+    Its data is in a temporary directory, which is removed with the cluster unless :meth:`keep` was
+    called.
     """
 
     program: ClassVar[tuple[str, ...]] = ("-m", "tracker_raft.testing.node")
-    """What Python runs as a tracker. A subclass may change it, to see whether a defect is found."""
+    """The arguments with which Python starts a tracker. A subclass may change them, to see whether
+    a planted defect is found."""
     network: Network
-    """Between the trackers."""
+    """The network between the trackers, which faults can cut and delay."""
     agents: Agents
-    """As many as :meth:`up` was asked for."""
+    """The agents that :meth:`up` started beside the trackers."""
     _directory: RunDirectory
     _founders: tuple[str, ...]
 
@@ -168,9 +173,9 @@ class ChaosCluster(Cluster):
 
     @must_enter
     def disturbed(self, nodes: Sequence[str], **changes: Any) -> Iterator[None]:
-        """Disk and clock of ``nodes`` are like this during the block, and as before after it.
+        """Disturb the disks and clocks of ``nodes`` during the block, and restore them after it.
 
-        ``changes``: fields of :class:`~tracker_raft.testing.switches.Disturbance`.
+        ``changes`` are fields of :class:`~tracker_raft.testing.switches.Disturbance`.
         """
         before = {node: self._switches(node).get() for node in nodes}
         try:
@@ -205,9 +210,9 @@ class ChaosCluster(Cluster):
     def reset(self) -> bool:
         """Remove all that was published, so that the next test finds an empty tracker.
 
-        False when the cluster is not as it was made (a node is missing or was added, a fault is
-        left), has agents or holds too much: use another one. Places in the log go on, and peers
-        stay until their leases end.
+        Return False if the cluster cannot be reused: a node is missing or was added, a fault is
+        left, or it has agents or too many names. Log positions do not start again, and peers stay
+        until their leases end.
         """
         if self.nodes != self._founders or self.agents.names or not self._is_healthy():
             return False
@@ -232,7 +237,7 @@ class ChaosCluster(Cluster):
     # -- its end ----------------------------------------------------------------------------------
 
     def keep(self) -> str:
-        """Leave the directory after the end of the cluster; where it is."""
+        """Keep the cluster's directory after :meth:`down`, and return its path."""
         self._directory.keep()
         return str(self._directory.path)
 
@@ -253,7 +258,7 @@ class ChaosCluster(Cluster):
         return ran
 
     def _left(self) -> list[str]:
-        """Command lines of processes that were started for this cluster."""
+        """Return the command lines of this cluster's processes that still run."""
         found, ours = [], str(self._directory.path)
         for process in psutil.process_iter():
             with suppress(psutil.Error):

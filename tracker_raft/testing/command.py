@@ -1,4 +1,5 @@
-"""``p2p-cluster chaos``: proof on this machine that nothing is lost."""
+"""The command ``p2p-cluster chaos``, which checks that a local cluster loses nothing under
+faults."""
 
 from __future__ import annotations
 
@@ -127,8 +128,8 @@ def chaos(
 
 
 def _place(given: Path | None, plan: Plan) -> Path:
-    """Where the report goes. Raises :class:`click.UsageError` if no file can be written there: a
-    run can take hours."""
+    """Return the path of the report. Raise :class:`click.UsageError` now if it cannot be written,
+    because a run can take hours."""
     report = given or Path(f"chaos-{plan.seed}.html")
     directory = report.absolute().parent
     if not directory.is_dir():
@@ -142,7 +143,8 @@ def _place(given: Path | None, plan: Plan) -> Path:
 
 @contextmanager
 def _silent_clients() -> Iterator[None]:
-    """Clients do not log that they wait for the trackers: outages are what this command makes."""
+    """Suppress the clients' warnings about unreachable trackers during the block, because this
+    command causes outages on purpose."""
     log = logging.getLogger("tracker_raft.client.transport.requester")
     before = log.level
     log.setLevel(logging.ERROR)
@@ -153,8 +155,8 @@ def _silent_clients() -> Iterator[None]:
 
 
 def _judged(run: CampaignRun, directory: Path, path: Path, as_json: bool) -> bool:
-    """Tell the verdict and write the report. Returns whether the run is to be kept: a promise was
-    broken, or there is no report."""
+    """Print the verdict and write the report. Return whether to keep the run's data, because a
+    promise was broken or the report could not be written."""
     from tracker_raft.testing.evidence import judge
     from tracker_raft.testing.report import report
     from tracker_raft.testing.resources import peaks

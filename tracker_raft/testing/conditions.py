@@ -12,7 +12,7 @@ RETRANSMISSION_S = 0.2
 
 @dataclass(frozen=True, slots=True)
 class Conditions:
-    """Of one direction between two nodes."""
+    """The state of one direction of the link between two nodes: cut, delayed or lossy."""
 
     cut: bool = False
     delay_s: float = 0.0
@@ -28,7 +28,7 @@ class Conditions:
             )
 
     def late_s(self) -> float:
-        """How long the next packet takes."""
+        """Return a random delay for the next packet, including retransmissions after losses."""
         late_s, again_s = self.delay_s, RETRANSMISSION_S
         while random.random() < self.loss:
             late_s, again_s = late_s + again_s, again_s * 2

@@ -29,7 +29,8 @@ class _Made(NamedTuple):
 
 
 class DefaultCluster:
-    """There is one for each run of pytest. It imports nothing until a test needs a cluster."""
+    """Points each test's environment at its own cluster. There is one instance for each run of
+    pytest. It imports nothing until a test needs a cluster."""
 
     def __init__(self) -> None:
         self._users: dict[str, str] = {}
@@ -55,8 +56,9 @@ class DefaultCluster:
             self._isolate()
 
     def begin_teardown(self) -> None:
-        """A fixture of a wider scope may end after a test that has not used it. Its last steps
-        must not find the user's cluster either."""
+        """Isolate the teardown of a test while a fixture's cluster still runs. A fixture of a wider
+        scope may end after a test that has not used it. Its last steps must not find the user's
+        cluster either."""
         running = [one for one in self._made if not one.cluster.stopped]
         if running and self._isolation is None:
             self._isolate(running[-1].home).point_at(running[-1].cluster)
@@ -81,15 +83,17 @@ class DefaultCluster:
             self._set_by_fixtures |= {(key, now.get(key)) for key in changed}
 
     def end_fixture(self, name: str) -> None:
-        """Its clusters belong to no later test."""
+        """Forget the clusters of the finished fixture ``name``, so that no later test finds
+        them."""
         self._made = [one for one in self._made if one.fixture != name]
 
     def isolate(self) -> None:
-        """Isolate a test that asks for a fixture only while it runs."""
+        """Hide the user's own cluster from the running test. This is for a test that requests a
+        fixture dynamically."""
         self._isolate()
 
     def offer(self, cluster: ChaosCluster) -> None:
-        """The test finds this new cluster, unless it has one that still runs."""
+        """Make a new cluster the test's default, unless the test has one that still runs."""
         isolation = self._isolate()
         if self._wide_fixtures:
             self._made.append(_Made(self._wide_fixtures[-1], cluster, isolation.home))
@@ -97,7 +101,7 @@ class DefaultCluster:
             isolation.point_at(cluster)
 
     def choose(self, cluster: ChaosCluster) -> None:
-        """The test finds this cluster."""
+        """Make ``cluster`` the one that the test's code finds by default."""
         self._isolate().point_at(cluster)
 
     def _isolate(self, home: Path | None = None) -> Isolation:

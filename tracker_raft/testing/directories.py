@@ -1,4 +1,4 @@
-"""The directory of one cluster of a test, and what killed test runs have left.
+"""Creates the temporary directory of a test's cluster, and removes those that killed runs left.
 
 A directory is ours to remove when all of this holds: its name begins with :data:`PREFIX`, it is in
 the directory for temporary files, it belongs to this user and others cannot write there, and it
@@ -37,17 +37,18 @@ class RunDirectory:
 
     @property
     def data_dir(self) -> Path:
-        """For the cluster."""
+        """The subdirectory for the trackers' data."""
         return self.path / DATA_NAME
 
     def keep(self) -> None:
-        """Leave everything where it is, also when later runs look for leftovers."""
+        """Keep the directory, and protect it from later runs that remove leftovers."""
         if self._open:
             (self.path / LOCK_NAME).unlink()
             self._close()
 
     def remove(self) -> None:
-        """Remove it with everything in it. Idempotent; raises nothing."""
+        """Remove the directory with everything in it. This raises nothing, and a second call does
+        nothing."""
         if self._open:
             shutil.rmtree(self.path, ignore_errors=True)
             self._close()
@@ -58,9 +59,9 @@ class RunDirectory:
 
 
 def remove_leftovers(root: Path | None = None) -> list[Path]:
-    """End the trackers of killed test runs and remove their directories; which ones.
+    """Stop the trackers of killed test runs, remove their directories, and return those paths.
 
-    ``root``: where to look; None: in the directory for temporary files.
+    ``root`` is where to look, and defaults to the directory for temporary files.
     """
     found = sorted((root or Path(tempfile.gettempdir())).glob(f"{PREFIX}*"))
     return [path for path in found if _remove_if_left(path)]

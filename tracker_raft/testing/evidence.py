@@ -1,4 +1,4 @@
-"""What a run under faults has left, and what it proves. Pure.
+"""Judges from the records of a run under faults which promises the cluster has kept. Pure.
 
 A run is judged by what was recorded, so it can be judged again. :class:`Observations` and a
 :class:`~tracker_raft.testing.linearizability.History` are all that is needed.
@@ -41,7 +41,8 @@ from tracker_raft.testing.resources import Trend, Usage, trends
 from tracker_raft.testing.schedule import STOPPING
 
 RECOVERS_S = ClientConfig().deadline_s
-"""The default deadline of a call: a caller that waits for it sees no error."""
+"""The time within which writes must resume after a fault. It is the default deadline of a call, so
+a caller sees no error."""
 SHOWN_MAX = 5
 PUSHED, ROLLED_OUT, OFFLINE = "pushed", "rolled_out", "offline"
 RELEASE_PROMISES = {
@@ -51,51 +52,56 @@ RELEASE_PROMISES = {
 }
 
 Span = tuple[float, float]
-"""From, to."""
+"""A time interval, as its start and end in seconds."""
 
 
 class Transfer(NamedTuple):
-    """A file that a peer shared or fetched."""
+    """The outcome of one command that shared or fetched a file."""
 
     at_s: float
     command: str
     is_right: bool
-    """It ended with the right bytes, or with an error that says why not."""
+    """Whether the command ended with the right bytes, or with an error that says why not."""
     error: str
-    """Empty: there was none."""
+    """The command's error message, or the empty string if it had none."""
 
 
 @dataclass(slots=True)
 class Observations:
-    """Of the writes and the cluster, beside the history of all operations."""
+    """The facts that a run records about its writes and its cluster, besides the history of
+    operations. :func:`judge` checks them."""
 
     answers: list[Answer] = field(default_factory=list)
-    """To every operation that was acknowledged."""
+    """The tracker's answer to each acknowledged operation."""
     refused: list[str] = field(default_factory=list)
-    """Names of the writes that were refused, beside the compare-and-sets in the history."""
+    """The names of the refused writes, apart from failed compare-and-sets, which the history
+    has."""
     present: dict[str, str] = field(default_factory=dict)
-    """Names at the end, with their values."""
+    """The value of each name that exists at the end of the run."""
     watched: list[PlacedWrite] = field(default_factory=list)
-    """What a watch showed, in that order."""
+    """The changes that a watch delivered, in the order of delivery."""
     replicas: dict[str, tuple[int, str]] = field(default_factory=dict)
-    """Of each node the last entry that it applied, and the hash of its state."""
+    """The index of the last applied entry and the hash of the state, by node."""
     samples: list[Usage] = field(default_factory=list)
-    """What the trackers took of the machine, in that order."""
+    """The measurements of the trackers' resource use, in time order."""
     transfers: list[Transfer] = field(default_factory=list)
-    """The last one began when all faults were over. Empty: there were no peers."""
+    """The outcomes of the peers' transfers. The last one began after all faults. The list is empty
+    for a run without peers."""
     problems: list[str] = field(default_factory=list)
-    """What went wrong beside all that: a fault that did not heal, a process that was left."""
+    """Descriptions of other failures, such as a fault that did not heal or a leftover process."""
     releases: dict[str, list[Transfer]] = field(default_factory=dict)
-    """By the key of a promise in :data:`RELEASE_PROMISES`. Empty: there were no agents."""
+    """The outcomes of the checks of releases, by the key of their promise in
+    :data:`RELEASE_PROMISES`. A run without agents has none."""
 
     @property
     def writes(self) -> list[PlacedWrite]:
-        """That were acknowledged."""
+        """The writes that were acknowledged."""
         return [one.written for one in self.answers if one.operation not in READS]
 
     @property
     def changes(self) -> list[PlacedWrite]:
-        """The writes that a watch shows: not those of peers."""
+        """The acknowledged writes that a watch must show. The registrations of peers are not among
+        them."""
         return [one.written for one in self.answers if one.operation in CHANGES]
 
     def to_json(self) -> dict[str, Any]:
@@ -103,7 +109,8 @@ class Observations:
 
     @classmethod
     def from_json(cls, value: dict[str, Any]) -> Self:
-        """Raises :class:`KeyError`, :class:`TypeError` or :class:`ValueError`."""
+        """Rebuild the observations from :meth:`to_json`. Malformed input raises :class:`KeyError`,
+        :class:`TypeError` or :class:`ValueError`."""
 
         def place(at: list[int]) -> Place:
             index, position = at
@@ -137,13 +144,14 @@ class Finding:
 
 @dataclass(frozen=True, slots=True)
 class Outage:
-    """What one fault did to the writes."""
+    """How long one fault interrupted the writes."""
 
     fault: FaultInterval
     longest_s: float
     """The longest time without an acknowledged write, until the next fault."""
     counted_s: float
-    """The same from the moment on when the cluster had to take writes."""
+    """The longest time without an acknowledged write, counted only from when the cluster was
+    expected to accept writes."""
 
 
 @checked
@@ -198,7 +206,8 @@ def _present(evidence: Observations) -> Finding:
     removed = {one.name: one.place for one in in_order if one.value is None}
 
     def left(one: PlacedWrite) -> str | None:
-        """A tag goes with its file."""
+        """Return the value that this write should have left, or None if its file was removed later.
+        A tag is removed with its file."""
         file = one.name.partition("@")[0]
         return one.value if removed.get(file, NOWHERE) <= one.place else None
 
@@ -240,7 +249,8 @@ def _once(evidence: Observations) -> Finding:
 
 
 def _linearizable(history: History, evidence: Observations) -> Finding:
-    """With what is there at the end, as if somebody had read it after all others."""
+    """Judge whether the history is linearizable. The final values count as reads after all other
+    operations."""
     operations = list(history)
     times = Counter(name for name, _ in _written(history))
     end_s = max((one.returned or one.called for one in operations), default=0.0) + 1
@@ -352,16 +362,18 @@ def _recovery(found: Sequence[Outage], recovers_s: float) -> Finding:
 
 
 def outages(history: History) -> list[Outage]:
-    """One for each fault in ``history``, in the order of their ends."""
+    """Return the outage of writes for each fault in ``history``, in the order in which the faults
+    ended."""
     operations = list(history)
     end_s = max((one.called for one in operations), default=0.0)
     written = sorted(one.returned for one in operations if _is_write(one) and one.returned)
     stopped = [one.began for one in history.faults if one.name in STOPPING]
     ends = sorted([*written, *stopped])
-    """An outage ends with a write, or with a fault that stops all writes."""
+    """The times at which an outage can end: at a write, or at a fault that stops all writes."""
 
     def outages_in(since_s: float, until_s: float, ends: Sequence[float]) -> list[Span]:
-        """The times without a write that begin in between, wherever they end."""
+        """Return the intervals without a write that begin between ``since_s`` and ``until_s``,
+        wherever they end."""
         inside = written[bisect_right(written, since_s) : bisect_left(written, until_s)]
         return [(at_s, _next(ends, at_s, end_s)) for at_s in (since_s, *inside)]
 
@@ -396,7 +408,8 @@ def _is_write(operation: TimedOperation) -> bool:
 
 
 def _is_refused(operation: TimedOperation) -> bool:
-    """A compare-and-set that found another value. History leaves out other refused operations."""
+    """Return whether ``operation`` is a compare-and-set that found another value. A history omits
+    all other refused operations."""
     return (
         isinstance(operation.input, tuple)
         and operation.input[0] == "cas"
@@ -405,7 +418,7 @@ def _is_refused(operation: TimedOperation) -> bool:
 
 
 def _written(history: History) -> Iterator[tuple[str, str]]:
-    """Name and value of every write that was not refused."""
+    """Yield the name and value of every write that was not refused."""
     for one in history:
         if _is_write(one) and isinstance(one.input, tuple):
             yield one.input[1], one.input[-1]

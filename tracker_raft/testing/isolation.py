@@ -48,17 +48,19 @@ KINDS: Final = {
 XDG: Final = (*(f"XDG_{kind.upper()}_HOME" for kind in KINDS), "XDG_RUNTIME_DIR")
 
 Variables = Mapping[str, str | None]
-"""None means that the variable is unset."""
+"""Environment variables by name, where None means that the variable is unset."""
 
 _open: list[Isolation] = []
 
 
 class Isolation:
-    """Changes ``os.environ`` until :meth:`close`. No cluster is found before :meth:`point_at`."""
+    """Hides the user's own cluster and directories by changing ``os.environ``, until :meth:`close`.
+    Programs find no cluster before :meth:`point_at`."""
 
     def __init__(self, home: Path, users: Mapping[str, str]) -> None:
-        """``home`` gets the directories that stand in for the user's. ``users`` is the user's own
-        environment. A variable that has another value was set by a test, and keeps that value."""
+        """Isolate the environment now. ``home`` gets the directories that stand in for the user's.
+        ``users`` is the user's own environment. A variable that has another value was set by a
+        test, and keeps that value."""
         self.home = home
         self.cluster: ChaosCluster | None = None
         self._users = dict(users)
@@ -76,7 +78,7 @@ class Isolation:
         _open.append(self)
 
     def point_at(self, cluster: ChaosCluster) -> None:
-        """From now on, programs find ``cluster`` and its first agent."""
+        """Make programs find ``cluster`` and its first agent from now on."""
         self.cluster = cluster
         agents = cluster.agents
         socket = agents.socket(agents.names[0]) if agents.names else None
@@ -110,7 +112,8 @@ def follow_members(cluster: ChaosCluster) -> None:
 
 
 def _directories_of(users: Mapping[str, str]) -> Iterator[tuple[Path, str]]:
-    """The user's directories with their kinds, also for a child that gets no XDG variables."""
+    """Yield each of the user's directories with its kind, such as ``cache``. Include those that a
+    child process without XDG variables would use."""
     plain = {"HOME": users.get("HOME"), user_dirs.STATE_DIR_ENV: None}
     for xdg in (dict.fromkeys(XDG), {name: users.get(name) for name in XDG}):
         with _briefly({**plain, **xdg, user_dirs.STAND_INS_ENV: None}):
@@ -140,7 +143,8 @@ def _put(variables: Variables) -> None:
 
 
 def _forget_file_systems() -> None:
-    """fsspec reuses the file system for ``p2p://``, which stays with the cluster that it found."""
+    """Clear fsspec's cache of ``p2p://`` file systems, because each stays with the cluster that it
+    first found."""
     module = sys.modules.get("peer.gateways.fsspec.filesystem")
     if (kind := getattr(module, "P2PFileSystem", None)) is not None:
         kind.clear_instance_cache()

@@ -1,4 +1,4 @@
-"""A machine of its own for each tracker of a test, and lost packets between them.
+"""Gives each tracker of a test its own network namespace, and drops packets between them.
 
 Rules
 -----
@@ -32,14 +32,15 @@ from tracker_raft.testing.conditions import Conditions
 from tracker_raft.testing.network import CLIENTS, Direction, Network
 
 NODES_MAX = 250
-"""In the life of one network, including those that were removed from the cluster."""
+"""The most nodes that one network can ever have, including those that were removed from the
+cluster."""
 SUBNETS = list(ipaddress.IPv4Network("198.18.0.0/15").subnets(new_prefix=24))
 SUBNET_TRIES = 20
 CLIENT_PORT = 7000
-"""The next one is for the other nodes."""
+"""The port on which each tracker serves clients. The next port is for the other trackers."""
 COMMAND_TIMEOUT_S = 20.0
 TOOLS = {"ip": "iproute2", "nft": "nftables", "nsenter": "util-linux", "unshare": "util-linux"}
-"""With their Debian packages."""
+"""The programs that network namespaces need, each with its Debian package."""
 LOSS_STEPS = 1_000_000_000
 
 RULES = """\
@@ -47,11 +48,13 @@ table bridge faults {
   chain arriving { type filter hook prerouting priority 0; policy accept; }
 }
 """
-"""For the bridge. Not its ``forward`` hook, where one of the kernels tried saw no packet at all."""
+"""The nftables chain on the bridge to which faults add their rules. It avoids the ``forward`` hook,
+which sees no packets on some kernels."""
 
 
 def why_unavailable() -> str | None:
-    """Why there can be no :class:`NamespaceNetwork` here, and what to do; None when there can."""
+    """Return why a :class:`NamespaceNetwork` cannot be created here and what to do, or None if it
+    can."""
     if os.geteuid() != 0:
         return "network namespaces need root; the proxy, which is the default, does not"
     for tool, package in TOOLS.items():
@@ -65,7 +68,8 @@ def why_unavailable() -> str | None:
 
 
 def _run(command: Sequence[str], given: str = "") -> None:
-    """Run a tool of the system. Raises :class:`LocalError` with its words if it fails."""
+    """Run a system tool with ``given`` as its input. If it fails, raise :class:`LocalError` with
+    its error output."""
     try:
         run = subprocess.run(
             command, input=given, capture_output=True, text=True, timeout=COMMAND_TIMEOUT_S
@@ -80,7 +84,8 @@ class Namespace:
     """A network namespace, there until :meth:`close` or the end of this process."""
 
     def __init__(self, command: Sequence[str] = ("unshare", "--net", "cat")) -> None:
-        """``command``: enters the namespace and repeats there what it reads."""
+        """Start the process that keeps the namespace alive. ``command`` must enter the namespace,
+        and then echo its input."""
         self._holder = subprocess.Popen(
             command,
             stdin=subprocess.PIPE,
@@ -103,22 +108,24 @@ class Namespace:
 
     @property
     def enter(self) -> tuple[str, ...]:
-        """What to put before a command that is to run inside; its process id stays the same."""
+        """The prefix that makes a command run inside the namespace, under the same process id."""
         return ("nsenter", f"--net=/proc/{self.pid}/ns/net")
 
     def ip(self, *lines: str) -> None:
-        """Run lines of ``ip -batch`` inside. Raises :class:`LocalError` for the first refused."""
+        """Run ``lines`` with ``ip -batch`` in the namespace. The first line that fails raises
+        :class:`LocalError`."""
         _run([*self.enter, "ip", "-batch", "-"], "\n".join(lines) + "\n")
 
     def close(self) -> None:
-        """Let it go: it ends as soon as no process runs in it any more."""
+        """Release the namespace. It ends as soon as no process runs in it any more."""
         with suppress(OSError):
             self._holder.kill()
         self._holder.communicate()
 
 
 class NamespaceNetwork(Network):
-    """Machines that are joined at a hub, which can drop packets. Needs root.
+    """A network in which each node has a namespace (a *machine*), joined by a bridge that can drop
+    packets. It needs root.
 
     It is the :class:`~tracker_raft.cluster.ports.Hosts` of its nodes: one machine for each place.
     """
@@ -126,15 +133,16 @@ class NamespaceNetwork(Network):
     delays = False
 
     def __init__(self) -> None:
-        """Raises :class:`LocalError` when it cannot be made; then nothing is left of it."""
+        """Create the bridge, and connect this machine to it. On failure, remove everything and
+        raise :class:`LocalError`."""
         super().__init__()
         if (why := why_unavailable()) is not None:
             raise LocalError(why)
         self.hosts = self
         self._address: dict[str, str] = {}
-        """Of every node that was started, and of the clients."""
+        """The IP address of every node that was started, and of the clients."""
         self._machines: dict[str, Namespace] = {}
-        """By address."""
+        """The namespace of each node, by its IP address."""
         self._cable = ""
         self._hub = Namespace()
         try:
@@ -147,10 +155,11 @@ class NamespaceNetwork(Network):
         self._free = iter([str(host) for host in self._subnet.hosts()][:NODES_MAX])
 
     def _connect_clients(self) -> ipaddress.IPv4Network:
-        """Lay the cable to this machine's own namespace and return the addresses that are ours.
+        """Connect this machine's own namespace to the bridge with a veth pair, and return the
+        chosen subnet.
 
-        The cable is named by the number of the subnet, and the kernel allows each name once: so
-        two networks at a time never share addresses.
+        The pair is named by the number of the subnet, and the kernel allows each name once. So two
+        networks at a time never share addresses.
         """
         problem = None
         for number in random.SystemRandom().sample(range(len(SUBNETS)), SUBNET_TRIES):
@@ -171,7 +180,7 @@ class NamespaceNetwork(Network):
         raise LocalError(f"no cable could be laid in {SUBNET_TRIES} tries: {problem}")
 
     def close(self) -> None:
-        """Processes that still run inside keep their own namespace only."""
+        """Remove the network. A process that still runs inside keeps only its own namespace."""
         if self._cable:
             with suppress(LocalError):  # gone with its other end
                 _run(["ip", "link", "del", self._cable])
@@ -188,7 +197,8 @@ class NamespaceNetwork(Network):
         return self._address[CLIENTS]
 
     def places(self, nodes: int, base_port: int | None = None) -> tuple[NodePlace, ...]:
-        """All have the same ports, each on a machine of its own."""
+        """Allocate the addresses of ``nodes`` new nodes. Each gets its own IP address, and all use
+        the same ports."""
         port = CLIENT_PORT if base_port is None else base_port
         hosts = [host for _, host in zip(range(nodes), self._free, strict=False)]
         if len(hosts) < nodes:
@@ -199,7 +209,7 @@ class NamespaceNetwork(Network):
         )
 
     def busy(self, chosen: Sequence[NodePlace]) -> list[tuple[Address, str]]:
-        """Nobody else is on these machines."""
+        """Return no busy ports, because no other program runs in these namespaces."""
         return []
 
     def command(self, place: NodePlace, command: Sequence[str]) -> list[str]:

@@ -38,7 +38,8 @@ from tracker_raft.testing.conditions import CUT, Conditions
 from tracker_raft.testing.network import CLIENTS, between
 
 READY_S = 60.0
-"""For a cluster to be whole again. Not a promise: machines that run tests are busy."""
+"""The time limit for a cluster to recover after a fault. It is generous because machines that run
+tests are busy, and it is not a promise."""
 REFUSES_S = READY_S
 POLL_S = 0.02
 
@@ -46,7 +47,8 @@ Nodes = tuple[str, ...]
 
 
 def choose(cluster: Cluster, who: str) -> Nodes:
-    """The nodes that ``who`` means now. Raises as :meth:`Cluster.pick <tracker_raft.Cluster>`."""
+    """Return the nodes that a target such as ``"leader"`` or ``"majority"`` means now. The errors
+    are those of :meth:`Cluster.pick <tracker_raft.Cluster>`."""
     groups = ("follower", "minority", "majority", "all")
     if who not in groups:
         return (cluster.pick(who),)
@@ -64,7 +66,8 @@ def choose(cluster: Cluster, who: str) -> Nodes:
 def _healing(
     cluster: Cluster, restarted: Nodes = (), mend: Callable[[], object] = lambda: None
 ) -> Iterator[None]:
-    """Afterwards ``mend``, start the nodes ``restarted`` again, and wait for a whole cluster."""
+    """Heal the cluster after the block: call ``mend``, restart the nodes in ``restarted``, and wait
+    until all are ready."""
     try:
         yield
     finally:
@@ -475,7 +478,8 @@ def lose_file(cluster: Cluster, who: str = "follower") -> Iterator[Nodes]:
 def _refused(
     cluster: Cluster, who: str, damaged: Callable[[Path], AbstractContextManager[str]]
 ) -> Iterator[Nodes]:
-    """``damaged``: damages a node's directory during a block, and says what it did."""
+    """Kill trackers, damage their data, and check that they refuse to start. Repair them after the
+    block. ``damaged`` damages a node's directory during a block, and says what it did."""
     nodes = choose(cluster, who)
     damages = ExitStack()
 
@@ -507,7 +511,8 @@ def _flipped_bit(directory: Path) -> Iterator[str]:
 
 
 def _flip(log: Path) -> None:
-    """One bit, in the first quarter of what was written: a torn end is cut off, not refused."""
+    """Flip one bit a quarter of the way into the written part of ``log``. Damage at the end would
+    count as a torn write, which is cut off and not refused."""
     with log.open("r+b") as file:
         used = len(file.read().rstrip(b"\0"))
         file.seek(used // 4)
@@ -518,8 +523,8 @@ def _flip(log: Path) -> None:
 
 @contextmanager
 def _lost_file(directory: Path) -> Iterator[str]:
-    """Without the file that the head names. A newer one holds nothing that was promised, and nobody
-    misses it."""
+    """Move away, during the block, the log segment that the journal names as the newest. A newer
+    segment holds nothing that was acknowledged, so its loss would go unnoticed."""
     newest = head.read(Directory(directory))
     assert newest is not None, f"{directory} has no {head.NAME}"
     log = directory / Segment(newest.segment).name
@@ -683,25 +688,25 @@ NEMESES: dict[str, Nemesis] = {
     "add-member": add_member,
     "replace-member": replace_member,
 }
-"""What a schedule chooses from. Those in :data:`~tracker_raft.testing.schedule.STOPPING` stop
-all writes."""
+"""The faults of trackers by name, from which a schedule chooses. Those in
+:data:`~tracker_raft.testing.schedule.STOPPING` stop all writes."""
 ON_ANY_CLUSTER = frozenset(
     {"kill-leader", "kill-follower", "kill-majority", "kill-all", "pause-leader", "pause-majority"}
     | {"restart-leader", "rolling-restart", "flip-bit", "lose-file", "lose-disk"}
     | {"add-member", "replace-member"}
 )
-"""The others need a :class:`ChaosCluster`."""
+"""The faults that work on a plain cluster. The others need a :class:`ChaosCluster`."""
 OF_A_FOLLOWER = frozenset({"kill-follower", "bridge", "flip-bit", "lose-file", "lose-disk"})
-"""A single tracker cannot have these."""
+"""The faults that need a follower, so that a cluster of one tracker cannot have them."""
 
 
 def by_name() -> dict[str, Nemesis]:
-    """The faults of trackers, and those of agents."""
+    """Return all faults of trackers and of agents, by name."""
     return {**NEMESES, **AGENT_NEMESES}
 
 
 def checked(names: tuple[str, ...]) -> tuple[str, ...]:
-    """The same names. Raises :class:`ValueError` for one that is not in :func:`by_name`."""
+    """Return ``names`` unchanged, or raise :class:`ValueError` if one of them names no fault."""
     for name in names:
         if name not in by_name():
             raise ValueError(f"no fault is named {name!r}; expected one of {', '.join(by_name())}")
@@ -709,7 +714,7 @@ def checked(names: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def possible(cluster: Cluster) -> tuple[str, ...]:
-    """All that can happen to ``cluster``."""
+    """Return the names of all faults that ``cluster`` supports."""
     if isinstance(cluster, ChaosCluster):
         known = by_name() if cluster.agents.names else NEMESES
         names = [name for name in known if name != "delay" or cluster.network.delays]

@@ -1,4 +1,4 @@
-"""What a test does to the network between its trackers.
+"""Lets a test cut and delay the network between its trackers.
 
 Connections go through :mod:`.proxy`, or are packets between the machines of :mod:`.namespaces`.
 """
@@ -23,23 +23,23 @@ from tracker_raft.support.unused import must_enter
 from tracker_raft.testing.conditions import Conditions
 
 CLIENTS = "clients"
-"""Stands for all clients where a direction names nodes."""
+"""The name that stands for all clients at one end of a :data:`Direction`."""
 PROXY_NAME = "proxy"
 """The socket of the proxy, in the directory of a run."""
 START_S = 10.0
 POLL_S = 0.01
 
 Direction = tuple[str, str]
-"""From a node, to a node."""
+"""One direction of a link, as the pair of the sending and the receiving node."""
 
 
 class Network(ABC):
     """The network between the trackers of one cluster; healthy at first."""
 
     hosts: Hosts = LOOPBACK
-    """Where its nodes run."""
+    """The hosts on which the network's nodes run."""
     delays: ClassVar[bool] = True
-    """Whether it can."""
+    """Whether this kind of network can delay traffic."""
 
     def __init__(self) -> None:
         self._conditions: dict[Direction, Conditions] = {}
@@ -50,7 +50,8 @@ class Network(ABC):
 
     @must_enter
     def changed(self, conditions: Mapping[Direction, Conditions]) -> Iterator[None]:
-        """These directions are like this during the block, and as before after it."""
+        """Apply ``conditions`` to their directions during the block, and restore the network after
+        it."""
         before = self._conditions
         self.change(conditions)
         try:
@@ -59,14 +60,15 @@ class Network(ABC):
             self._set(before)
 
     def change(self, conditions: Mapping[Direction, Conditions]) -> None:
-        """These directions are like this from now on, and the others as before.
+        """Apply ``conditions`` to their directions from now on, and leave the other directions
+        unchanged.
 
         Raises :class:`BadRequest` for conditions that this network cannot have.
         """
         self._set({**self._conditions, **conditions})
 
     def heal(self) -> None:
-        """Every direction is healthy."""
+        """End all cuts, delays and losses."""
         self._set({})
 
     def _set(self, conditions: Mapping[Direction, Conditions]) -> None:
@@ -75,15 +77,17 @@ class Network(ABC):
 
     @abstractmethod
     def _apply(self, conditions: Mapping[Direction, Conditions]) -> None:
-        """From now on directions are as in ``conditions``, and healthy if they are not there."""
+        """Put ``conditions`` into effect, and make every direction that they do not name
+        healthy."""
 
     @abstractmethod
     def close(self) -> None:
-        """End it. Idempotent."""
+        """Shut the network down. A second call does nothing."""
 
 
 class ProxyNetwork(Network):
-    """Connections through a process of ours, which needs no rights.
+    """A network that carries the trackers' connections through a proxy process. It needs no
+    privileges.
 
     Clients are not behind it: they reach a tracker that is cut off from the others.
     """
@@ -108,7 +112,8 @@ class ProxyNetwork(Network):
             time.sleep(POLL_S)
 
     def _answers(self) -> bool:
-        """Its socket exists a moment before it listens."""
+        """Return whether the proxy answers a request. Its socket exists a moment before it
+        listens."""
         try:
             self._apply({})
         except OSError:
@@ -133,13 +138,14 @@ class ProxyNetwork(Network):
 
 
 def between(ones: Iterable[str], others: Iterable[str]) -> list[Direction]:
-    """Both directions of each pair."""
+    """Return both directions between each node in ``ones`` and each node in ``others``."""
     others = list(others)
     return [pair for one in ones for other in others for pair in ((one, other), (other, one))]
 
 
 def request(path: Path, message: Mapping[str, Any]) -> dict[str, Any]:
-    """Ask the proxy at ``path``; its answer. Raises ``OSError`` when it is gone."""
+    """Send ``message`` to the proxy at ``path``, and return its answer. Raises ``OSError`` if the
+    proxy is gone."""
     with socket.socket(socket.AF_UNIX) as link:
         link.settimeout(START_S)
         link.connect(str(path))

@@ -20,7 +20,8 @@ _monotonic = time.monotonic
 
 
 class DriftingClock:
-    """The monotonic clock at the rate that ``switches`` say. It never goes back."""
+    """A monotonic clock that runs at the speed that a test sets in ``switches``. It never goes
+    back."""
 
     def __init__(self, switches: Switches) -> None:
         self._switches = switches
@@ -37,7 +38,7 @@ class DriftingClock:
 
 
 def run(arguments: list[str]) -> None:
-    """Be such a tracker until it is stopped. Ends the process."""
+    """Run a tracker whose clock and disk a test can disturb. Exit the process when it stops."""
     directory, *rest = Path(arguments[0]), *arguments[1:]
     switches = Switches(path_of(directory, rest[rest.index("--id") + 1]))
     setattr(time, "monotonic", DriftingClock(switches))  # noqa: B010 mypy refuses the assignment

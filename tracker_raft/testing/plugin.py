@@ -52,8 +52,8 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def reserve_ports(config: pytest.Config) -> None:
-    """Until the run ends, its clusters use ports that no other run or worker on this machine uses.
-    A ``P2P_PORTS`` that is set already stays."""
+    """Reserve a range of ports for this pytest run, which no other run or worker on this machine
+    uses. An existing ``P2P_PORTS`` stays."""
     from tracker_raft.support.system import port_range
 
     if port_range.VARIABLE not in os.environ:
@@ -65,8 +65,8 @@ def reserve_ports(config: pytest.Config) -> None:
 
 @pytest.fixture
 def chaos_seed(request: pytest.FixtureRequest) -> int:
-    """A seed for :class:`~tracker_raft.testing.Chaos`: another one in each test, or that of
-    ``--chaos-seed``. The report of a failed test says it."""
+    """A seed for :class:`~tracker_raft.testing.Chaos`. Each test gets a new one, unless
+    ``--chaos-seed`` is given. The report of a failed test shows it."""
     from tracker_raft.testing.chaos import new_seed
 
     given = request.config.getoption("--chaos-seed")
@@ -225,7 +225,7 @@ def pytest_runtest_makereport(
 
 
 def _clusters(item: pytest.Item) -> list[Any]:
-    """The clusters among the values of its fixtures."""
+    """Return the clusters among the values of the test's fixtures."""
     values = getattr(item, "funcargs", {}).values()
     bases = (base for value in values for base in type(value).__mro__)
     if not any(base.__module__.startswith("tracker_raft.") for base in bases):

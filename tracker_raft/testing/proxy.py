@@ -38,15 +38,17 @@ from tracker_raft.testing.conditions import HEALTHY, Conditions
 
 HOST = "127.0.0.1"
 POLL_S = 0.01
-"""How soon a tracker that begins to listen is noticed."""
+"""The seconds between two checks of whether a tracker has begun to listen."""
 CHUNK_BYTES = 64 * 1024
 CHUNKS_MAX = 64
-"""On their way in one direction of a connection; then the sender is not read any further."""
+"""The most chunks in flight in one direction of a connection. At this limit the proxy stops reading
+from the sender."""
 HELLO_BYTES_MAX = 1024 * 1024
 
 
 class Proxy:
-    """All connections between the trackers of one cluster."""
+    """Carries all connections between the trackers of one cluster, and applies cuts and delays to
+    them."""
 
     def __init__(self) -> None:
         self._conditions: dict[tuple[str, str], Conditions] = {}
@@ -63,7 +65,7 @@ class Proxy:
             await self._changed.wait()
 
     def cut_off(self, target: str) -> bool:
-        """Whether a node cannot reach ``target``."""
+        """Return whether the link from any node to ``target`` is cut."""
         return any(one.cut for (_, node), one in self._conditions.items() if node == target)
 
     def run(self, work: Coroutine[Any, Any, None]) -> None:
@@ -96,14 +98,15 @@ class Proxy:
 
 
 class Front:
-    """The address that stands for ``node``, which listens at ``target``."""
+    """The proxy's listening address for one ``node``. It forwards connections to that node's real
+    address, ``target``."""
 
     def __init__(self, proxy: Proxy, node: str, target: Address) -> None:
         self._proxy = proxy
         self._node = node
         self._target = target
         self._held = _bound(0)
-        """Keeps the port while no server listens there."""
+        """A socket that reserves the port while no server listens there."""
         self.address = Address(HOST, self._held.getsockname()[1])
         self._server: asyncio.Server | None = None
         self._refuses = asyncio.Event()
@@ -138,7 +141,7 @@ class Front:
             self._refuses.set()
 
     async def _carry(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """One connection, until both directions have ended."""
+        """Relay one incoming connection to the node, until both directions have ended."""
         try:
             first, source = await _hello(reader)
             await self._proxy.open(source, self._node)
@@ -156,7 +159,8 @@ class Front:
     async def _forward(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, source: str, target: str
     ) -> None:
-        """Carry one direction, in order. An end of file arrives like everything else."""
+        """Relay one direction of a connection in order, with its delays and cuts. The end of the
+        stream is delayed like the data."""
         loop = asyncio.get_running_loop()
         on_the_way: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue(CHUNKS_MAX)
         arriving = loop.create_task(self._arrive(on_the_way, writer, source, target))
@@ -200,7 +204,8 @@ def _bound(port: int) -> socket.socket:
 
 
 async def _hello(reader: asyncio.StreamReader) -> tuple[bytes, str]:
-    """The first frame or message of TLS, and the node that says it is its sender."""
+    """Read a connection's first frame or TLS message. Return it with the id of the node that it
+    names as the sender."""
     head = await reader.readexactly(wire.HEADER_BYTES)
     if head.startswith(TLS_FIRST_BYTE):
         head += await reader.readexactly(sender_names.HEADER_BYTES - len(head))

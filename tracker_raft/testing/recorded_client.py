@@ -53,9 +53,10 @@ from tracker_raft.testing.replay import (
 
 TAG: Final = "live"
 ADDRESS: Final = "127.0.0.1:1"
-"""Of all peers. Nobody connects to them."""
+"""The dummy address that all simulated peers announce. Nobody connects to it."""
 LEASE_MS: Final = MachineLimits().lease_ttl_max_ms
-"""So long that no lease ends: when one does is not judged."""
+"""The lease time of the simulated peers. It is so long that no lease ends, because expiry is not
+judged."""
 
 
 @checked
@@ -79,24 +80,25 @@ def placeholder(text: str) -> dict[str, Any]:
 
 
 class LoadRecord:
-    """What all clients of one workload have seen."""
+    """The shared record of all operations and answers of one workload's clients."""
 
     def __init__(self, history: History) -> None:
         self.history = history
         self.seen = Observations()
         self.acknowledged = 0
-        """Operations that were answered."""
+        """The number of operations that were answered."""
         self.failed: list[P2PError] = []
-        """What the others raised."""
+        """The errors of the operations that failed."""
         self.doubtful: set[str] = set()
-        """Names of which an operation failed."""
+        """The names for which a write failed, so that their state is uncertain."""
         self.changed = threading.Condition()
-        """Guards all this but the history."""
+        """The condition that guards all fields but the history. It is notified when an operation is
+        acknowledged."""
 
 
 class RecordedClient:
-    """Its methods do one operation each, and return when that is over, however it ended. One thread
-    uses it."""
+    """A tracker client that records each operation and its outcome. Each method performs one
+    operation, and returns however that ends. Only one thread may use it."""
 
     def __init__(
         self, tracker: TrackerClient, me: str, record: LoadRecord, deadline_s: float
@@ -110,7 +112,8 @@ class RecordedClient:
     # -- files ------------------------------------------------------------------------------------
 
     def publish(self, name: str, text: str, *, replace: bool = True) -> FileRecord | None:
-        """``replace`` False: only if nobody has made the name. None: it was not published."""
+        """Publish a placeholder for ``text`` under ``name``, and return its record, or None on
+        failure. With ``replace=False``, publish only if the name is new."""
         file = placeholder(text)
         value = value_of(file["content"])
         input = ("write", name, value) if replace else ("cas", name, None, value)
@@ -131,7 +134,7 @@ class RecordedClient:
         return made
 
     def publish_many(self, names: Sequence[str], text: str) -> None:
-        """All of them or none."""
+        """Publish a placeholder for ``text`` under all ``names`` in one atomic batch."""
         files = [NewFile(name, **placeholder(text), replace=True) for name in names]
         with self._recorded(*(("write", one.name, value_of(one.content)) for one in files)) as over:
             published = self._tracker.publish_many(files, deadline_s=self._deadline_s)
@@ -140,12 +143,12 @@ class RecordedClient:
                 self._published("publish_many", one)
 
     def remove(self, name: str) -> None:
-        """With its tag."""
+        """Remove ``name``, and with it its tag."""
         self._write(Remove(name), name, None, f"{name}@{TAG}")
 
     def read(self, name: str) -> None:
-        """By a listing. Unlike other answers, that names the entry that it shows also when there is
-        no file."""
+        """Read ``name`` through a listing. Unlike other answers, a listing gives its log position
+        even if the name does not exist."""
         self._read(List(name, limit=1), name)
 
     def versions(self, name: str) -> None:
@@ -154,7 +157,7 @@ class RecordedClient:
     # -- tags -------------------------------------------------------------------------------------
 
     def tag(self, file: FileRecord) -> None:
-        """Make the tag of its name refer to this version."""
+        """Point the workload's tag of the file's name at this version."""
         operation = Tag(file.name, TAG, file.version)
         self._write(operation, f"{file.name}@{TAG}", value_of(file.content))
 
@@ -162,13 +165,13 @@ class RecordedClient:
         self._write(Untag(name, TAG), f"{name}@{TAG}", None)
 
     def lookup(self, name: str) -> None:
-        """By the tag."""
+        """Read the version that the workload's tag of ``name`` points to."""
         self._read(Lookup(f"{name}@{TAG}"), f"{name}@{TAG}")
 
     # -- peers ------------------------------------------------------------------------------------
 
     def join(self, peer: str, content: bytes) -> None:
-        """With a part of the content."""
+        """Add ``peer`` to the swarm of ``content``, as a peer that has only a part."""
         operation = Join(peer, ADDRESS, content, lease_ms=LEASE_MS)
         self._write(operation, name_of(peer, content), PARTIAL)
 
@@ -179,7 +182,7 @@ class RecordedClient:
         self._write(Leave(peer, content), name_of(peer, content), None)
 
     def find(self, peer: str, content: bytes) -> None:
-        """Read whether the peer is there."""
+        """Read whether ``peer`` is in the swarm of ``content``."""
         self._read(Peers(content, PEERS_MAX), name_of(peer, content))
 
     # -- recording --------------------------------------------------------------------------------
@@ -196,8 +199,8 @@ class RecordedClient:
             self._answered(operation.op, (reply.index, 0), name, value, version)
 
     def _write(self, operation: Operation, name: str, value: str | None, *ended: str) -> None:
-        """``value``: what ``name`` has afterwards; None: it is gone. ``ended``: names that go with
-        it."""
+        """Send a write, and record it. ``value`` is the value of ``name`` afterwards, or None if it
+        is removed. ``ended`` has the names that are removed with it."""
         inputs = ("write", name, value), *(("write", other, None) for other in ended)
         with self._recorded(*inputs) as over:
             try:
@@ -226,8 +229,11 @@ class RecordedClient:
 
     @contextmanager
     def _recorded(self, *inputs: tuple[Any, ...]) -> Iterator[Callable[..., None]]:
-        """Record one operation: in the history once for each name that it concerns, and counted.
-        Gives what to call with its output, right after the answer. Errors of the trackers end here.
+        """Count the operation in the block, and record it in the history once for each name that it
+        concerns.
+
+        Yield a function to call with its output, right after the answer. The trackers' errors are
+        recorded and not raised.
         """
         record, failure = self._record, None
         self._called_s = record.history.now()

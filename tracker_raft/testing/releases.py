@@ -21,33 +21,35 @@ COPIES = 2
 TAG = "stable"
 PREFIX = "release/"
 ARCHIVE = f"{PREFIX}archive"
-"""Pushed once, before the first fault. Only its copies keep it."""
+"""The name that is pushed once, before the first fault. It is not placed, so only its copies keep
+it."""
 SERVICE = f"{PREFIX}service"
-"""Pushed again and again, and placed on all agents."""
+"""The name that is pushed again and again, and placed on all agents."""
 PAUSE_S = 3.0
 DEADLINE_S = 30
-"""For a command."""
+"""The time limit of one ``push``, ``rollout`` or ``get``."""
 GRACE_S = 30.0
-"""For a process to start and to end, on a busy machine."""
+"""The extra time for a process to start and to end on a busy machine."""
 
 
 class Releases:
-    """Releases to the agents of ``cluster`` during a ``with`` block. The last one begins when the
-    block ends: end all faults before."""
+    """Pushes and checks one release after another on the agents of ``cluster``, during a ``with``
+    block. The last release begins when the block ends, so end all faults before that."""
 
     def __init__(self, cluster: ChaosCluster, now: Callable[[], float]) -> None:
-        """``now``: the seconds of the run so far."""
+        """Prepare the releases. ``now`` returns the seconds since the run began."""
         self.done: dict[str, list[Transfer]] = {}
-        """By the promise that each command puts to the test."""
+        """The outcomes of the commands, by the promise that each one tests."""
         self.problems: list[str] = []
         self._cluster = cluster
         self._agents = require_chaos(cluster, "Releases").agents
         self._now = now
         self._directory = cluster.data_dir.parent / "releases"
         self._pushed: dict[str, tuple[dict[str, Any], bytes]] = {}
-        """By name, the result of the last push and its bytes."""
+        """The result and the bytes of the last push of each name."""
         self._must_work = True
-        """No fault is under way, so not even a clear error is right."""
+        """Whether every command must succeed because no fault is under way. During faults, a clear
+        error is acceptable."""
         self._stop = threading.Event()
         self._interrupted = False
         self._thread = threading.Thread(target=self._run, name="releases")
@@ -74,7 +76,8 @@ class Releases:
             self._thread.join()
 
     def check_without_trackers(self) -> None:
-        """After the block: kill all trackers, restart the agents, and start a job on each host."""
+        """Check that hosts work offline: kill all trackers, restart the agents, and fetch the
+        release on each host. Call this after the block."""
         if SERVICE not in self._pushed:
             return
         with kill(self._cluster, "all"):
@@ -137,7 +140,8 @@ class Releases:
             copy.unlink()
 
     def _command(self, promise: str, host: str, *words: object) -> dict[str, Any] | None:
-        """Its result; None after an error, which is recorded."""
+        """Run a command on ``host``, and return its JSON result. On an error, record it under
+        ``promise`` and return None."""
         with self._agents.run(host, *words, "--json") as command:
             try:
                 result = command.answer(DEADLINE_S + GRACE_S)

@@ -49,28 +49,30 @@ from tracker_raft.versions import NEWEST, RAISE_VERSION
 
 READS: Final = frozenset({List.op, Lookup.op, Versions.op, Peers.op})
 CHANGES: Final = frozenset({Publish.op, PublishMany.op, Remove.op, Tag.op, Untag.op})
-"""Writes that a watch shows."""
+"""The write operations that a watch shows."""
 SWARM: Final = frozenset({Join.op, Complete.op, Leave.op, Peers.op})
 ENDING: Final = frozenset({Remove.op, Untag.op, Leave.op})
 VALUE_BYTES: Final = 8
 PEERS_MAX: Final = 200
-"""In one answer."""
+"""The most peers that the workload asks for in one answer."""
 PARTIAL, COMPLETE = "partial", "complete"
 
 
 def value_of(content: bytes) -> str:
-    """Short enough to read in a counterexample."""
+    """Return the start of a content id in hex, which is short enough to read in a
+    counterexample."""
     return content[:VALUE_BYTES].hex()
 
 
 def name_of(peer: str, content: bytes) -> str:
-    """Of a peer in a swarm."""
+    """Return the name under which a history records a peer's membership in the swarm of
+    ``content``."""
     return f"{peer} of {value_of(content)}"
 
 
 def found_in(body: Mapping[str, Any], name: str) -> tuple[str | None, int]:
-    """The value of ``name`` in a reply, and its version. Of several versions the values, oldest
-    first, and the newest version."""
+    """Return the value and the version of ``name`` in a reply. For several versions, return their
+    values, oldest first and separated by spaces, and the newest version."""
     if "peers" in body:
         states = {one["peer"]: COMPLETE if one["complete"] else PARTIAL for one in body["peers"]}
         return states.get(name.partition(" ")[0]), 0
@@ -81,19 +83,22 @@ def found_in(body: Mapping[str, Any], name: str) -> tuple[str | None, int]:
 
 
 class Answer(NamedTuple):
-    """What the trackers answered to one operation."""
+    """The trackers' recorded answer to one operation, with its times and its position in the
+    log."""
 
     called: float
     returned: float
     place: Place
-    """Of a write: where it is. Of a read: the newest entry that it shows, with all of it."""
+    """The position in the log. A write has its own position. A read has that of the newest entry
+    that it reflects, and it reflects all of that entry."""
     operation: str
     name: str
     value: str | None
-    """That was written, read or removed; None: the name is absent. Several versions as in
-    :func:`found_in`."""
+    """The value that was written, read or removed, or None if the name is absent. The values of
+    several versions are separated by spaces (:func:`found_in`)."""
     version: int
-    """Of the file in the answer; 0: there is none. For ``leave``, the swarms that were left."""
+    """The version of the file in the answer, or 0 if there is none. For ``leave``, it is the number
+    of swarms that were left."""
 
     @property
     def order(self) -> tuple[float, float]:
@@ -102,7 +107,7 @@ class Answer(NamedTuple):
 
     @property
     def written(self) -> PlacedWrite:
-        """What a write did."""
+        """The change that this write made, in the form in which a watch shows it."""
         value = None if self.operation in ENDING else self.value
         return PlacedWrite(self.place, self.name, value, self.version)
 
@@ -112,19 +117,19 @@ class Answer(NamedTuple):
 
 
 class PlacedWrite(NamedTuple):
-    """What a write did, as a watch shows it."""
+    """The change that one write made, with its position in the log, as a watch shows it."""
 
     place: Place
     name: str
     value: str | None
-    """None: the name was removed."""
+    """The name's new value, or None if the name was removed."""
     version: int
-    """That was published, tagged, untagged or removed."""
+    """The version that was published, tagged, untagged or removed."""
 
 
 def too_early(answers: Iterable[Answer]) -> Iterator[tuple[Answer, Answer]]:
-    """Pairs of answers where the second was asked for after the first was given, and is of an
-    earlier place."""
+    """Yield the pairs of answers that contradict real time: the second was requested after the
+    first returned, but has an earlier log position."""
     by_end = sorted(answers, key=lambda one: one.returned)
     ended = iter(by_end)
     following = next(ended, None)
@@ -141,9 +146,11 @@ def too_early(answers: Iterable[Answer]) -> Iterator[tuple[Answer, Answer]]:
 def unexplained(
     answers: Sequence[Answer], changes: Iterable[PlacedWrite]
 ) -> Iterator[tuple[Answer, str]]:
-    """Answers that a single state machine does not give, with what it gives.
+    """Replay the operations on a single state machine. Yield each answer that differs, with the
+    expected one.
 
-    ``changes``: all that happened. Those that no answer names are of writes whose answer was lost.
+    ``changes`` has all changes that happened. A change without an answer belongs to a write whose
+    answer was lost.
     """
     answered = {one.place for one in answers if one.operation not in READS}
     lost = [
@@ -165,7 +172,7 @@ def _operation_of(change: PlacedWrite) -> str:
 
 
 class _Single:
-    """One state machine with one client."""
+    """A lone state machine with one client, which computes the expected answers."""
 
     def __init__(self) -> None:
         self._machine = TrackerMachine()
@@ -175,7 +182,8 @@ class _Single:
         self._session = self._write(OpenSession().to_wire())["session"]
 
     def answer(self, asked: Answer) -> tuple[str | None, int]:
-        """The value and the version that it answers with."""
+        """Repeat the operation of ``asked``, and return the value and version that the state
+        machine gives."""
         operation = _repeated(asked)
         if asked.operation in READS:
             return found_in(self._read(operation), asked.name)
@@ -191,7 +199,8 @@ class _Single:
             return {}
 
     def _write(self, operation: Mapping[str, Any]) -> dict[str, Any]:
-        """Empty: it was refused."""
+        """Apply a write to the state machine, and return its result, which is empty if it was
+        refused."""
         self._number += 1
         number = self._number
         packed = pack_operation(self._session, number, number, operation)
@@ -201,7 +210,7 @@ class _Single:
 
 
 def _repeated(asked: Answer) -> Operation:
-    """The operation that was answered."""
+    """Rebuild the operation that a recorded answer belongs to."""
     name, _, tag = asked.name.partition("@")
     peer, _, content = asked.name.partition(" of ")
     match asked.operation:
@@ -230,5 +239,5 @@ def _repeated(asked: Answer) -> Operation:
 
 
 def _content(value: str | None) -> bytes:
-    """A content id with this value."""
+    """Pad a history's short hex ``value`` to a full content id."""
     return bytes.fromhex(value or "").ljust(CONTENT_ID_BYTES, b"\0")

@@ -18,7 +18,7 @@ from tracker_raft.testing.schedule import STOPPING
 WIDTH: Final = 1040
 GUTTER: Final = 78
 CHART: Final = 190
-"""Height of the chart; all in pixels."""
+"""The height of the chart. Like the other sizes here, it is in pixels."""
 LANE: Final = 22
 COLUMNS_MAX: Final = 480
 TICKS: Final = 8
@@ -31,7 +31,8 @@ LANES: Final = {
     "members": ("add", "replace"),
     "agents": ("agent", "store"),
 }
-"""By the last word of a nemesis, else by the first."""
+"""The rows of the fault timeline, each with the words that select it. The last word of a fault's
+name decides, or else the first."""
 
 STYLE: Final = """
 :root{color-scheme:light dark;--paper:#fff;--card:#f6f8fa;--ink:#1f2328;--soft:#59636e;
@@ -72,7 +73,8 @@ vertical-align:-1px;opacity:.5}.key i:first-child{margin-left:0}
 
 
 def report(run: CampaignRun, findings: Sequence[Finding]) -> str:
-    """The page. ``findings``: what :func:`~tracker_raft.testing.evidence.judge` said of the run."""
+    """Return the HTML report of a run. ``findings`` is the result of
+    :func:`~tracker_raft.testing.evidence.judge`."""
     broken = [finding for finding in findings if not finding.kept]
     verdict = (
         f'<span class="bad">{len(broken)} of {len(findings)} promises broken</span>'
@@ -129,7 +131,7 @@ def _counts(run: CampaignRun, operations: Sequence[TimedOperation], found: Seque
 
 
 def _promises(findings: Iterable[Finding]) -> str:
-    """The broken ones first."""
+    """Return the HTML table of the promises, with the broken ones first."""
     rows = []
     for one in sorted(findings, key=lambda one: one.kept):
         first, _, more = one.found.partition("\n")
@@ -143,7 +145,8 @@ def _promises(findings: Iterable[Finding]) -> str:
 
 
 def _faults(found: Iterable[Outage]) -> str:
-    """One row for each kind: a long run has hundreds of faults."""
+    """Return the HTML table of the faults and their outages. It has one row for each kind, because
+    a long run has hundreds."""
     found = list(found)
     times = Counter(one.fault.name for one in found)
     head = (
@@ -170,7 +173,8 @@ def _counted(outage: Outage) -> float:
 
 
 def _resources(samples: Sequence[Usage]) -> str:
-    """What the tracker that takes most takes at each moment: a small chart for each resource."""
+    """Return an SVG with one small chart for each resource, which shows the highest use of any
+    tracker over time."""
     width, height, gap = WIDTH / len(RESOURCES), 56, 20
     end_s = max([1.0, *(sample.at_s for sample in samples)])
     column_s = max(1.0, end_s / 200)
@@ -204,7 +208,8 @@ def _key(faults: Iterable[FaultInterval]) -> str:
 
 
 class _Timeline:
-    """Operations a second over the time of the run, and a lane of faults for each kind."""
+    """The chart of operations per second during the run, with a row for each kind of fault below
+    it."""
 
     def __init__(self, operations: Sequence[TimedOperation], found: Sequence[Outage]) -> None:
         self._returned = [one.returned for one in operations if one.returned is not None]
@@ -226,7 +231,8 @@ class _Timeline:
         )
 
     def _bands(self) -> str:
-        """With the longest time without a write, where there is room for it."""
+        """Return an SVG band for each fault. Where there is room, its label gives the longest time
+        without a write."""
         parts = []
         for outage in self._outages:
             one, took = outage.fault, f"{outage.longest_s:.2f} s"
@@ -247,7 +253,7 @@ class _Timeline:
         return max(1.5, self._x(ended_s) - self._x(fault.began))
 
     def _rates(self) -> str:
-        """The area, and how many a second its height means."""
+        """Return the SVG area chart of operations per second, with its scale."""
         column_s = max(0.25, self._end_s / COLUMNS_MAX)
         columns = Counter(int(at_s / column_s) for at_s in self._returned)
         rates = [columns[at] / column_s for at in range(ceil(self._end_s / column_s))]
@@ -313,7 +319,7 @@ def _lane(nemesis: str) -> str:
 
 
 def _round_up(value: float, factors: Sequence[float] = (1, 2, 5)) -> float:
-    """The next one of ``factors``, or of their products with 10, 100..."""
+    """Round ``value`` up to one of ``factors`` times a power of ten."""
     step = 1.0
     while True:
         for factor in factors:

@@ -1,4 +1,4 @@
-"""What the trackers of a run take of their machine, and whether that stays flat. Pure.
+"""Judges whether the trackers' use of memory, descriptors, threads and disk stays flat. Pure.
 
 The rule: at each moment the tracker that takes most counts. The median over the last quarter of a
 run may exceed the median over its second quarter by a tenth and the slack of :data:`RESOURCES`. The
@@ -23,22 +23,23 @@ GROWTH: Final = 0.1
 
 
 class Usage(NamedTuple):
-    """Of one tracker process at one moment."""
+    """The resource use of one tracker process at one moment."""
 
     at_s: float
     node: str
     pid: int
     memory: int
-    """Resident, in bytes."""
+    """The resident memory of the process, in bytes."""
     descriptors: int
     threads: int
     disk: int
-    """Bytes in its data directory."""
+    """The bytes in the tracker's data directory."""
 
 
 @dataclass(frozen=True, slots=True)
 class Resource:
-    """A field of :class:`Usage`."""
+    """A measured resource: its field in :class:`Usage`, the growth that is tolerated, and its unit
+    for display."""
 
     name: str
     slack: int
@@ -59,7 +60,7 @@ RESOURCES: Final = (
 
 @dataclass(frozen=True, slots=True)
 class Trend:
-    """How much the largest tracker took, early and late in a run."""
+    """The highest use of one resource by any tracker, early and late in a run."""
 
     resource: Resource
     early: float
@@ -75,7 +76,8 @@ class Trend:
 
 
 def columns(samples: Iterable[Usage], resource: Resource, column_s: float) -> dict[int, int]:
-    """The highest value of any tracker in each column of time that has a sample."""
+    """Divide the run into intervals of ``column_s`` seconds, and return the highest use of
+    ``resource`` in each interval that has a sample."""
     found: dict[int, int] = {}
     for sample in samples:
         column = int(sample.at_s / column_s)
@@ -84,7 +86,8 @@ def columns(samples: Iterable[Usage], resource: Resource, column_s: float) -> di
 
 
 def peaks(samples: Sequence[Usage]) -> dict[str, int]:
-    """The highest value of any tracker at any time, of each resource; empty without samples."""
+    """Return the highest use of each resource by any tracker at any time. Without samples, the
+    result is empty."""
     return {
         resource.name: max(getattr(sample, resource.name) for sample in samples)
         for resource in RESOURCES
@@ -93,7 +96,8 @@ def peaks(samples: Sequence[Usage]) -> dict[str, int]:
 
 
 def trends(samples: Sequence[Usage]) -> list[Trend]:
-    """One for each of :data:`RESOURCES`; none for a run that is too short to be judged."""
+    """Return the early and late use of each resource, or an empty list if the run is too short to
+    be judged."""
     if not samples or (lasted_s := samples[-1].at_s) < JUDGED_S:
         return []
     found = []

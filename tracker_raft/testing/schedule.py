@@ -1,4 +1,4 @@
-"""Which fault comes when, by a seed. Pure."""
+"""Derives the order and timing of faults from a seed. Pure."""
 
 from __future__ import annotations
 
@@ -10,14 +10,16 @@ from tracker_raft.support.structs import dataclass
 HOLD_S = 0.5, 2.0
 """The shortest and the longest time that a fault lasts."""
 PAUSE_S = 0.3, 1.0
-"""And between two."""
+"""The shortest and the longest pause between two faults."""
 STOPPING = frozenset({"kill-majority", "kill-all", "pause-majority"})
-"""Faults that no cluster can write through; any other must be survived while it lasts."""
+"""The faults that leave no majority, and so stop all writes. Writes must continue during any other
+fault."""
 
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """Wait, and then let one fault last for a time."""
+    """One entry of a fault schedule: wait for ``pause_s``, then hold the fault ``nemesis`` for
+    ``hold_s``."""
 
     pause_s: float
     nemesis: str
@@ -28,8 +30,8 @@ class Step:
 
 
 def schedule(seed: int, nemeses: Sequence[str]) -> Iterator[Step]:
-    """Steps without end, always the same ones for the same arguments. Each nemesis comes once
-    before any comes again."""
+    """Yield an endless schedule of faults, which is the same for the same arguments. Each fault
+    comes once before any comes again."""
     random = Random(seed)
     while True:
         for nemesis in random.sample(nemeses, len(nemeses)):

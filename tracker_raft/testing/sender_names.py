@@ -1,5 +1,5 @@
-"""The name of a tracker in the first message of its TLS connections, the only one that the proxy
-between the trackers can read. It is where browsers name the web site (SNI)."""
+"""Puts a tracker's id into the first message of its TLS connections, the only one that the proxy
+between the trackers can read. It uses the field in which browsers name the web site (SNI)."""
 
 from __future__ import annotations
 
@@ -10,11 +10,12 @@ from typing import Any
 from tracker_raft.errors import BadRequest
 
 HEADER_BYTES = 5
-"""The last two are the length of the rest."""
+"""The size of a TLS record's header. Its last two bytes give the length of the rest."""
 
 
 def with_sender(context: ssl.SSLContext, sender: str) -> ssl.SSLContext:
-    """``context``, whose connections of asyncio name ``sender`` from now on."""
+    """Make the asyncio connections of ``context`` send ``sender`` as their TLS server name, and
+    return ``context``."""
     wrap_bio = context.wrap_bio
 
     def wrap_named(*arguments: Any, **named: Any) -> ssl.SSLObject:
@@ -25,7 +26,8 @@ def with_sender(context: ssl.SSLContext, sender: str) -> ssl.SSLContext:
 
 
 def sender_of(first: bytes) -> str:
-    """The name in the first message. Raises :class:`BadRequest` if there is none."""
+    """Return the server name (SNI) in the first TLS message, which names the sender. Raises
+    :class:`BadRequest` if there is none."""
     names: list[str | None] = []
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.sni_callback = lambda connection, name, found: names.append(name)

@@ -1,6 +1,7 @@
-"""What one tracker of a test reads at each write: how its disk and its clock behave now.
+"""Lets a test control the disk and the clock of a running tracker, through a shared file.
 
-A mapped file, so that looking costs no system call: ``with Switches(path) as switches``.
+The tracker reads the file at each write. It is mapped into memory, so that a read costs no system
+call.
 """
 
 from __future__ import annotations
@@ -15,16 +16,16 @@ from tracker_raft.support.structs import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Disturbance:
-    """Of one tracker's disk and clock."""
+    """The faults of one tracker's disk and clock."""
 
     sync_s: float = 0.0
-    """Every sync takes so much longer."""
+    """The extra seconds that every disk sync takes."""
     clock_rate: float = 1.0
     """Seconds that pass for the tracker in one second."""
     full: bool = False
-    """No file can be made."""
+    """Whether the disk acts as full, so that no file can be created."""
     fails: bool = False
-    """Every sync fails."""
+    """Whether every disk sync fails."""
 
 
 UNDISTURBED = Disturbance()
@@ -32,15 +33,15 @@ _FORMAT = struct.Struct("=dd??")
 
 
 def path_of(directory: Path, node: str) -> Path:
-    """The file for ``node`` in the directory of a run."""
+    """Return the file that controls the disk and clock of ``node``, in the directory of a run."""
     return directory / f"{node}.switches"
 
 
 class Switches:
-    """The file, shared by a test and its tracker."""
+    """A memory-mapped file through which a test sets the disk and clock faults of one tracker."""
 
     def __init__(self, path: Path) -> None:
-        """Made if it is not there; then nothing is disturbed."""
+        """Map the file ``path``. If it does not exist, create it with no faults set."""
         if not path.exists():
             path.write_bytes(_FORMAT.pack(*astuple(UNDISTURBED)))
         with path.open("r+b") as file:

@@ -1,4 +1,4 @@
-"""The rest of :mod:`.node`: ``p2p-cluster node`` on a disk that obeys its switches.
+"""Runs ``p2p-cluster node`` on a disk that a test can disturb. :mod:`.node` calls it.
 
 * It advertises the proxy between the trackers, if there is one, to the others.
 * It may listen beyond loopback, as it does in a namespace of its own.
@@ -31,7 +31,7 @@ SNAPSHOTS = SnapshotPolicy(log_bytes_min=1024 * KIB, entries_kept=50)
 
 
 class DisturbedDirectory(Directory):
-    """A real directory on a disk that obeys ``switches``."""
+    """A real directory that acts as full, slow or failing when ``switches`` say so."""
 
     def __init__(self, path: Path, switches: Switches) -> None:
         super().__init__(path)
@@ -52,8 +52,8 @@ class DisturbedDirectory(Directory):
 
 
 def main(directory: Path, switches: Switches, arguments: list[str]) -> None:
-    """Be such a tracker of the run in ``directory`` until it is stopped. ``arguments``: those of
-    ``node``. Ends the process."""
+    """Run a test tracker of the run in ``directory``, and exit the process when it stops.
+    ``arguments`` are those of ``p2p-cluster node``."""
     proxy, node = directory / PROXY_NAME, arguments[arguments.index("--id") + 1]
     new_context = credentials.client_context
     _replace(credentials, "client_context", lambda: with_sender(new_context(), node))

@@ -18,21 +18,21 @@ from tracker_raft.testing.evidence import Transfer
 
 SIZE_BYTES = 4 * 1024 * 1024
 FETCHES = 5
-"""Of each file."""
+"""How many times each shared file is fetched."""
 PAUSE_S = 2.0
 DEADLINE_S = 30.0
-"""For a fetch."""
+"""The time limit of one fetch."""
 GRACE_S = 30.0
-"""For a process to start and to end, on a busy machine."""
+"""The extra time for a process to start and to end on a busy machine."""
 
 
 class Transfers:
-    """Transfers through ``cluster`` during a ``with`` block: a new file is shared, fetched a few
-    times and withdrawn, and so on. The last one begins when the block ends: end all faults before.
-    """
+    """Transfers files through ``cluster`` during a ``with`` block. Each new file is shared, fetched
+    a few times and withdrawn. The last transfer begins when the block ends, so end all faults
+    before that."""
 
     def __init__(self, cluster: ChaosCluster, now: Callable[[], float]) -> None:
-        """``now``: the seconds of the run so far."""
+        """Prepare the transfers. ``now`` returns the seconds since the run began."""
         self.done: list[Transfer] = []
         self.problems: list[str] = []
         self._cluster = cluster
@@ -87,7 +87,7 @@ class Transfers:
         return CommandProcess(command, "peer", words, directory, {"P2P_HASH_CACHE": "off"})
 
     def _answer(self, peer: CommandProcess, what: str) -> dict[str, Any] | None:
-        """None after an error, which is put down."""
+        """Return the JSON result of a peer's command. On an error, record it and return None."""
         try:
             return peer.answer(DEADLINE_S + GRACE_S)
         except LocalError as error:

@@ -43,29 +43,29 @@ from tracker_raft.testing.replay import (
 CLIENTS = 4
 OPERATIONS_S = 200.0
 DEADLINE_S = 60.0
-"""For one call: longer than any fault, so that outcomes are seldom unknown."""
+"""The time limit of one call. It is longer than any fault, so that outcomes are seldom unknown."""
 SHARED_NAMES = 3
-"""Few, so that clients read what others have just written: there a stale answer shows. And as many
-swarms."""
+"""The number of names, and of swarms, that all clients share. It is small so that clients read what
+others have just written, which exposes stale answers."""
 WRITES_PER_NAME = 200
 GROUP_STEPS = 2 * SHARED_NAMES * WRITES_PER_NAME
-"""Then the clients go on to the next names: the search through a history is long where one name has
-many operations."""
+"""The number of steps after which the clients move on to new shared names. Checking a history is
+slow if one name has many operations."""
 ROUND = 13
-"""Steps of a client until it begins anew. Not a multiple of :data:`SHARED_NAMES`, so that each step
-comes to each name."""
+"""The number of steps in a client's cycle of operations. It is not a multiple of
+:data:`SHARED_NAMES`, so that each step meets each name."""
 STEPS_SINCE_2 = range(4, 10)
-"""Those with operations that came with release 0.2.0."""
+"""The steps of a client's cycle that use operations added in release 0.2.0."""
 OWN_ROUNDS = 250
-"""Then a client removes its own names, so that the trackers hold as much after an hour as after a
-minute."""
+"""The number of rounds after which a client removes a name of its own, so that the trackers hold as
+much after an hour as after a minute."""
 SETTLES_S = 60.0
 POLL_S = 0.05
 
 
 class _StayingClient(TrackerClient):
-    """Joins no queue of writers. That would move it to the leader, and then no client of the load
-    would notice a follower's stale answer."""
+    """A client that stays with its tracker, by joining no queue of writers. A queue would move it
+    to the leader, and then no client would notice a follower's stale answer."""
 
     def call(self, operation: Operation, **how: Any) -> Reply:
         if isinstance(operation, QueueWrite):
@@ -75,7 +75,7 @@ class _StayingClient(TrackerClient):
 
 @checked_methods
 class Workload:
-    """Clients of ``cluster`` during a ``with`` block.
+    """Keeps ``cluster`` busy with clients during a ``with`` block, and records what they see.
 
     ::
 
@@ -99,9 +99,12 @@ class Workload:
         history: History | None = None,
         old_release: bool = False,
     ) -> None:
-        """``operations_s``: how many are begun in a second, all clients together, while the cluster
-        keeps up. ``deadline_s``: for each of them. ``old_release``: use only what trackers of
-        release 0.1.0 know, without tags, versions and batches."""
+        """Prepare the clients, which start when the block is entered.
+
+        ``operations_s`` is the number of operations that all clients together begin each second,
+        while the cluster keeps up. ``deadline_s`` is the time limit of each. ``old_release`` uses
+        only what trackers of release 0.1.0 know, without tags, versions and batches.
+        """
         deadline_s = in_seconds(deadline_s)
         self.history = History() if history is None else history
         self._record = LoadRecord(self.history)
@@ -129,12 +132,12 @@ class Workload:
 
     @property
     def acknowledged(self) -> int:
-        """Operations so far."""
+        """The number of operations that were acknowledged so far."""
         return self._record.acknowledged
 
     @property
     def failed(self) -> list[P2PError]:
-        """What other operations raised, because no tracker took them in time."""
+        """The errors of the operations that no tracker accepted in time."""
         return self._record.failed
 
     def __enter__(self) -> Self:
@@ -149,7 +152,7 @@ class Workload:
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
-        """Returns when no call is under way any more."""
+        """Stop the clients, and wait until no call is under way any more."""
         self._stop.set()
         for thread in self._threads:
             thread.join()
@@ -160,7 +163,7 @@ class Workload:
         self._client.close()
 
     def wait_for(self, more: int, deadline_s: Duration = SETTLES_S) -> None:
-        """Return when ``more`` operations are acknowledged from now on. Raises
+        """Wait until ``more`` further operations are acknowledged, or raise
         :class:`TimeoutError`."""
         deadline_s = in_seconds(deadline_s)
         with self._record.changed:
@@ -174,10 +177,11 @@ class Workload:
             raise TimeoutError(f"{more - left} of {more} operations were acknowledged: {why}")
 
     def check(self, *, recovers_s: Duration = DEADLINE_S) -> None:
-        """Raise :class:`AssertionError` with each promise of the trackers that was broken. After
-        the block; every node must run.
+        """Raise :class:`AssertionError` with each promise of the trackers that was broken. Call
+        this after the block, while every node runs.
 
-        ``recovers_s``: as for :func:`~tracker_raft.testing.judge`, for faults in :attr:`history`.
+        ``recovers_s`` is the time within which writes must resume after each fault in
+        :attr:`history` (:func:`~tracker_raft.testing.judge`).
         """
         findings = judge(self.history, self.evidence(), recovers_s=recovers_s)
         broken = [f"{one.promise}\n{one.found}" for one in findings if not one.kept]
@@ -185,7 +189,8 @@ class Workload:
             raise AssertionError("\n".join(["the trackers broke a promise:", *broken]))
 
     def evidence(self) -> Observations:
-        """What is there now, with all that was seen. After the block; every node must run."""
+        """Return all that the clients observed, with the cluster's final state. Call this after the
+        block, while every node runs."""
         evidence, doubtful = self._record.seen, self._record.doubtful
         # Nobody knows when a peer joined whose answer was lost: no watch shows it.
         evidence.answers = [
@@ -209,7 +214,7 @@ class Workload:
             time.sleep(POLL_S)
 
     def _present(self, client: TrackerClient) -> dict[str, str]:
-        """All names with their values."""
+        """Read the current value of each of the workload's names, tags and peers."""
         found = {}
         for file in client.files(self._prefix, deadline_s=DEADLINE_S):
             found[file.name] = value_of(file.content)
@@ -245,7 +250,8 @@ class Workload:
                     return
 
     def _step(self, client: RecordedClient, number: int) -> None:
-        """The next operation of a client, sometimes with one that belongs to it."""
+        """Perform step ``number`` of a client's cycle: one operation, sometimes with a related
+        one."""
         group, step = divmod(next(self._steps), GROUP_STEPS)
         if group and step < SHARED_NAMES:
             client.remove(f"{self._prefix}shared/{group - 1}/{step}")
@@ -293,7 +299,8 @@ class Workload:
                     client.leave(*self._peer(client.me, round - 1))
 
     def _peer(self, client: str, round: int) -> tuple[str, bytes]:
-        """A new one in each round, and the content of its swarm."""
+        """Return the id of the client's simulated peer for this round, and the content id of its
+        swarm."""
         return f"{client}-{round}{self._peer_suffix}", self._swarms[round % SHARED_NAMES]
 
     def _watch(self) -> None:
@@ -306,7 +313,7 @@ class Workload:
                 self._record.seen.watched.append(seen)
 
     def _wait_watched(self) -> None:
-        """Until the watch has come to the last write, or cannot."""
+        """Wait until the watch has delivered the last write, has ended, or has run out of time."""
         last = max((change.place for change in self._record.seen.changes), default=NOWHERE)
         until = time.monotonic() + SETTLES_S
         while self._watcher.is_alive() and time.monotonic() < until:

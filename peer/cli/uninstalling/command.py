@@ -166,7 +166,8 @@ def _confirm(as_json: bool) -> None:
 
 
 def _remove(found: Survey, look_again: Callable[[], Survey]) -> dict[Path, str]:
-    """Returns what is left, each with the reason."""
+    """Stop the agents and trackers, and remove their files. Return each path that could not be
+    removed, with the reason."""
     from tracker_raft.cluster import Cluster
 
     for agent in found.agents:  # before the trackers, so that it can end its lease
@@ -195,7 +196,8 @@ def _user_directories() -> list[Path]:
 
 
 def _foreign(found: Survey) -> Iterator[Remain]:
-    """The directories that stay because they hold more than our files."""
+    """Yield the directories that stay because they also hold files that this program did not
+    create."""
     from peer.cli.uninstalling.items import entries
     from peer.cli.uninstalling.remains import Remain
 

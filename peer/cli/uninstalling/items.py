@@ -17,15 +17,19 @@ from peer.files import removal
 from tracker_raft.support.structs import dataclass
 
 Shape: TypeAlias = Mapping[str, "Shape | None"]
-"""The entries of a directory that are ours, by regular expressions for their names. None: the
-entry is ours with everything below it. A pattern that ends with ``/`` matches only directories,
-one that ends with ``/?`` anything, and the others everything but directories."""
+"""The entries of a directory that this program creates, as a map from name patterns to nested
+shapes. None claims the entry with everything below it. A regular expression that ends with ``/``
+matches only directories, one that ends with ``/?`` anything, and the others everything but
+directories."""
 
 
 @dataclass
 class Item:
-    """``trees`` are removed in order, with all that they hold; then ``shells``, if they are empty.
-    ``line``: a line to delete from the file ``path``."""
+    """A group of files that ``uninstall`` lists in one row and removes.
+
+    ``trees`` are removed in order, with all that they hold. Then the directories in ``shells`` are
+    removed, if they are empty. ``line`` is a line to delete from the file ``path``.
+    """
 
     kind: str
     path: Path
@@ -34,7 +38,8 @@ class Item:
     line: bytes = b""
 
     def collect(self, directory: Path, shape: Shape) -> None:
-        """Add what ``shape`` describes in ``directory``, in the order of ``shape``."""
+        """Add the entries of ``directory`` that match ``shape`` to this item, in the order of
+        ``shape``."""
         names = {
             one.name + ("/" if one.is_dir(follow_symlinks=False) else ""): Path(one.path)
             for one in entries(directory)
@@ -48,7 +53,8 @@ class Item:
                     self.shells.append(place)
 
     def measure(self, counted: set[tuple[int, int]]) -> int:
-        """Bytes on disk. ``counted``: the files with several hard links that were seen so far."""
+        """Return the bytes that the item's files take on disk. ``counted`` collects the hard-linked
+        files seen so far, so that each counts once."""
         total = 0
         for place in self._files():
             with suppress(OSError):
@@ -68,7 +74,7 @@ class Item:
                 yield os.fspath(tree)
 
     def remove(self) -> dict[Path, str]:
-        """Returns what is left, each with the reason."""
+        """Delete the item's files. Return each path that could not be removed, with the reason."""
         left = dict[Path, str]()
         if self.line:
             try:
@@ -89,11 +95,12 @@ class Item:
 
 
 MARKERS = frozenset({"format", ".@store", "cluster.json"})
-"""The files that prove what a directory is. Each is the last one of its shape."""
+"""The files that identify a directory as a store, a directory of paths or a cluster. Each is
+removed last."""
 
 
 def entries(directory: Path) -> list[os.DirEntry[str]]:
-    """Empty if the directory cannot be read."""
+    """Return the entries of ``directory`` sorted by name, or an empty list if it cannot be read."""
     try:
         with os.scandir(directory) as found:
             return sorted(found, key=lambda one: one.name)
@@ -102,7 +109,7 @@ def entries(directory: Path) -> list[os.DirEntry[str]]:
 
 
 def is_directory(place: Path) -> bool:
-    """False for a link to one."""
+    """Return whether ``place`` is a directory, and not a symbolic link to one."""
     try:
         return stat.S_ISDIR(place.lstat().st_mode)
     except OSError:
@@ -110,7 +117,7 @@ def is_directory(place: Path) -> bool:
 
 
 def _obstacle(tree: Path) -> str:
-    """Why a tree that was cleared as far as possible is still there."""
+    """Return the reason why ``tree`` is still there after an attempt to remove it."""
     place = tree
     while is_directory(place) and (inside := entries(place)):
         place = Path(inside[0].path)
@@ -124,7 +131,8 @@ def _obstacle(tree: Path) -> str:
 
 
 def _delete_line(path: Path, line: bytes) -> None:
-    """Replace the file in one step. It keeps its mode, and a link to it stays a link."""
+    """Delete ``line`` from a file, replacing the file in one step. It keeps its mode, and a link to
+    it stays a link."""
     real = path.resolve()
     kept = [one for one in real.read_bytes().splitlines(True) if one.rstrip(b"\n") != line]
     fd, beside = tempfile.mkstemp(dir=real.parent, prefix=f".{real.name}.")

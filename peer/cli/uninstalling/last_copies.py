@@ -22,11 +22,12 @@ from tracker_raft.support.system.this_machine import host_name
 
 CALL_S: Final = 5.0
 CHECK_S: Final = 20.0
-"""For all versions of one store."""
+"""The time limit for checking all versions of one store with the trackers."""
 
 
 def warnings_for(stores: Sequence[Path], cluster: Callable[[], Settings]) -> list[str]:
-    """A copy in another one of these ``stores`` does not count, because it goes too."""
+    """Return warnings about the copies that the cluster would lose with ``stores``. A copy in
+    another of these stores does not count, because it is removed too."""
     leaving = set[str]()
     for store in stores:
         with suppress(P2PError):
@@ -35,7 +36,8 @@ def warnings_for(stores: Sequence[Path], cluster: Callable[[], Settings]) -> lis
 
 
 def _of_store(store: Path, leaving: set[str], cluster: Callable[[], Settings]) -> Iterator[str]:
-    """Raises nothing: if the trackers cannot tell, that is a warning too."""
+    """Yield warnings about the last or needed copies in one store. ``leaving`` has the ids of all
+    peers that are being removed. A failure to ask the trackers is a warning too, not an error."""
     only, needed, problem = list[str](), list[str](), ""
     try:
         if not (contents := sorted(StoreLayout(store).ids()[0])):

@@ -1,4 +1,5 @@
-"""Which entries of each kind of directory are ours."""
+"""Describes which entries of each kind of directory this program created, so that ``uninstall``
+removes only those."""
 
 from __future__ import annotations
 
@@ -23,7 +24,8 @@ _UNFINISHED: Final = r"\.@new\..*/?"
 _BY_ID: Final[Shape] = {f"{_ID}/?": None, _UNFINISHED: None}
 _BY_ID_FIRST: Final[Shape] = {f"{_ID}.*": None, _UNFINISHED: None}
 _WHOLE: Final = r"\.({})\.[0-9a-f]{{8}}\.new"
-"""What an interrupted :func:`~tracker_raft.support.system.own_files.write_whole` leaves."""
+"""The name pattern of the temporary file that an interrupted
+:func:`~tracker_raft.support.system.own_files.write_whole` leaves."""
 
 _VERSIONS: Final[Shape] = {f".*{_ID}.*": None, _UNFINISHED: None}
 _STORED: Final[Shape] = {
@@ -70,7 +72,8 @@ STATE: Final[Shape] = {
 
 
 def shaped(kind: str, directory: Path, shape: Shape) -> Item:
-    """What ``shape`` describes in a directory, and the directory itself once it is empty."""
+    """Return an item that removes the entries of ``directory`` that match ``shape``, and then the
+    directory if it is empty."""
     item = Item(kind, directory)
     item.collect(directory, shape)
     if item.trees or item.shells:
@@ -81,7 +84,7 @@ def shaped(kind: str, directory: Path, shape: Shape) -> Item:
 
 
 def is_store(directory: Path) -> bool:
-    """Whether it is a store, and not only the remains of one."""
+    """Return whether ``directory`` is a store, and not only the remains of one."""
     parts = [is_directory(directory / one) for one in ("contents", "files", "incoming", "removed")]
     if store_format(directory) is None:  # release 0.2.0 wrote none
         return all(parts)
@@ -95,7 +98,8 @@ def store_format(directory: Path) -> int | None:
 
 
 def store(directory: Path) -> Item:
-    """Also the read-only paths that a failed ``rm -rf`` has left."""
+    """Return the item that removes a store, or the read-only paths that a failed ``rm -rf`` has
+    left of one."""
     item, paths = Item("store", directory), directory / PATHS
     if is_directory(paths):
         _collect_paths(item, paths)
@@ -110,7 +114,7 @@ def store(directory: Path) -> Item:
 
 
 def owner_of_paths(directory: Path) -> Path | None:
-    """The store whose paths are in ``directory``."""
+    """Return the store that owns the ``agent --paths`` directory ``directory``, or None."""
     with suppress(OSError):
         if text := DISK.read(directory / OWNER):
             return Path(os.fsdecode(text))
@@ -118,7 +122,7 @@ def owner_of_paths(directory: Path) -> Path | None:
 
 
 def paths(directory: Path) -> Item:
-    """The directory of ``agent --paths``."""
+    """Return the item that removes the directory of ``agent --paths``."""
     item = Item("paths", directory)
     _collect_paths(item, directory)
     return item
@@ -136,7 +140,8 @@ def _collect_paths(item: Item, top: Path) -> None:
 
 
 def cluster(directory: Path, layout: Layout) -> Item:
-    """The data of ``up``, with that of the trackers that were removed from the cluster."""
+    """Return the item that removes the data of a cluster that ``up`` started, including that of its
+    former members."""
     former = [
         one.name
         for one in entries(directory)
@@ -156,8 +161,8 @@ def cluster(directory: Path, layout: Layout) -> Item:
 
 
 def hub_links(cache: Path) -> Item:
-    """What ``hf-cache`` has put into a Hugging Face cache. Its blobs are the read-only files with
-    the store's time stamp; downloads of the Hub's own clients stay."""
+    """Return the item that removes what ``hf-cache`` has put into a Hugging Face cache. Those blobs
+    are the read-only files with the store's time stamp. Downloads of the Hub's own clients stay."""
     item = Item("hf-cache links", cache)
     for one in entries(cache):
         if "--" in one.name and one.is_dir(follow_symlinks=False):

@@ -1,4 +1,4 @@
-"""What ``uninstall`` leaves, and the command that removes each."""
+"""Lists the things that ``uninstall`` leaves, each with the command that removes it."""
 
 from __future__ import annotations
 
@@ -32,7 +32,8 @@ class Remain:
 
 
 def of_machine() -> Iterator[Remain]:
-    """What an administrator has installed."""
+    """Yield the things that ``uninstall`` leaves because an administrator installed them: systemd
+    units, their data and the program."""
     config = user_config()
     places = {UNITS: ("sudo ", "")}
     if config is not None:
@@ -52,7 +53,8 @@ def of_machine() -> Iterator[Remain]:
 
 
 def of_node(data_dir: Path) -> Remain:
-    """A tracker of ``node`` is a member of a cluster, which must remove it first."""
+    """Describe the data of a tracker that the command ``node`` runs. ``uninstall`` leaves it,
+    because its cluster must remove that member first."""
     return Remain(
         f"the tracker of 'node', with its data and keys in {data_dir}",
         f"p2p-cluster remove-node ID && rm -r {quote(str(data_dir))}",
@@ -60,7 +62,8 @@ def of_node(data_dir: Path) -> Remain:
 
 
 def named_by_user(identity: str | None) -> Iterator[Remain]:
-    """Files that the user keeps in places of their own. ``identity``: the setting."""
+    """Yield the identity and settings file that ``uninstall`` leaves because the user chose their
+    location. ``identity`` is the setting of that name."""
     if identity and identity != NO_IDENTITY:
         place = Path(identity).expanduser().absolute()
         if place != joined_identity() and place.exists():

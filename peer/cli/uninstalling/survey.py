@@ -41,8 +41,11 @@ from tracker_raft.support.system.user_dirs import (
 
 @dataclass
 class Survey:
-    """``data`` are stores and the like. ``records`` lead to them, so they are removed last.
-    ``clusters``: each data directory of ``up``, with the process ids of its running trackers."""
+    """Everything that ``uninstall`` has found on this machine.
+
+    ``data`` has the stores and the like. ``records`` point to them, so they are removed last.
+    ``clusters`` maps each data directory of ``up`` to the process ids of its running trackers.
+    """
 
     data: list[Item] = field(default_factory=list)
     records: list[Item] = field(default_factory=list)
@@ -57,8 +60,9 @@ class Survey:
 
 
 def survey(agent: str | None, stores: Sequence[Path], data_dirs: Sequence[Path]) -> Survey:
-    """``agent``: the setting. ``stores`` and ``data_dirs`` add to the recorded ones. Raises
-    :class:`LocalError` if an agent runs whose process cannot be identified."""
+    """Find this user's files and processes on this machine. ``agent`` is the setting of that name.
+    ``stores`` and ``data_dirs`` add to the recorded ones. Raises :class:`LocalError` if an agent
+    runs whose process cannot be identified."""
     found, state, cache = Survey(), user_state(), user_cache()
     known = [*stores, *recorded(Kind.STORE), *([cache / "store"] if cache else [])]
     known += targets(state / "stores") if state else served_stores(agent)
@@ -87,7 +91,8 @@ def survey(agent: str | None, stores: Sequence[Path], data_dirs: Sequence[Path])
 
 
 def _own(places: Iterable[Path | None]) -> list[Path]:
-    """The directories of this user among them, each once."""
+    """Return the ``places`` that are directories owned by this user, resolved and without
+    duplicates."""
     found = dict[Path, None]()
     for place in filter(None, places):
         with suppress(OSError):
@@ -155,7 +160,8 @@ def _find_configuration(found: Survey) -> None:
 
 
 def _find_runtime(found: Survey, agent: str | None) -> None:
-    """All home directories of a user share these places, so each entry is judged by itself."""
+    """Add the user's sockets and runtime files to ``found``. All home directories of a user share
+    these places, so each entry is judged by itself."""
     for directory in _own(user_runtime()):
         item = Item("runtime files", directory)
         item.collect(directory, {**layouts.BINDINGS, **layouts.LOGS})

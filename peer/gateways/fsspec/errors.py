@@ -1,4 +1,4 @@
-"""Users of fsspec expect the errors of a file system."""
+"""Translates the project's errors to :class:`OSError`, which users of fsspec expect."""
 
 from __future__ import annotations
 
@@ -22,7 +22,8 @@ _KINDS: Final = (
 
 @contextmanager
 def as_os_errors(path: str) -> Iterator[None]:
-    """The original error becomes the ``__cause__``."""
+    """Turn a :class:`P2PError` in the block into the matching :class:`OSError` for ``path``. The
+    original error becomes the ``__cause__``."""
     try:
         yield
     except P2PError as error:

@@ -17,15 +17,20 @@ if TYPE_CHECKING:
     from peer.gateways.fsspec.filesystem import P2PFileSystem
 
 _open: set[BinaryIO] = set()
-"""What the open files read from. pyarrow leaves its files to the garbage collector, which finalizes
-a cycle in any order. Held here, the inner file is closed by its owner, and so does not warn."""
+"""The inner files from which the open :class:`P2PFile` objects read.
+
+pyarrow leaves its files to the garbage collector, which finalizes a cycle in any order. This set
+keeps an inner file alive until its owner closes it, so that it does not warn.
+"""
 
 
 class P2PFile(AbstractBufferedFile):  # type: ignore[misc]  # fsspec has no types
-    """Nothing is fetched before the first read. ``whole``: all of it will be read."""
+    """An open, read-only ``p2p://`` file. Nothing is fetched before the first read. ``whole`` says
+    that the caller will read the entire file."""
 
     DEFAULT_BLOCK_SIZE = 64 * 1024
-    """Small, because the download looks ahead by itself, and only of sequential reads."""
+    """The size of fsspec's read buffer, in bytes. It is small because the download reads ahead by
+    itself, and only when reads are sequential."""
 
     _file: BinaryIO | None = None
 
@@ -53,7 +58,7 @@ class P2PFile(AbstractBufferedFile):  # type: ignore[misc]  # fsspec has no type
                 raise
 
     def prefetch(self) -> None:
-        """Request all of it now."""
+        """Start downloading the whole file now."""
         with self._lock, as_os_errors(self.path):
             self._opened(on_demand=False)
 

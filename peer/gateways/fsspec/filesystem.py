@@ -31,15 +31,16 @@ EXPIRY_S: Final = 10.0
 """A name keeps its version for this long, unless ``listings_expiry_time`` says otherwise."""
 BATCH_FILES: Final = 128
 BATCH_BYTES: Final = 16 * 1024 * 1024
-"""``get`` requests files together up to these limits, so a small one costs no round trip."""
+"""The most bytes that ``get`` requests at once, in up to ``BATCH_FILES`` files. In a batch, a small
+file costs no round trip of its own."""
 
 
 class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no types
     """Published names as a read-only file system: ``p2p://NAME[@TAG]/PATH``.
 
-    The options are those of :func:`peer.open`; ``trackers`` may also be one text with commas.
-    ``listings_expiry_time``: seconds for which a name keeps the version that was looked up; None:
-    until :meth:`invalidate_cache`. Nothing is connected before the first use in each process.
+    The options are those of :func:`peer.open`; ``trackers`` may also be one string with commas.
+    ``listings_expiry_time`` is the number of seconds for which a name keeps the version that was
+    looked up. None keeps it until :meth:`invalidate_cache`. Each process connects at its first use.
     """
 
     protocol = "p2p"
@@ -69,7 +70,8 @@ class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no 
 
     @property
     def names(self) -> Names:
-        """With the peer of this process. A forked one cannot use the threads of its parent."""
+        """The path resolver of this process, created at first use. Each process has its own peer,
+        because a forked process cannot use the threads of its parent."""
         if (names := self._by_process.get(os.getpid())) is None:
             peer = Peer(**self._settings)
             weakref.finalize(self, peer.close)
@@ -83,7 +85,7 @@ class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no 
             names.peer.close()
 
     def invalidate_cache(self, path: str | None = None) -> None:
-        """Look up all names again."""
+        """Forget all cached look-ups, so that each name is resolved again at its next use."""
         if (names := self._by_process.get(os.getpid())) is not None:
             names.forget()
 
@@ -95,7 +97,8 @@ class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no 
     # -- looking ----------------------------------------------------------------------------------
 
     def info(self, path: str, **kwargs: Any) -> Info:
-        """Inside a name, the key ``content`` has the content id of its version."""
+        """Return the name, size and type of ``path``. For a path inside a published name, the key
+        ``content`` has the content id of its version."""
         path = self._strip_protocol(path)
         with as_os_errors(path):
             found = self.names.info(path)
@@ -146,11 +149,13 @@ class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no 
             yield from super().walk(path, maxdepth, topdown, on_error or _unless_missing, **kwargs)
 
     def ukey(self, path: str) -> str:
-        """The same for as long as ``path`` is in the same content."""
+        """Return a cache key for the file. It stays the same while ``path`` resolves to the same
+        content id."""
         return self._file(self._strip_protocol(path)).pinned
 
     def modified(self, path: str) -> datetime:
-        """No real time: it is the same on every host, and changes with the content id."""
+        """Return a made-up modification time, which is the same on every host and changes with the
+        content id."""
         path = self._strip_protocol(path)
         with as_os_errors(path):
             place = self.names.place(path)
@@ -195,7 +200,8 @@ class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no 
         on_error: str = "return",
         **kwargs: Any,
     ) -> list[Any]:
-        """Opens each file once."""
+        """Return the bytes of each range in ``paths``, ``starts`` and ``ends``. Open each file
+        once."""
         if not isinstance(paths, list):
             raise TypeError(f"paths is {type(paths).__name__}, expected a list")
         limits = (one if isinstance(one, list) else [one] * len(paths) for one in (starts, ends))
@@ -222,7 +228,8 @@ class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no 
         maxdepth: int | None = None,
         **kwargs: Any,
     ) -> None:
-        """The inherited method only plans what goes where."""
+        """Copy files from ``rpath`` to the local ``lpath``, requesting small files in batches. The
+        inherited method is used only to pair sources with targets."""
         plan: list[tuple[str, Any]] = []
         super().get(rpath, lpath, recursive=recursive, maxdepth=maxdepth, plan=plan, **kwargs)
         callback.set_size(len(plan))
@@ -237,8 +244,9 @@ class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no 
                     self.get_file(source, target, child, opened=ahead.get(number), **kwargs)
 
     def _prefetched(self, paths: list[str], ends: ExitStack) -> Iterator[P2PFile | None]:
-        """Opens the first of ``paths``; None for a directory. It stops before one that fails, which
-        then fails in its turn."""
+        """Open and start downloading files from ``paths``, up to ``BATCH_BYTES``. Yield each file,
+        or None for a directory. Stop before a file that fails, so that its error is raised when it
+        is copied."""
         left = BATCH_BYTES
         with suppress(OSError):
             for path in paths:
@@ -256,7 +264,8 @@ class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no 
     def get_file(
         self, rpath: str, lpath: Any = None, callback: Any = DEFAULT_CALLBACK, **kwargs: Any
     ) -> None:
-        """A local file is replaced only by a complete one."""
+        """Copy one file to ``lpath``. An existing local file is replaced only by a complete
+        copy."""
         if (plan := kwargs.get("plan")) is not None:
             plan.append((rpath, lpath))
             return

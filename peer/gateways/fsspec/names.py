@@ -1,4 +1,4 @@
-"""What a ``p2p://`` path means: a place in a content, or a beginning that names share."""
+"""Resolves a ``p2p://`` path to a file or directory of a version, or to a prefix of names."""
 
 from __future__ import annotations
 
@@ -19,9 +19,11 @@ from tracker_raft.support.system import real_time as time
 
 LOOKUPS_MAX: Final = 10_000
 BELOW_S: Final = 1.0
-"""For the trackers to say whether names lie below a name. The answer only saves look-ups."""
+"""The time limit for asking the trackers whether other names begin with ``NAME/``. It is short
+because the answer only saves look-ups."""
 _EARLIEST: Final = datetime(1981, 1, 1, tzinfo=UTC)
-"""Archives take no earlier year in every time zone."""
+"""The earliest made-up modification time. Archive formats accept no earlier year in every time
+zone."""
 _OLD: Final = -math.inf, None
 
 Info = dict[str, Any]
@@ -33,9 +35,9 @@ class Place:
 
     content: bytes
     path: str
-    """Inside the content, with links followed."""
+    """The path inside the version, with symbolic links resolved."""
     size: int | None
-    """None for a directory."""
+    """The size of the file in bytes, or None for a directory."""
 
     def info(self, name: str) -> Info:
         kind = "directory" if self.size is None else "file"
@@ -43,19 +45,21 @@ class Place:
 
     @property
     def time(self) -> datetime:
-        """Made from the content id, because files have no times. Caches such as DuckDB's compare
-        whole seconds, so it must differ between versions, and lie in the past."""
+        """A modification time that is derived from the content id, because files have no times.
+        Caches such as DuckDB's compare whole seconds, so it must differ between versions, and lie
+        in the past."""
         return _EARLIEST + timedelta(seconds=int.from_bytes(self.content[:4]) >> 2)
 
     @property
     def pinned(self) -> str:
-        """A path that means this place whatever is published later."""
+        """The path as ``CONTENT_ID/PATH``, which means the same file whatever is published
+        later."""
         return f"{self.content.hex()}/{self.path}".rstrip("/")
 
 
 class Names:
-    """Remembers a look-up for ``expiry_s``. Any thread of one process. Its methods raise what
-    trackers and fetches raise."""
+    """Resolves ``p2p://`` paths, and caches each name's look-up for ``expiry_s`` seconds. Any
+    thread of one process may use it. Its methods pass on the errors of trackers and fetches."""
 
     def __init__(self, peer: Peer, expiry_s: float, stall_timeout_s: float | None) -> None:
         self.peer, self.stall_timeout_s = peer, stall_timeout_s
@@ -64,7 +68,8 @@ class Names:
         self._lookups: dict[str, tuple[float, Resolved | None]] = {}
         self._last: tuple[bytes, FileTree] | None = None
         self._alone: dict[str, tuple[Resolved, bool]] = {}
-        """For a look-up: whether no other name begins with its name and a slash."""
+        """The cached answers to whether no other name begins with ``NAME/``, by name. Each is
+        stored with the look-up for which it holds."""
 
     def forget(self) -> None:
         with self._lock:
@@ -72,7 +77,7 @@ class Names:
             self._alone.clear()
 
     def place(self, path: str) -> Place | None:
-        """None: no content has it."""
+        """Return the file or directory that ``path`` means, or None if no version contains it."""
         insides = meanings(path)
         for name, inside in insides.items():
             if (content := parse_content_hex(name)) is not None:
@@ -85,7 +90,11 @@ class Names:
         return self._inside(found.content, inside) if inside else self._top(found.record)
 
     def _in_known(self, insides: dict[str, str]) -> Place | None:
-        """Each path may be a name of its own. One question rules that out for a whole directory."""
+        """Resolve a path from a cached look-up, or return None if that is not possible.
+
+        ``insides`` maps each candidate name to the rest of the path. Each file's path could be a
+        published name itself. One request to the trackers rules that out for a whole directory.
+        """
         for name, inside in insides.items():
             until_s, found = self._lookups.get(name, _OLD)
             if found is not None and until_s > time.monotonic():
@@ -117,8 +126,8 @@ class Names:
         return None
 
     def _ends_at(self, path: str) -> str | None:
-        """The name or id in ``path``, if only its content can say what lies below: it is a version,
-        or no tracker answers."""
+        """Return the name or content id in ``path`` if no longer names need to be searched for,
+        else None. That is so if ``path`` selects a version, or if no tracker answers."""
         names = list(meanings(path))
         if names and parse_content_hex(names[0]) is not None:
             return names[0]
@@ -126,7 +135,8 @@ class Names:
         return found.asked if found and (found.is_local or "@" in found.asked) else None
 
     def entries(self, path: str) -> list[Info] | None:
-        """What a directory has, or the file itself. Links that lead nowhere are left out."""
+        """List the entries of a directory, or a file as its only entry. Return None if ``path``
+        does not exist. Dangling links are left out."""
         if (place := self.place(path)) is None:
             return None if self.info(path) is None else self._names_below(path)
         if place.size is not None:
@@ -136,7 +146,8 @@ class Names:
         return [one.info(f"{path}/{name}") for name, one in found if one is not None]
 
     def is_link_upward(self, path: str) -> bool:
-        """Whether a directory is a link to one that ``path`` has passed, so a walk would loop."""
+        """Return whether ``path`` is a link to one of its own parents, so that a walk would
+        loop."""
         place, names = self.place(path), list(meanings(path))
         if place is None:
             return False
@@ -150,7 +161,7 @@ class Names:
         return False
 
     def why_not(self, path: str) -> str:
-        """For a path that does not exist."""
+        """Return the error message that explains why ``path`` does not exist."""
         if (name := self._ends_at(path)) is not None:
             return f"{name} has no file {meanings(path)[name]!r}"
         for name, inside in meanings(path).items():
@@ -190,7 +201,8 @@ class Names:
         return last[1]
 
     def _first(self, names: list[str]) -> Resolved | None:
-        """The first of these that exists."""
+        """Resolve the first of ``names`` that is published, using the cache. Return None if none
+        is."""
         with self._lock:
             now_s, entries = time.monotonic(), self._lookups
             known = {one: entries[one][1] for one in names if entries.get(one, _OLD)[0] > now_s}

@@ -1,4 +1,4 @@
-"""A name that is being read at its origin, as a source of pieces.
+"""Streams the files of a name to HTTP clients while the agent still reads them from the origin.
 
 Its pieces have the hashes that their first readers found. If the SHA-256 of a file is known, a
 response ends only once the whole file has been compared with it.
@@ -24,15 +24,20 @@ from tracker_raft.errors import P2PError
 
 
 class BoundFiles:
-    """All of a name is read into the store. Any thread. The methods return None if the name is
-    published by now or not bound, or if a read has ended since ``kept``
-    (:meth:`BoundNames.join_since`). They raise what reading an origin raises."""
+    """Opens the files of names that are bound to an origin, while the whole name is read into the
+    store. Any thread may use it.
+
+    The methods return None if the name is published by now or not bound, or if a read has ended
+    since the caller noted the counter ``kept`` (:meth:`BoundNames.join_since`). They pass on the
+    errors of reading an origin.
+    """
 
     def __init__(self, bound: BoundNames, reader: Reader, cancel: Cancel) -> None:
         self._bound, self._reader, self._cancel = bound, reader, cancel
 
     def open(self, name: str, path: str, kept: int) -> tuple[VerifiedFile, bytes] | None:
-        """A file, and the id of the draft, which names this state of the origin."""
+        """Open the file ``path`` of a name that is bound to an origin. Return it with the id of the
+        draft manifest, which identifies this state of the origin."""
         if (read := self._bound.join_since(name, kept)) is None:
             return None
         with ExitStack() as ends:
@@ -44,7 +49,8 @@ class BoundFiles:
         return VerifiedFile(source, self._cancel), download.content
 
     def directory(self, name: str, kept: int) -> Manifest | None:
-        """The draft, if it is a directory. The read goes on for a while."""
+        """Return the draft manifest that lists the origin's files, or None unless ``name`` is a
+        directory. The download from the origin continues for a while afterwards."""
         if (read := self._bound.join_since(name, kept)) is None:
             return None
         try:
@@ -59,8 +65,8 @@ class BoundFiles:
 
 
 def _described(read: BoundRead, cancel: Cancel) -> Download | None:
-    """Wait until the files of ``read`` are known. None: it has ended, and the name is stored,
-    published or unbound. Raises the error of the read."""
+    """Wait until the files of ``read`` are known, and return its download. None means that the read
+    has ended, and the name is stored, published or unbound. If the read failed, raise its error."""
     while not read.done.done() and not cancel.is_set():
         replaced, download = read.replaced, read.download
         if download is not None:
@@ -89,7 +95,8 @@ class _BoundSource(ArrivingSource):
         self._read, self._download = read, download
 
     def replacement(self, error: P2PError, cancel: Cancel) -> Source:
-        """The files have moved into the store, or will never be there."""
+        """Return the stored file to continue from after a read of the download failed. By then the
+        files have moved into the store, or will never be there."""
         return self._stored(cancel)
 
     def confirm(self, cancel: Cancel) -> None:
@@ -97,7 +104,8 @@ class _BoundSource(ArrivingSource):
             self._content(cancel)
 
     def _content(self, cancel: Cancel) -> bytes:
-        """Wait until this download is in the store. Raises the reason why it is not."""
+        """Wait until this download is in the store, and return its content id. Raise the reason if
+        it does not get there."""
         read, replaced = self._read, self._read.replaced
         while read.download is self._download:
             if read.done.done() or cancel.is_set():

@@ -1,4 +1,4 @@
-"""Makes HTTP responses of blocking work: handlers run in threads, and files stream in parts."""
+"""Builds HTTP responses from blocking work: handlers run in threads, and files stream in parts."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tracker_raft.support.http.port import DATA, Handler
 T = TypeVar("T")
 
 READERS_MAX: Final = DATA.connections_max
-"""Threads that read files, or wait for their pieces. They are started as they are needed."""
+"""The most threads that read files or wait for their pieces. They start as they are needed."""
 PART_BYTES: Final = 1024 * 1024
 BYTES: Final = "application/octet-stream"
 _STATUS: Final = ((NotFound, 404), (Forbidden, 403), (BadRequest, 400), (Refused, 409))
@@ -30,7 +30,8 @@ Headers = Sequence[tuple[str, str]]
 
 
 class OpenedFile(Protocol):
-    """A file for one response. Subclasses inherit methods that do nothing."""
+    """The interface of a file that one HTTP response sends. Subclasses inherit methods that do
+    nothing."""
 
     size: int
 
@@ -40,17 +41,18 @@ class OpenedFile(Protocol):
         raise LocalError("only the size of this file is known")
 
     def confirm(self) -> None:
-        """Called before the last part of a response is sent. It may wait, and raise as
-        :meth:`read` does."""
+        """Make any final check of the file, before the last part of the response is sent. This may
+        wait, and a :class:`P2PError` breaks the response off."""
         return
 
     def leave(self, complete: bool) -> None:
-        """The response has ended; ``complete``: with its last byte. Make a waiting read end soon.
-        Called in the event loop, so it waits for nothing."""
+        """Note that the response has ended, and make a waiting read end soon. ``complete`` says
+        whether it reached its last byte. This runs in the event loop, so it must not block."""
         return
 
     def close(self) -> None:
-        """Called last. A read may still be running in another thread."""
+        """Release the file. This is the last call, but a read may still be running in another
+        thread."""
         return
 
 
@@ -72,7 +74,8 @@ class HeldBody(OpenedFile):
 
 
 def held_back(response: Response, found: Resolved | None) -> Response:
-    """``response``, with a header if it has the version of this host's link and not the tag's."""
+    """Return ``response``, adding ``X-P2P-Held-Back`` if it carries the version that this host's
+    link points to instead of the tag's version."""
     if found is None or not found.held_back:
         return response
     return replace(response, headers=(*response.headers, ("X-P2P-Held-Back", found.held_back)))
@@ -84,7 +87,8 @@ def refusal(error: P2PError) -> Response:
 
 
 def unmet(request: Request, tag: str, headers: Headers = ()) -> Response | None:
-    """The response if the conditions of ``request`` rule out the document with this ETag."""
+    """Return a 304 or 412 response if the conditional headers of ``request`` call for one, else
+    None. ``tag`` is the ETag of the document."""
     headers = (("ETag", tag), *headers)
     match evaluate(request.headers, tag):
         case Outcome.FAILED:
@@ -96,13 +100,15 @@ def unmet(request: Request, tag: str, headers: Headers = ()) -> Response | None:
 
 
 class Responder:
-    """The threads behind the HTTP ports of one agent. They end with ``scope``."""
+    """Runs blocking handlers and file reads for an agent's HTTP ports in a pool of threads. The
+    threads end with ``scope``."""
 
     def __init__(self, scope: Scope) -> None:
         self._pool = Pool(scope, "agent-read", limit=READERS_MAX)
 
     def handler(self, answer: Callable[[Request], Response]) -> Handler:
-        """``answer`` runs in a thread. A :class:`P2PError` from it becomes a :func:`refusal`."""
+        """Return an asynchronous handler that runs ``answer`` in a thread. A :class:`P2PError` from
+        ``answer`` becomes an error response (:func:`refusal`)."""
 
         async def handle(request: Request, connection: HttpConnection) -> Response:
             try:
@@ -125,8 +131,9 @@ class Responder:
         kind: str = BYTES,
         headers: Headers = (),
     ) -> Response:
-        """The file, the range of it that ``request`` names, or the reason for neither. ``tag``: its
-        strong ETag, with the quotes. ``opened`` is closed in every case."""
+        """Return a response that streams the file or the requested range, or else a 304, 412 or
+        416. ``tag`` is the file's strong ETag, with the quotes. ``opened`` is closed in every
+        case."""
         part, response = None, unmet(request, tag, headers)
         try:
             if evaluate(request.headers, tag) is Outcome.PROCEED:
@@ -155,7 +162,8 @@ class Responder:
         return asyncio.wrap_future(self._pool.submit(work))
 
     async def _parts(self, body: _Body) -> AsyncGenerator[Part, None]:
-        """Each part is read and hashed while the one before is sent."""
+        """Yield the parts of ``body``. Each part is read and hashed while the previous one is
+        sent."""
         coming = [] if body.is_read else [self._start(body.read)]
         try:
             while coming:
@@ -169,7 +177,8 @@ class Responder:
                     unwanted.exception()  # or asyncio logs it
 
     def _release(self, body: _Body) -> None:
-        """All threads may be waiting for pieces, so they are freed first."""
+        """Close the file of a finished response in the thread pool. Wake its readers first, because
+        all threads may be waiting for pieces."""
         body.file.leave(complete=body.is_read)
         close = partial(BOUNDARY.guard, "closing a file", body.file.close)
         try:
@@ -179,7 +188,8 @@ class Responder:
 
 
 def _end_unsent(answering: Future[Response]) -> None:
-    """Nobody waits for this response any more, and it may have a file or a fetch."""
+    """Release the file or fetch that a response holds, when nobody waits for that response any
+    more."""
     if answering.cancelled() or answering.exception() is not None:
         return
     if (end := answering.result().end) is not None:
@@ -187,7 +197,7 @@ def _end_unsent(answering: Future[Response]) -> None:
 
 
 class _Body:
-    """What is left to read for one response."""
+    """The byte range of a file that one response has yet to read."""
 
     def __init__(self, file: OpenedFile, start: int, end: int) -> None:
         self.file, self._position, self._end = file, start, end

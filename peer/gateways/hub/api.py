@@ -53,11 +53,12 @@ from tracker_raft.support.http.messages import Request, Response, said
 from tracker_raft.support.http.port import DATA
 
 LIMITS: Final = replace(DATA, body_bytes_max=BODY_BYTES_MAX)
-"""Of the mirror's port."""
+"""The HTTP limits of the mirror's port."""
 
 
 class HubApi:
-    """``own``: the id of this mirror."""
+    """Answers Hugging Face API requests, from the Hub or from the cluster's own names. ``own`` is
+    the id of this mirror, by which it detects a request that loops back."""
 
     def __init__(
         self,
@@ -178,7 +179,8 @@ class HubApi:
         return send(file, partial(self._open, request, revision, file))
 
     def _is_in_lfs(self, revision: Revision, file: HubFile) -> bool:
-        """The length of its hash tells, unless git's ids are as long."""
+        """Return whether ``file`` is stored in Git LFS. The length of its hash shows that, unless
+        the repository's git ids are SHA-256 too."""
         if len(revision.commit) == 40:
             return len(file.digest) == 32
         return any(row.get("lfs") for row in self._hub.tree(revision).rows([file.path]))

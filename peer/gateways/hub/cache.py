@@ -40,7 +40,7 @@ CONNECT_S: Final = 10.0
 
 
 def default_cache() -> Path:
-    """Where ``huggingface_hub`` has it."""
+    """Return the cache directory that ``huggingface_hub`` uses."""
     env = os.environ
     home = env.get("HF_HOME") or f"{env.get('XDG_CACHE_HOME') or '~/.cache'}/huggingface"
     named = env.get("HF_HUB_CACHE") or env.get("HUGGINGFACE_HUB_CACHE") or f"{home}/hub"
@@ -57,7 +57,8 @@ def link_snapshot(
     exclude: Sequence[str] = (),
     on_file: Callable[[str], object] = lambda path: None,
 ) -> Path:
-    """Returns the directory of the snapshot. Raises :class:`NotFound` and :class:`LocalError`."""
+    """Hard-link the selected files of a revision into a Hugging Face cache, and return the
+    snapshot's directory. Raises :class:`NotFound` and :class:`LocalError`."""
     repo = Repo(at.kind, at.repository)
     info, _ = _ask(mirror, f"{repo.api}/revision/{quote(at.revision, '')}", credentials)
     commit, top = info["sha"], cache / f"{repo.kind}--{repo.name.replace('/', '--')}"
@@ -102,7 +103,8 @@ def link_snapshot(
 
 
 def _files(mirror: Address, tree: str, path: str, credentials: Mapping[str, str]) -> list[str]:
-    """At least those at or below ``path``. Only the tree is complete: siblings may be cut short."""
+    """List a repository's files at or below ``path``, and perhaps others. This uses the ``tree``
+    call, because the Hub may truncate a revision's ``siblings``."""
     folder = "" if "%" in path else path  # it may be encoded or not
     paths, query = list[str](), "recursive=true&expand=false"
     for _ in range(PAGES_MAX):
@@ -125,12 +127,14 @@ def _files(mirror: Address, tree: str, path: str, credentials: Mapping[str, str]
 
 
 def _matches(path: str, patterns: Sequence[str]) -> bool:
-    """As ``hf download`` does."""
+    """Return whether ``path`` matches one of the glob ``patterns``, by the rules of ``hf
+    download``."""
     return any(fnmatch(path, f"{one}*" if one.endswith("/") else one) for one in patterns)
 
 
 def _link_blob(source: str, blob: Path) -> None:
-    """A copy that a download has left is replaced. ``source`` is empty for an empty file."""
+    """Make ``blob`` a hard link to ``source``, replacing any copy that a download has left. If
+    ``source`` is the empty string, create an empty file."""
     try:
         _replace(blob, (lambda new: new.hardlink_to(source)) if source else Path.touch)
     except OSError as error:
@@ -153,8 +157,8 @@ def _replace(place: Path, make: Callable[[Path], object]) -> None:
 
 
 def _ask(mirror: Address, target: str, credentials: Mapping[str, str]) -> tuple[Any, str]:
-    """The JSON reply, and the query of the next page. Waits as long as a fetch takes. No token is
-    sent to the process of another user."""
+    """Send a GET request to the mirror, and return its JSON reply and the query of the next page.
+    This waits as long as a fetch takes. No token is sent to the process of another user."""
     try:
         with (
             closing(http.client.HTTPConnection(mirror.host, mirror.port)) as connection,

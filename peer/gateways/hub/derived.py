@@ -19,7 +19,7 @@ _ONLY_MAIN: Final = (
     "X-HF-Warning",
     "mirror-refs; The Hub is down, so the mirror lists only the branch main, and no tags.",
 )
-"""Clients log it."""
+"""The warning header of a list of refs that has only ``main``. Clients log it."""
 _NO_HISTORY: Final = (
     "X-HF-Warning",
     "mirror-expand; The Hub is down, so the mirror lists files without their last commits and "
@@ -30,7 +30,8 @@ _NO_HISTORY: Final = (
 def derived(
     route: Route, query: Query, revision: Revision, tree: Callable[[], Tree | None]
 ) -> Response | None:
-    """None: only the Hub knows the answer. Raises :class:`HubRefusal`."""
+    """Answer a request from cached data while the Hub is down. Return None if only the Hub knows
+    the answer. Raises :class:`HubRefusal`."""
     if route.call == AUTH:
         is_open = not (revision.is_restricted or route.path or query.beyond())
         return said(200, "OK") if is_open else None
@@ -42,7 +43,8 @@ def derived(
 
 
 def _refs(route: Route, query: Query, revision: Revision) -> Response | None:
-    """The Hub does not say whether another revision is a branch or a tag."""
+    """Answer a ``refs`` request with only the branch ``main``, or return None. The Hub does not say
+    whether another revision is a branch or a tag."""
     if route.revision != "main" or query.beyond("include_prs") or query.is_true("include_prs"):
         return None
     main = as_ref("heads", "main", revision.commit)
@@ -73,7 +75,8 @@ def _sibling(row: Row) -> dict[str, Any]:
 def _rows(
     route: Route, query: Query, revision: Revision, tree: Callable[[], Tree | None]
 ) -> Response | None:
-    """No tree tells the last commit or the scan of a file. Clients take both as optional."""
+    """Answer a ``tree`` or ``paths-info`` request from the cached tree, or return None. The rows
+    lack each file's last commit and security scan, which clients treat as optional."""
     understood = "recursive" if route.call == "tree" else "paths"
     if query.beyond(understood, "expand") or (known := tree()) is None:
         return None

@@ -22,7 +22,7 @@ from tracker_raft.support.http.messages import Part
 from tracker_raft.support.structs import dataclass
 
 LISTED_BYTES_MAX: Final = 1024 * MIB
-"""That one list reads from the store, to hash them."""
+"""The most bytes that one listing reads from the store in order to hash files."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,24 +30,25 @@ class OwnFile:
     content: bytes
     entry: FileEntry
     key: bytes
-    """In the store; the same for equal files."""
+    """The file's key in the store. Equal files have the same key."""
 
 
 class Digests:
-    """Any thread."""
+    """Computes and caches the SHA-256 of the cluster's files. Any thread may use it."""
 
     def __init__(self, reader: Reader, answers: Answers) -> None:
         self._reader, self._answers = reader, answers
 
     def of(self, file: OwnFile) -> bytes | None:
-        """None: it is not known."""
+        """Return the SHA-256 of ``file``, or None if it is not known yet."""
         if len(file.entry.hashes) <= HASH_BYTES:
             return file.entry.hashes or hashlib.sha256().digest()
         known = self._answers.recall(_key(file))
         return None if known is None else bytes.fromhex(known)
 
     def learn(self, files: Iterable[OwnFile]) -> None:
-        """For a list: hash the unknown ones if they are in the store, and not too large."""
+        """Hash the stored ``files`` whose SHA-256 is unknown, to prepare a listing. Do nothing if
+        the unknown files together exceed ``LISTED_BYTES_MAX``."""
         unknown = {one.key: one for one in files if self.of(one) is None}.values()
         if sum(one.entry.size for one in unknown) <= LISTED_BYTES_MAX:
             for file in unknown:
@@ -55,7 +56,8 @@ class Digests:
                     self.hash_stored(file)
 
     def hash_stored(self, file: OwnFile) -> None:
-        """Unless it is known or not in the store. Raises what a read raises."""
+        """Compute and cache the SHA-256 of ``file``, unless it is known or the file is not in the
+        store. Read errors are passed on."""
         if self.of(file) is None and self._reader.stored(file.content, file.entry.path):
             with closing(self.open(file)) as body:
                 position = 0
@@ -63,14 +65,16 @@ class Digests:
                     position += len(body.read(position, PART_BYTES))
 
     def open(self, file: OwnFile) -> OpenedFile:
-        """A single file is fetched into the store. Raises what :meth:`Reader.open` raises."""
+        """Open ``file`` so that reading all of it caches its SHA-256. A version that is a single
+        file is fetched into the store. The errors are those of :meth:`Reader.open`."""
         is_known, path = self.of(file) is not None, file.entry.path
         body = self._reader.open(file.content, path, keep=not path)
         return body if is_known else _HashedBody(body, self._answers, _key(file))
 
 
 class _HashedBody(OpenedFile):
-    """Keeps the hash under ``key`` once ``body`` was read in order, from its start to its end."""
+    """A wrapper that hashes ``body`` as it is read. It caches the SHA-256 under ``key`` once all
+    bytes were read in order."""
 
     def __init__(self, body: OpenedFile, answers: Answers, key: str) -> None:
         self.size, self._body, self._answers, self._key = body.size, body, answers, key

@@ -13,7 +13,7 @@ from peer.gateways.pull_through.blob import Refusal
 from tracker_raft.support.structs import dataclass
 
 COMMIT: Final = re.compile("[0-9a-f]{40}(?:[0-9a-f]{24})?")
-"""Also the form of a file's hash: a repository uses SHA-1 or SHA-256."""
+"""The pattern of a commit id, and also of a file's hash. A repository uses SHA-1 or SHA-256."""
 BAD_TOKEN: Final = "Invalid credentials in Authorization header"
 """The Hub's ``X-Error-Message`` for a wrong or expired token. It comes with 401 and no code."""
 
@@ -22,8 +22,8 @@ Row = Mapping[str, Any]
 
 
 class HubRefusal(Refusal):
-    """An error reply in the Hub's terms. ``reason``: its ``X-Error-Code``, or empty.
-    ``hub_text``: the ``X-Error-Message`` that the Hub sent, or empty."""
+    """An error reply in the Hub's terms. ``reason`` is its ``X-Error-Code``, and ``hub_text`` is
+    the ``X-Error-Message`` that the Hub sent. Either may be empty."""
 
     def __init__(
         self, message: str, status: int, reason: str = "", commit: str = "", hub_text: str = ""
@@ -40,11 +40,11 @@ class HubRefusal(Refusal):
 @dataclass(frozen=True, slots=True)
 class Repo:
     kind: str
-    """``models``, ``datasets``..."""
+    """The type of the repository, such as ``models`` or ``datasets``."""
     name: str
 
     def __str__(self) -> str:
-        """As in the URLs of its files."""
+        """Return the repository's name as it appears in the URLs of its files."""
         return self.name if self.kind == "models" else f"{self.kind}/{self.name}"
 
     @property
@@ -54,23 +54,24 @@ class Repo:
 
 @dataclass(frozen=True, slots=True)
 class Revision:
-    """One commit, as one caller may see it."""
+    """One commit of a Hub repository, as one caller may see it."""
 
     repo: Repo
     commit: str
     info: Mapping[str, Any] = field(repr=False)
-    """The reply to ``revision``."""
+    """The JSON that the Hub's ``revision`` call returned for this commit."""
     is_restricted: bool = False
-    """Private or gated."""
+    """Whether the repository is private or gated."""
     authorization: str = field(default="", repr=False)
-    """The caller's header."""
+    """The caller's ``Authorization`` header."""
 
     def target(self, path: str) -> str:
-        """Where a file is, below the address of the Hub or of the mirror."""
+        """Return the URL path of a file at this commit, on the Hub or on the mirror."""
         return f"/{self.repo}/resolve/{self.commit}/{quote(path)}"
 
     def lacks(self, path: str) -> HubRefusal:
-        """With the commit, so that clients remember it."""
+        """Return the 404 error for a missing file. It names the commit, so that clients cache
+        it."""
         text = f"{path!r} does not exist in {self.repo} at {self.commit}"
         return HubRefusal(text, 404, "EntryNotFound", self.commit)
 
@@ -84,7 +85,8 @@ class HubFile:
 
     @classmethod
     def of(cls, path: str, size: Any, digest: Any) -> HubFile:
-        """Raises :class:`HubRefusal` for a file that could not be checked."""
+        """Build a file from the size and hash that the Hub sent. Raise :class:`HubRefusal` if
+        either is invalid, because the file could then not be verified."""
         if not COMMIT.fullmatch(str(digest)) or not re.fullmatch("[0-9]{1,18}", str(size)):
             raise HubRefusal(
                 f"the Hub names no hash or no size for {path!r}; unset HF_ENDPOINT to read it "
@@ -112,11 +114,11 @@ class Tree:
         return HubFile.of_row(row) if row is not None and row["type"] == "file" else None
 
     def rows(self, paths: Iterable[str]) -> list[Row]:
-        """Of those that exist."""
+        """Return the row of each of ``paths`` that exists in the tree."""
         return [self._rows[path] for path in paths if path in self._rows]
 
     def below(self, folder: str, *, recursive: bool) -> list[Row] | None:
-        """None: there is no such folder."""
+        """Return the rows of the entries in ``folder``, or None if there is no such folder."""
         prefix = f"{folder}/" if folder else ""
         rows = [
             row
@@ -127,13 +129,14 @@ class Tree:
 
 
 def is_restricted(info: Mapping[str, Any], *, with_token: bool) -> bool:
-    """Whether a repository is private or gated. What was seen with a token is, unless the Hub
-    denies both."""
+    """Return whether a repository is private or gated. One that was read with a token counts as
+    restricted, unless the Hub says that it is neither."""
     return any(info.get(key, with_token) for key in ("private", "gated"))
 
 
 def commit_named_in(reply: Any) -> str:
-    """The commit in a reply to ``revision``, or that of ``main`` in one to ``refs``; else empty."""
+    """Return the commit id in the Hub's ``revision`` reply, or that of ``main`` in a ``refs``
+    reply. Return the empty string if there is none."""
     with suppress(AttributeError, KeyError, TypeError):
         branches = {one["name"]: one["targetCommit"] for one in reply.get("branches", ())}
         return str(branches.get("main") or reply["sha"])
@@ -141,7 +144,8 @@ def commit_named_in(reply: Any) -> str:
 
 
 def without_xet(value: Any) -> Any:
-    """A client that sees a trace of Xet would fetch from there, and not from the mirror."""
+    """Return a copy of a JSON value without its Xet keys. A client that saw them would download
+    from the Hub's Xet storage instead of the mirror."""
     if isinstance(value, dict):
         hidden = ("xetHash", "xetEnabled")
         return {key: without_xet(one) for key, one in value.items() if key not in hidden}

@@ -1,4 +1,4 @@
-"""The cluster's own names as repositories.
+"""Presents the cluster's own names as Hugging Face repositories.
 
 A tag or ``vN`` is a revision; ``main`` and ``HEAD`` are the tag ``main``, else the newest version.
 A commit is the start of a content id.
@@ -26,30 +26,33 @@ from tracker_raft.support.structs import dataclass
 
 TRACKERS_S: Final = 3.0
 OUTAGE_S: Final = 15.0
-"""After trackers did not answer, only the store is asked for this long."""
+"""How long names are resolved from the store alone after the trackers failed to answer."""
 TREES_MAX: Final = 8
 LINKED_MAX: Final = 100_000
-"""Paths that links to directories may add to a name."""
+"""The most extra paths that following symbolic links to directories may add to a listing."""
 
 
 @dataclass(frozen=True, slots=True)
 class OwnRevision:
     revision: Revision
     tree: Tree
-    """Its rows have only ``type`` and ``path`` for a file."""
+    """The repository's files and folders. The row of a file has only ``type`` and ``path``."""
     content: bytes
     files: Mapping[str, OwnFile]
-    """By the path in the repository. A single file is named like the last segment."""
+    """The files by their path in the repository. A version that is a single file takes the last
+    segment of its name as its path."""
     resolved: Resolved | None = None
 
 
 def name_of(repo: Repo) -> str:
-    """``datasets/a/b`` is the name ``a/b``, and ``datasets/a`` is itself."""
+    """Return the cluster's name for a repository. ``datasets/a/b`` becomes ``a/b``, while
+    ``datasets/a`` stays as it is."""
     return repo.name if "/" in repo.name else str(repo)
 
 
 class OwnNames:
-    """With the rights of the agent. Any thread."""
+    """Resolves Hub repositories and revisions to the cluster's names and versions, with the rights
+    of the agent. Any thread may use it."""
 
     def __init__(self, peer: Peer, reader: Reader, answers: Answers) -> None:
         self._peer, self._reader, self._answers = peer, reader, answers
@@ -57,7 +60,8 @@ class OwnNames:
         self._known: dict[tuple[Repo, bytes], OwnRevision] = {}
 
     def find(self, repo: Repo, revision: str) -> OwnRevision | None:
-        """None: no such name is published. Raises :class:`HubRefusal`, and what a fetch raises."""
+        """Return the published version that ``repo`` and ``revision`` mean, or None if no such name
+        is published. Raises :class:`HubRefusal`, and the errors of a fetch."""
         name = name_of(repo)
         revision = "main" if revision in ("HEAD", "refs/heads/main") else revision
         try:
@@ -80,7 +84,7 @@ class OwnNames:
         return replace(found, resolved=resolved)
 
     def tags(self, repo: Repo) -> dict[str, str]:
-        """Their commits. Raises what trackers raise."""
+        """Return the commit id of each tag of ``repo``. The trackers' errors are passed on."""
         versions = self._peer.trackers.versions(name_of(repo), deadline_s=TRACKERS_S)
         commits = {one.version: _commit(one.content) for one in versions}
         tags = {tag: commits[to] for one in versions for tag, to in one.tags if to in commits}
@@ -128,7 +132,8 @@ class OwnNames:
         raise _no_revision(name, commit)
 
     def _resolve(self, reference: str) -> Resolved | None:
-        """None: the trackers know no such reference. Raises :class:`Unavailable`."""
+        """Resolve ``reference``, or return None if the trackers do not know it. Raise
+        :class:`Unavailable` if neither a tracker nor the store can answer."""
         if self._peer.scope.now_s() < self._offline_until_s:
             with suppress(P2PError):
                 return self._peer.resolve(reference, offline=True)
@@ -158,8 +163,9 @@ class OwnNames:
 
 
 def _through_links(tree: FileTree, name: str) -> list[tuple[str, str]]:
-    """Each path that leads to a file, and that file. A repository has no links, so a link stands
-    for its target. One that leads nowhere, or to a directory above itself, is left out."""
+    """Return ``(shown path, real path)`` for every path that leads to a file. A repository has no
+    links, so a link stands for its target. A link that dangles, or leads to a directory above
+    itself, is left out."""
     found, steps = [], len(tree.sizes) + len(tree.children) + len(tree.links) + LINKED_MAX
     left: list[tuple[str, tuple[str, ...]]] = [("", ("",))]
     while left:

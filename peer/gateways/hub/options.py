@@ -1,4 +1,4 @@
-"""What the owner of an agent chooses about its mirror. Pure."""
+"""The options of an agent's Hugging Face mirror. Pure."""
 
 from __future__ import annotations
 
@@ -15,4 +15,4 @@ DEFAULT_BIND: Final = Address("127.0.0.1", 7181)
 class MirrorOptions:
     bind: Address = DEFAULT_BIND
     names: Sequence[str] = ()
-    """Names of the cluster, with all below them, that every caller gets, not only this user."""
+    """The prefixes of the cluster's names that every caller may read, not only the agent's user."""

@@ -1,5 +1,5 @@
-"""Answers requests for the cluster's names. There is nobody to pass a question on to, so what the
-mirror does not understand is refused."""
+"""Answers Hub API requests for the cluster's own names. They have no upstream to forward to, so the
+mirror refuses a request that it does not understand."""
 
 from __future__ import annotations
 
@@ -28,9 +28,10 @@ from peer.gateways.hub.routes import AUTH, FILE, RAW, STORED, Route
 from tracker_raft.support.http.messages import Request, Response, said
 
 NO_DATE: Final = "1970-01-01T00:00:00.000Z"
-"""Trackers record no dates, and clients need one."""
+"""The placeholder for every date in a reply. Trackers record no dates, and clients need one."""
 UNHASHED: Final = "0" * 16
-"""Begins the ``oid`` of a file whose hash is not known. Clients need 40 digits there."""
+"""The prefix of the placeholder ``oid`` of a file whose hash is not known. Clients need 40 digits
+there."""
 _CONSTANT: Final = {
     "private": True,
     "gated": False,
@@ -41,11 +42,13 @@ _CONSTANT: Final = {
     "lastModified": NO_DATE,
 }
 _UNSET: Final = ("pipeline_tag", "library_name", "author")
-"""As at the Hub, a property without a value is left out."""
+"""The repository properties that a client may request but that never have a value. The reply omits
+them, as the Hub's does."""
 
 
 class OwnApi:
-    """``store_whole`` fetches a content into the store. Any thread."""
+    """Answers Hub API requests for the cluster's own names. ``store_whole`` fetches a version into
+    the store. Any thread may use it."""
 
     def __init__(
         self,
@@ -137,7 +140,8 @@ class OwnApi:
         return as_page(replace(request, target=pinned), full, query.encoded(cursor=end))
 
     def _hashes(self, file: OwnFile, own: OwnRevision, name: str) -> dict[str, Any]:
-        """As the Hub lists a file in LFS. ``name``: the key of its SHA-256."""
+        """Return the size and hash fields of ``file``, as the Hub lists a file in LFS. ``name`` is
+        the JSON key for its SHA-256."""
         size, commit = file.entry.size, own.revision.commit
         if not size:
             return {"size": 0, "oid": blob_id(b"", commit).hex()}

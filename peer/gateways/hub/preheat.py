@@ -17,7 +17,7 @@ from peer.transfer.origin.urls import encoded_url
 from tracker_raft.protocol.placed_repos import repo_url
 
 FOLLOW_S: Final = 600.0
-"""Between two questions for the commit of a branch."""
+"""The seconds between two checks of which commit a placed branch points to."""
 
 
 def placed_repositories(hub: Hub, peer: Peer) -> Source:
@@ -25,7 +25,7 @@ def placed_repositories(hub: Hub, peer: Peer) -> Source:
 
 
 def _files(hub: Hub, peer: Peer, name: str) -> list[Blob]:
-    """Return the files that are not empty."""
+    """Return the non-empty files of the placed repository ``name``, as blobs to fetch."""
     url = repo_url(name)
     at = HubPath.parse(url)
     # As for any origin: a publisher must not spend a token that its owner has not listed.

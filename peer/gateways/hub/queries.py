@@ -1,4 +1,4 @@
-"""What a request asks for beyond its path: the query, and the body of ``paths-info``. Pure."""
+"""Parses the parameters of a Hub request: its query, and the body of ``paths-info``. Pure."""
 
 from __future__ import annotations
 
@@ -11,14 +11,15 @@ from peer.gateways.hub.listing import HubRefusal
 from tracker_raft.support.http.messages import JSON, Request
 
 PATHS_MAX: Final = 2000
-"""In one ``paths-info``, as at the Hub."""
+"""The most paths in one ``paths-info`` request. The Hub has the same limit."""
 BODY_BYTES_MAX: Final = PATHS_MAX * 1024
 _FORMS: Final = ("", "application/x-www-form-urlencoded")
 _TRUTHS: Final = {"true": True, "1": True, "false": False, "0": False, "": False}
 
 
 class Query:
-    """``expand[]`` is ``expand``. The methods raise :class:`HubRefusal` for a malformed value."""
+    """The parameters of one request, by name. A name such as ``expand[]`` counts as ``expand``. The
+    methods raise :class:`HubRefusal` for a malformed value."""
 
     def __init__(self, *parts: Mapping[str, list[str]]) -> None:
         self._fields: dict[str, list[str]] = {}
@@ -42,11 +43,12 @@ class Query:
         return int(value)
 
     def beyond(self, *understood: str) -> list[str]:
-        """The names of all other fields."""
+        """Return the names of the request's parameters that are not in ``understood``."""
         return sorted(self._fields.keys() - understood)
 
     def allow(self, *understood: str) -> None:
-        """Refuse any other field."""
+        """Raise :class:`HubRefusal` if the request has a parameter that is not in
+        ``understood``."""
         if others := self.beyond(*understood):
             known = ", ".join(understood) or "none"
             text = (
@@ -59,7 +61,8 @@ class Query:
 
 
 def query_of(request: Request) -> Query:
-    """With the fields of the body, which is a form or JSON. Raises :class:`HubRefusal`."""
+    """Return the parameters of a request, including those in a POST's form or JSON body. An invalid
+    body raises :class:`HubRefusal`."""
     if request.method != "POST":
         return Query(request.query)
     kind = request.headers.get("content-type", "").partition(";")[0].strip().lower()
@@ -84,7 +87,7 @@ def query_of(request: Request) -> Query:
 
 
 def _of_json(body: Any) -> dict[str, list[str]]:
-    """As a form has it. Raises :class:`ValueError`."""
+    """Convert the JSON body of ``paths-info`` to form fields, or raise :class:`ValueError`."""
     paths = body.get("paths") if isinstance(body, dict) else None
     paths = [paths] if isinstance(paths, str) else paths
     if not isinstance(paths, list) or not all(isinstance(one, str) for one in paths):

@@ -25,7 +25,8 @@ from peer.gateways.hub.routes import FILE, KINDS, Route
 from tracker_raft.support.http.messages import JSON, Request, Response, said
 
 FILE_FIELDS: Final = ("download", "noContentDisposition")
-"""The query of a file. Only the first adds that header here."""
+"""The query parameters that a request for a file may have. The mirror sends ``Content-Disposition``
+only for ``download``."""
 _OF_REPO: Final = re.compile(rf"/api/({'|'.join(KINDS)})/.|/(?!api/)")
 """Matches the paths that belong to one repository."""
 
@@ -35,7 +36,8 @@ def as_json(value: Any, headers: tuple[tuple[str, str], ...] = ()) -> Response:
 
 
 def as_page(request: Request, value: Any, next_query: str) -> Response:
-    """``next_query``: empty on the last page."""
+    """Return one page of a JSON list, with a link to the next. ``next_query`` is empty on the last
+    page."""
     page = f"{own_address(request)}{request.target.partition('?')[0]}?{next_query}"
     return as_json(value, (("Link", f'<{page}>; rel="next"'),) if next_query else ())
 
@@ -45,7 +47,8 @@ def own_address(request: Request) -> str:
 
 
 def as_error(request: Request, status: int, text: str, more: Mapping[str, str]) -> Response:
-    """Clients show ``X-Error-Message``, because the reply to HEAD has no body."""
+    """Return an error response with the extra headers ``more``. It repeats ``text`` in
+    ``X-Error-Message``, which clients show because a reply to HEAD has no body."""
     headers = {"X-Error-Message": text[:1000], **more}
     plain = ((name, re.sub("[^ -~]", "?", value).strip()) for name, value in headers.items())
     body = as_json({"error": text}) if request.path.startswith("/api/") else said(status, text)
@@ -53,9 +56,12 @@ def as_error(request: Request, status: int, text: str, more: Mapping[str, str]) 
 
 
 def as_refusal(request: Request, error: HubRefusal) -> Response:
-    """Clients choose their exception by the code and by the exact text of the Hub, so both are
-    passed on. They read 401 without a code as a missing repository only over HTTPS, so the mirror
-    adds that code."""
+    """Return the error response for a refusal.
+
+    Clients choose their exception by the code and by the exact text of the Hub, so both are passed
+    on. They read 401 without a code as a missing repository only over HTTPS, so the mirror adds
+    that code.
+    """
     code = error.reason
     if error.hides_repo and error.hub_text != BAD_TOKEN and _OF_REPO.match(request.path):
         code = "RepoNotFound"
@@ -74,7 +80,8 @@ def as_stored(file: HubFile, place: str) -> Response:
 
 
 def listed(route: Route, query: Query, revision: Revision, tree: Tree) -> list[Row]:
-    """The rows that ``tree`` or ``paths-info`` asks for. Raises :class:`HubRefusal`."""
+    """Return the files and folders that a ``tree`` or ``paths-info`` request asks for. Raises
+    :class:`HubRefusal`."""
     if route.call == "paths-info":
         return tree.rows(dict.fromkeys(one.strip("/") for one in query.all("paths")))
     rows = tree.below(route.path.rstrip("/"), recursive=query.is_true("recursive"))
@@ -88,13 +95,14 @@ def tag_of(file: HubFile) -> str:
 
 
 def lfs_pointer(sha256: bytes, size: int) -> bytes:
-    """What git has in place of a large file."""
+    """Return the Git LFS pointer, which git stores in place of a large file."""
     text = f"version https://git-lfs.github.com/spec/v1\noid sha256:{sha256.hex()}\nsize {size}\n"
     return text.encode()
 
 
 def blob_id(data: bytes, commit: str) -> bytes:
-    """In the repository of this commit, whose length tells the hash."""
+    """Return the git blob id of ``data``. The length of ``commit`` shows whether the repository
+    uses SHA-1 or SHA-256."""
     algorithm = "sha256" if len(commit) == 64 else "sha1"
     return hashlib.new(algorithm, b"blob %d\0" % len(data) + data, usedforsecurity=False).digest()
 
@@ -107,10 +115,12 @@ def as_file(
     file: HubFile,
     open_body: Callable[[], tuple[OpenedFile, bool]],
 ) -> Response:
-    """``open_body`` is called if bytes are needed, and also says whether to ignore the range.
+    """Return the response to a GET or HEAD request for a file, with the Hub's headers.
 
-    As at the Hub, a branch redirects to its commit: clients download from there, so a push after
-    their HEAD changes nothing."""
+    ``open_body`` is called if bytes are needed, and also says whether to ignore the range. As at
+    the Hub, a branch redirects to its commit. Clients download from there, so a push after their
+    HEAD changes nothing.
+    """
     headers = [("X-Repo-Commit", revision.commit)]
     linked = [("X-Linked-Etag", tag_of(file)), ("X-Linked-Size", str(file.size))]
     is_attached = Query(request.query).is_true("download")

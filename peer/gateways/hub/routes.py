@@ -12,11 +12,11 @@ from tracker_raft.support.structs import dataclass
 KINDS: Final = ("models", "datasets", "spaces", "kernels")
 FILE: Final = "resolve"
 RAW: Final = "raw"
-"""A file as git has it: a large one is a pointer."""
+"""The API call that returns a file as git stores it, so a large file comes as an LFS pointer."""
 AUTH: Final = "auth-check"
 XET_TOKEN: Final = "xet-read-token"
 STORED: Final = "p2p-stored"
-"""Not the Hub's: where a file is in the store."""
+"""The API call that returns a file's path in the store. Only the mirror has it, not the Hub."""
 OTHER: Final = "other"
 _CALLS: Final = ("revision", "tree", "paths-info", "refs", "commits", AUTH, XET_TOKEN, STORED)
 _REPO: Final = re.compile(r"\w[\w.-]{0,95}(?:/\w[\w.-]{0,95})?", re.ASCII)
@@ -24,8 +24,9 @@ _REPO: Final = re.compile(r"\w[\w.-]{0,95}(?:/\w[\w.-]{0,95})?", re.ASCII)
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """``call``: ``resolve``, ``revision``, ``tree``, ``paths-info``, ``refs``, ``commits``, or a
-    constant of this module."""
+    """The API call, repository, revision and file that a request's path names. ``call`` is
+    ``resolve``, ``revision``, ``tree``, ``paths-info``, ``refs``, ``commits``, or a constant of
+    this module."""
 
     call: str
     repo: Repo | None = None
@@ -34,8 +35,8 @@ class Route:
 
 
 def route_of(target: str) -> Route:
-    """``target``: as it was sent, because a revision may have an encoded slash. Raises
-    :class:`HubRefusal`."""
+    """Parse a request's target into a route, or raise :class:`HubRefusal`. ``target`` must still be
+    percent-encoded, because a revision may contain a slash."""
     parts = [unquote(part) for part in target.partition("?")[0].strip("/").split("/")]
     if not {".", ".."}.isdisjoint("/".join(parts).split("/")):
         raise HubRefusal("a path must have no '.' or '..' segment", 400)
@@ -63,7 +64,8 @@ def read_only() -> HubRefusal:
 
 
 def _divided(kind: str, parts: list[str], calls: tuple[str, ...]) -> Route | None:
-    """The name of a repository has two segments, or one."""
+    """Split path segments into repository, call, revision and file. Return None unless one of
+    ``calls`` follows the repository's name, which has two segments or one."""
     for count in (2, 1):
         if len(parts) > count and parts[count] in calls:
             if parts[count] == AUTH:  # no revision follows, but maybe "write"

@@ -48,17 +48,19 @@ BRANCH_S: Final = 5.0
 COMMIT_S: Final = 60.0
 """A commit never changes, but who may see it does. It is asked for again after this time."""
 TREES_MAX: Final = 32
-"""Trees in memory."""
+"""The most repository file listings that are cached in memory."""
 REVISIONS_MAX: Final = 256
-"""In memory, of all tokens."""
+"""The most revisions that are cached in memory, for all tokens together."""
 FILES_MAX: Final = 4096
-"""Addresses and hashes of files in memory."""
+"""The most download addresses and hashes of files that are cached in memory."""
 LISTED_MAX: Final = 2000
-"""Files. The tree of a larger repository is not read for the sake of one file."""
+"""The most files that a repository may have to count as small. The mirror does not list a larger
+repository just to find one file."""
 VIA: Final = "X-P2P-Mirror"
-"""Has the id of the mirror that asks, so that it notices when it asks itself."""
+"""The request header that carries the mirror's id, so that a mirror notices when it asks itself."""
 _CHECKS_ACCESS: Final = re.compile(r"/api/\w+/[^/]+(/[^/]+)?/auth-check(/write)?/?(\?.*)?")
-"""Its status is the answer, and its body is no JSON."""
+"""The pattern of an ``auth-check`` request. The status of its reply is the answer, and the body is
+not JSON."""
 _CAUSES: Final = {
     "RepoNotFound": "there is no such repository, or it needs a valid token with access",
     "GatedRepo": "the repository is gated, and needs the token of an accepted user",
@@ -67,7 +69,8 @@ _CAUSES: Final = {
 
 
 class Hub:
-    """The Hub at ``endpoint``, until :meth:`close`. Any thread. ``own``: the id of this mirror.
+    """A caching client of the Hub at ``endpoint``. Any thread may use it until :meth:`close`.
+    ``own`` is the id of this mirror.
 
     The methods raise :class:`HubRefusal`, and :class:`Unavailable` if no answer is known.
     """
@@ -83,7 +86,7 @@ class Hub:
         self._of_files = Recent(FILES_MAX, scope.now_s)
 
     def close(self) -> None:
-        """After the scope has closed."""
+        """Close the connections to the Hub. Call this after the scope has closed."""
         self._session.close()
 
     def revision(self, repo: Repo, revision: str, authorization: str) -> Revision:
@@ -122,7 +125,7 @@ class Hub:
         return found
 
     def tree(self, revision: Revision, *, ask: bool = True) -> Tree:
-        """``ask``: False for only what is known."""
+        """Return all files and folders of a commit. With ``ask=False``, use only the cache."""
         key, scope = f"{revision.repo.api}/tree/{revision.commit}", _scope(revision)
 
         def pages() -> Any:
@@ -161,7 +164,8 @@ class Hub:
         return tree
 
     def file(self, revision: Revision, path: str, *, sends: bool = True) -> HubFile:
-        """A file that the caller is entitled to. ``sends``: False if it gets no bytes."""
+        """Return the size and hash of a file, after checking that the caller may read it. Pass
+        ``sends=False`` if the caller gets no bytes; a recent check then suffices."""
         key, authorization = revision.target(path), revision.authorization
         if revision.is_restricted:
             known = None if sends else self._of_files.recall(key, authorization)
@@ -197,9 +201,12 @@ class Hub:
         form: bytes = b"",
         about: tuple[Repo, str] | None = None,
     ) -> tuple[Any, str]:
-        """Any other question: its JSON reply, and the query of the next page. ``about``: the
-        repository and revision that it describes. A kept reply is not used once that revision is
-        known to have moved, because the files would come from another commit."""
+        """Forward a request to the Hub, and return its JSON reply and the query of the next page.
+
+        ``about`` is the repository and revision that the reply describes. A cached reply is not
+        used once that revision is known to have moved, because the files would come from another
+        commit.
+        """
         key = f"relay {target} {form.hex()}"
         commit = "" if about is None else self._known_commit(*about, authorization)
         fitting = self._answers.recall(f"commits of {key}", authorization) if commit else None
@@ -219,12 +226,13 @@ class Hub:
         return reply, query
 
     def _known_commit(self, repo: Repo, revision: str, authorization: str) -> str:
-        """What :meth:`revision` last got from the Hub; empty if nothing."""
+        """Return the commit that the Hub last named for ``revision``, or the empty string."""
         known = self._answers.recall(_revision_key(repo, revision), authorization)
         return "" if known is None else str(known[0]["sha"])
 
     def blob(self, revision: Revision, file: HubFile) -> Blob:
-        """Return the file as the core fetches it for this caller."""
+        """Describe ``file`` as a blob, which the pull-through cache fetches with this caller's
+        token."""
         return Blob(
             f"hf://{revision.repo}",
             file.digest,
@@ -238,12 +246,13 @@ class Hub:
         )
 
     def origin(self, revision: Revision, path: str) -> HttpOrigin:
-        """Shares the connections of this object: do not close it."""
+        """Return a reader for one file at the Hub. It shares this object's connections, so do not
+        close it."""
         url = self.endpoint + revision.target(path)
         return HttpOrigin(url, self._session, self._headers(revision.authorization), is_listed=True)
 
     def address(self, revision: Revision, path: str) -> KeptAddress:
-        """Where the Hub has sent this caller for the file."""
+        """Return the cached address to which the Hub redirected this caller for the file."""
         key = f"address {revision.target(path)}", revision.authorization
         with self._lock:
             address: KeptAddress = self._of_files.recall(*key) or KeptAddress()
@@ -253,7 +262,8 @@ class Hub:
     # -- one question -----------------------------------------------------------------------------
 
     def _headers(self, authorization: str) -> dict[str, str]:
-        """They follow no redirect to another server."""
+        """Return the headers for a request to the Hub. They are not sent on after a redirect to
+        another server."""
         return {VIA: self._own, **({"Authorization": authorization} if authorization else {})}
 
     def _json(self, target: str, authorization: str, form: bytes = b"") -> tuple[Any, str]:
@@ -264,7 +274,8 @@ class Hub:
         return ask_json(self._session, self.endpoint + target, headers, form)
 
     def _head(self, revision: Revision, path: str) -> Any:
-        """Size and hash. A redirect to a CDN has them itself."""
+        """Ask the Hub for a file's size and hash with HEAD, and cache and return them. A redirect
+        to a CDN carries both, so it is not followed."""
         url, headers = self.endpoint + revision.target(path), self._headers(revision.authorization)
         first = url
         for _ in range(REDIRECTS_MAX):
@@ -292,7 +303,8 @@ class Hub:
 
 @dataclass(frozen=True, slots=True)
 class _Caller:
-    """The :class:`~peer.gateways.pull_through.blob.Upstream` for the caller of ``revision``."""
+    """The Hub as a source of blobs (:class:`~peer.gateways.pull_through.blob.Upstream`), reached
+    with the token in ``revision``."""
 
     hub: Hub
     revision: Revision
@@ -312,12 +324,14 @@ class _Caller:
 
 
 def is_small(revision: Revision) -> bool:
-    """The Hub leaves the siblings of a large repository out, or cuts them short."""
+    """Return whether the repository has at most ``LISTED_MAX`` files, judging by its ``siblings``.
+    The Hub omits or truncates that list for a large repository."""
     return 0 < len(revision.info.get("siblings") or ()) <= LISTED_MAX
 
 
 def _file_of(answer: list[Any], revision: Revision, path: str) -> HubFile:
-    """``answer``: size and hash, or nothing if the commit has no such file."""
+    """Build a file from ``answer``, which is ``[size, hash]``. An empty ``answer`` means that the
+    commit has no such file, and raises a 404."""
     if not answer:
         raise revision.lacks(path)
     return HubFile.of(path, *answer)
@@ -330,7 +344,7 @@ def _file_in(tree: Tree, revision: Revision, path: str) -> HubFile:
 
 
 def refusal_of(error: P2PError) -> HubRefusal | Unavailable:
-    """What the caller of the mirror is told about a failed request to the Hub."""
+    """Translate a failed request to the Hub into the error that the mirror's caller gets."""
     if isinstance(error, HubRefusal):
         return error
     if isinstance(error, OriginRefused) and 400 <= error.status < 500:

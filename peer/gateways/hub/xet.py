@@ -30,12 +30,13 @@ from tracker_raft.support.http.messages import Part, Request, Response, part_of
 PREFIX: Final = "/p2p-xet/"
 CURE: Final = "set HF_HUB_DISABLE_XET=1 beside HF_ENDPOINT"
 CHUNK_BYTES: Final = 128 * 1024
-"""The largest that clients accept."""
+"""The size of a Xet chunk, which is the largest that clients accept."""
 HEADER_BYTES: Final = 8
 XORB_BYTES: Final = 32 * MIB
 TICKETS_MAX: Final = 256
 TOKEN_S: Final = 900
-"""Clients then ask for a token again, which keeps their ticket among the recent ones."""
+"""The lifetime of a Xet token. Clients then ask for a new one, which protects their ticket from
+eviction."""
 _TARGET: Final = re.compile(
     r"([\w-]+)/(?:v1/reconstructions/([0-9a-f]{64})|xorbs/([0-9a-f]{64})/(\d{1,18})-(\d{1,18}))",
     re.ASCII,
@@ -46,17 +47,19 @@ class _Ticket:
     def __init__(self, revision: Revision, paths: dict[str, str]) -> None:
         self.id, self.revision = secrets.token_urlsafe(24), revision
         self.paths = paths
-        """By Xet hash."""
+        """The path of each file of the revision, by its Xet hash."""
 
 
 class XetService:
-    """Any thread. The methods raise :class:`HubRefusal`, and what :class:`Hub` raises."""
+    """Imitates the Hub's Xet storage service, using the mirror's own copies. Any thread may use it.
+    The methods raise :class:`HubRefusal`, and the errors of :class:`Hub`."""
 
     def __init__(self, hub: Hub, opener: Opener, responder: Responder) -> None:
         self._hub, self._opener, self._responder = hub, opener, responder
         self._lock = threading.Lock()
         self._tickets: dict[tuple[str, str, str], _Ticket] = {}
-        """The least recently requested first."""
+        """The issued tickets by repository, commit and token, with the least recently requested
+        first."""
 
     def token(self, request: Request, revision: Revision) -> Response:
         key = str(revision.repo), revision.commit, revision.authorization
@@ -81,7 +84,8 @@ class XetService:
         return as_json({"casUrl": address, "accessToken": ticket.id, "exp": until}, headers)
 
     def answer(self, request: Request) -> Response:
-        """For a path below :data:`PREFIX`."""
+        """Answer a Xet request, whose path begins with :data:`PREFIX`, with a file's layout or a
+        range of its bytes."""
         if (asked := _TARGET.fullmatch(request.path.removeprefix(PREFIX))) is None:
             # After 404 for version 2 of the protocol, clients use version 1.
             raise HubRefusal(f"the mirror has no such part of Xet; {CURE}", 404)
@@ -113,7 +117,8 @@ class XetService:
 
 
 class _Xorb(OpenedFile):
-    """The bytes of ``body`` from ``start`` to ``end``, with a header before each chunk."""
+    """A response body in Xet's format: the bytes of ``body`` from ``start`` to ``end``, with a
+    header before each chunk."""
 
     def __init__(self, body: OpenedFile, start: int, end: int) -> None:
         self.size, self._body, self._start, self._end = _packed_bytes(end - start), body, start, end
@@ -149,7 +154,8 @@ def _reconstruction(file: HubFile, start: int, end: int, xorbs: str) -> dict[str
 
 
 def _xorb_hash(file: HubFile, start: int, end: int) -> str:
-    """Clients may cache chunks by it, so it differs for different bytes."""
+    """Return the id of the xorb (Xet's block of chunks) for a range of ``file``. Clients may cache
+    chunks by this id, so it differs for different bytes."""
     return hashlib.sha256(f"{file.digest.hex()} {start} {end}".encode()).hexdigest()
 
 

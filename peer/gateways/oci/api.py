@@ -32,7 +32,8 @@ _EMPTY: Final = f"sha256:{hashlib.sha256().hexdigest()}"
 
 
 class OciApi:
-    """``is_own`` tells whether the name of a registry is that of this mirror."""
+    """Answers the requests of container registry clients. ``is_own`` tells whether a registry's
+    name is that of this mirror."""
 
     def __init__(
         self,

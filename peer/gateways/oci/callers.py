@@ -1,4 +1,5 @@
-"""A mirror in a container can be kept to its host, whose connections do not come from loopback."""
+"""Restricts the image mirror to given IP addresses. This lets a mirror in a container serve only
+its host, whose connections do not come from loopback."""
 
 from __future__ import annotations
 
@@ -23,7 +24,7 @@ def gateways_in(routes: str) -> set[str]:
 
 
 class Callers:
-    """The addresses that may ask, beside loopback. If ``named`` is empty, all may.
+    """The IP addresses that may use the mirror, besides loopback. If ``named`` is empty, all may.
 
     Raises :class:`BadRequest` for a word that is neither an IP address nor :data:`GATEWAY`.
     """
@@ -45,6 +46,6 @@ class Callers:
                 ) from None
 
     def check(self, source: str) -> None:
-        """Raises :class:`Forbidden` for a request from any other address."""
+        """Raise :class:`Forbidden` unless the address ``source`` may use the mirror."""
         if self.are_limited and not is_local(source) and source not in self._sources:
             raise Forbidden(f"this mirror does not answer {source}; --oci-from names its callers")

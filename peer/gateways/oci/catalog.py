@@ -32,33 +32,37 @@ from tracker_raft.errors import P2PError
 from tracker_raft.support.structs import dataclass
 
 FRESH_S: Final = 5.0
-"""An anonymous answer counts for this long."""
+"""How long the registry's answer to an anonymous request is reused without asking again."""
 ANSWER_S: Final = 7.5
-"""All questions of one request share this time, so that its caller has an answer within 8 s."""
+"""The time limit for all registry calls that one request causes, so that its caller has an answer
+within 8 s."""
 RECENT_MAX: Final = 4096
-"""Anonymous answers in memory."""
+"""The most answers to anonymous requests that are cached in memory."""
 MANIFESTS_MAX: Final = 4
-"""Manifests in memory, which the parallel ranges of a client share."""
+"""The most manifests that are cached in memory. A client's parallel range requests share them."""
 REGISTRIES_MAX: Final = 64
-"""Registries whose outages are remembered."""
+"""The most registries whose outages are remembered."""
 LISTED_MAX: Final = 256
-"""The blobs of one manifest that become known with it. A runtime mounts about 128 layers."""
+"""The most blobs of one public manifest that are recorded as public with it. A runtime mounts about
+128 layers."""
 
 
 @dataclass(frozen=True, slots=True)
 class Grant:
-    """A grant lets one caller read one manifest or blob, which ``client`` reaches for it."""
+    """The permission for one caller to read one manifest or blob, with the registry ``client`` that
+    fetches it."""
 
     descriptor: Descriptor
     client: Client
     authorization: str
-    """That of the caller; empty if the object is public."""
+    """The caller's ``Authorization`` header, or the empty string if the object is public."""
     until_s: float
-    """When the caller needs its answer."""
+    """The deadline for answering the caller, on the clock of the scope."""
 
 
 class Catalog:
-    """Any thread. ``shared``: the checked prefixes whose private layers hosts exchange.
+    """Checks a caller's access at the registry, and caches tags and manifests. Any thread may use
+    it. ``shared`` has the validated repository prefixes whose private layers hosts exchange.
 
     The methods raise :class:`Refusal`, and :class:`~tracker_raft.errors.Unavailable`.
     """
@@ -73,7 +77,8 @@ class Catalog:
         self._questions: dict[str, Questions] = {}
 
     def find(self, route: Route, authorization: str, *, fresh: bool = False) -> Grant:
-        """Return the grant for a manifest or a blob. With ``fresh``, no earlier answer counts."""
+        """Check that the caller may read a manifest or blob, and return the grant. ``fresh``
+        bypasses cached answers."""
         until_s, repository = self._scope.now_s() + ANSWER_S, route.repository
         client = self._registries.anonymous(repository)
         try:
@@ -106,7 +111,8 @@ class Catalog:
         return found
 
     def blob(self, client: Client, descriptor: Descriptor, *, is_private: bool) -> Blob:
-        """Return a blob as the core takes it. ``client`` has shown that it may read it."""
+        """Describe a blob for the pull-through cache to fetch. ``client`` must have proved that it
+        may read the blob."""
         repository = client.repository
         return Blob(
             f"{SCHEME}{repository}",
@@ -120,7 +126,8 @@ class Catalog:
     def listing(
         self, route: Route, query: str, authorization: str
     ) -> tuple[bytes, Mapping[str, str]]:
-        """Return the body and headers of a list, as the registry gives it to this caller now."""
+        """Ask the registry for a list of tags or referrers as this caller, and return its body and
+        headers."""
         path, until_s = route.path + query, self._scope.now_s() + ANSWER_S
         if authorization:
             client = self._registries.as_caller(route.repository, authorization)
@@ -155,7 +162,8 @@ class Catalog:
     def _ask(
         self, client: Client, path: str, authorization: str, ask: Callable[[], Any], until_s: float
     ) -> Any:
-        """Ask a question for which no earlier answer may stand in."""
+        """Run the registry request ``ask``, and return its result. No cached answer may replace
+        it."""
         key = _key(client.repository, f"now/{path}")
         questions = self._questions_to(client.repository)
         return questions.answer(key, authorization, ask, fresh=True, until_s=until_s)
@@ -165,8 +173,9 @@ class Catalog:
         self._recent.keep(_key(repository, path), "", row, FRESH_S)
 
     def _note_blobs(self, repository: Repository, manifest: Manifest) -> None:
-        """The blobs of a public manifest are public. That saves a request for each, and lets peers
-        supply them during an outage. Only the registry's own word on the manifest counts."""
+        """Record that the blobs of a public manifest are public too. That saves a request for each,
+        and lets peers supply them during an outage. Do nothing unless the registry itself has just
+        confirmed the manifest."""
         if not self._recent.recall(_key(repository, f"{MANIFESTS}/{manifest.digest}"), ""):
             return
         with suppress(BadManifest):  # the mirror serves formats that it cannot read
@@ -181,7 +190,8 @@ class Catalog:
         return None
 
     def _questions_to(self, repository: Repository) -> Questions:
-        """Each registry has outages of its own."""
+        """Return the object that runs requests to the repository's registry. Each registry has its
+        own, so that outages are tracked separately."""
         name = repository.registry
         with self._lock:
             found = self._questions.pop(name, None)

@@ -1,4 +1,4 @@
-"""The owner of an agent chooses where its mirror of images listens, and what it shares. Pure."""
+"""The options of an agent's mirror of container registries. Pure."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ DEFAULT_BIND: Final = Address("127.0.0.1", 7183)
 class OciOptions:
     bind: Address = DEFAULT_BIND
     shared: Sequence[str] = ()
-    """Each is ``HOST/PREFIX``. Hosts exchange the private layers of the repositories below it."""
+    """The repositories whose private layers hosts exchange, each given as ``HOST/PREFIX``."""
     callers: Sequence[str] = ()
-    """If there are any, only loopback and these IP addresses may ask. "gateway" stands for the next
-    hop of the default route."""
+    """The IP addresses that may use the mirror, besides loopback. If there are none, all may.
+    "gateway" stands for the next hop of the default route."""

@@ -16,7 +16,7 @@ from peer.transfer.origin.oci.names import Image, is_digest, listed_scheme
 from tracker_raft.protocol.placed_repos import repo_url
 
 FOLLOW_S: Final = 60.0
-"""Between two questions for the digest of a tag."""
+"""The seconds between two checks of which digest a placed image's tag points to."""
 
 
 def placed_images(
@@ -28,8 +28,11 @@ def placed_images(
 def _blobs(
     catalog: Catalog, registries: Registries, answers: Answers, origins: tuple[str, ...], name: str
 ) -> list[Blob]:
-    """The registry must answer once in each round. After that, its kept answer counts during an
-    outage, also for an agent that has restarted."""
+    """Return the non-empty blobs of the placed image ``name``.
+
+    The registry must answer once in each round of the placement. After that, its cached answer is
+    used during an outage, even if the agent has restarted.
+    """
     image, asked = Image.parse(repo_url(name)), f"asked for {name}"
     repository, is_private = image.repository, False
     try:
@@ -48,7 +51,8 @@ def _blobs(
 
 
 def _public(catalog: Catalog, image: Image, *, fresh: bool) -> Manifest:
-    """Ask as a caller does, so that the catalog keeps the answers for an outage."""
+    """Return the manifest of a public image for this platform. It is read through the catalog,
+    which caches the answers for an outage."""
     reference = image.reference
     for _ in range(INDEX_DEPTH_MAX + 1):
         route = Route(image.repository, MANIFESTS, reference)

@@ -1,4 +1,4 @@
-"""Errors and lists go to the caller in the formats of a registry. Pure."""
+"""Formats errors and lists as a container registry does. Pure."""
 
 from __future__ import annotations
 
@@ -33,7 +33,8 @@ def error_reply(status: int, code: str, message: str, *headers: tuple[str, str])
 
 
 def as_error(error: P2PError, route: Route | None) -> Response:
-    """A failure is 503, never 429: containerd would repeat that five times before it falls back."""
+    """Return the registry-style response for ``error``. An outage is 503, never 429, which
+    containerd would retry five times before it falls back."""
     text = error.message
     if isinstance(error, BadName):
         return error_reply(400, _MALFORMED.get(error.part, "NAME_INVALID"), text)

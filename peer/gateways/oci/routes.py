@@ -25,7 +25,7 @@ class Route:
     repository: Repository
     kind: str
     reference: str
-    """A tag or a digest; ``list`` for the list of tags."""
+    """The requested tag or digest, or ``list`` for the list of tags."""
     is_path_form: bool = False
 
     @property
@@ -35,7 +35,8 @@ class Route:
 
 
 def route_of(request: Request) -> Route:
-    """Raises :class:`BadName`, and :class:`Refusal` for a path that the mirror does not serve."""
+    """Parse a registry request into a route. Raise :class:`BadName` for an invalid name, and
+    :class:`Refusal` for a path that the mirror does not serve."""
     if (found := _ROUTE.fullmatch(request.path)) is None:
         raise Refusal("the mirror serves only manifests, blobs, referrers and tags/list", 404)
     name, kind, named = found[1], found[2] or TAGS, request.query.get("ns", [])
@@ -58,7 +59,8 @@ def route_of(request: Request) -> Route:
 
 
 def list_query(request: Request) -> str:
-    """Return the query for the registry, with its question mark, or nothing."""
+    """Return the query to forward to the registry, with its question mark and without ``ns``. It
+    may be empty."""
     query = urlencode({name: one for name, one in request.query.items() if name != "ns"}, True)
     return query and f"?{query}"
 

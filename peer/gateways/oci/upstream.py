@@ -1,4 +1,4 @@
-"""A registry is the upstream of blobs, and its errors become what the mirror's caller is told."""
+"""Reads blobs from a registry, and translates its errors for the mirror's callers."""
 
 from __future__ import annotations
 
@@ -15,7 +15,8 @@ from tracker_raft.errors import P2PError, Unavailable
 
 
 class RegistryUpstream:
-    """The :class:`~peer.gateways.pull_through.blob.Upstream` of one blob for one caller."""
+    """A registry as the source of one blob for one caller
+    (:class:`~peer.gateways.pull_through.blob.Upstream`)."""
 
     name = "the registry"
 

@@ -1,4 +1,4 @@
-"""Keeps JSON answers on disk, for when they cannot be asked for.
+"""Caches the JSON answers of upstream servers on disk, for use during an outage.
 
 An answer belongs to everybody, or to one ``Authorization`` header. That is hashed into the name of
 the file, and is not stored.
@@ -18,28 +18,35 @@ from peer.store.disk import Disk
 from tracker_raft.config import MIB
 
 BYTES_MAX: Final = 1024 * MIB
-"""Beyond that, the least recently confirmed answers go."""
+"""The size limit of the cache on disk. Above it, the least recently confirmed answers are
+deleted."""
 BLOCK_BYTES: Final = 4096
 UNWRITTEN_BYTES_MAX: Final = 32 * MIB
-"""Of answers that wait in memory for the disk. Beyond that, the oldest go."""
+"""The most bytes of answers that wait in memory while the disk fails. Above that, the oldest are
+dropped."""
 
 _log = logging.getLogger(__name__)
 
 
 class Answers:
-    """Any thread. No method raises for a failing disk: a change that it refuses counts all the
-    same, from memory, and is written after the next write that works."""
+    """A disk cache of upstream JSON answers, by key and ``Authorization`` header. Any thread may
+    use it.
+
+    No method raises for a failing disk. A change that cannot be written is served from memory, and
+    is written after the next write that works.
+    """
 
     def __init__(self, directory: Path, disk: Disk) -> None:
         self._directory, self._disk = directory, disk
         self._lock = threading.Lock()
         self._written = BYTES_MAX
-        """Since the last look at the sum."""
+        """The bytes written since the size of the cache was last checked."""
         self._unwritten: dict[Path, bytes] = {}
-        """The oldest first. Empty: the answer is forgotten."""
+        """The changes that are not on disk yet, by file, oldest first. Empty bytes mean a
+        deletion."""
 
     def recall(self, key: str, authorization: str = "") -> Any:
-        """The answer for this caller, else that for everybody, else None."""
+        """Return the cached answer for this ``authorization``, else the public one, else None."""
         for scope in dict.fromkeys((authorization, "")):
             data = self._unwritten.get(place := self._place(key, scope))
             with suppress(OSError, ValueError):
@@ -47,7 +54,7 @@ class Answers:
         return None
 
     def has(self, key: str) -> bool:
-        """Whether there seems to be an answer for everybody. It is not read."""
+        """Return whether a public answer seems to be cached under ``key``, without reading it."""
         if (data := self._unwritten.get(place := self._place(key, ""))) is not None:
             return bool(data)
         with suppress(OSError):

@@ -20,7 +20,7 @@ _NAME: Final = re.compile(
 
 
 class Refusal(P2PError):
-    """An upstream has answered, and the answer is no. ``status``: that of its reply."""
+    """An upstream server has refused a request. ``status`` is the HTTP status of its reply."""
 
     def __init__(self, message: str, status: int = 403) -> None:
         super().__init__(message)
@@ -36,17 +36,18 @@ class Upstream(Protocol):
 
     @property
     def name(self) -> str:
-        """What messages call it, such as "the Hub"."""
+        """The server's name in messages, such as "the Hub"."""
 
     def origin(self, blob: Blob) -> Origin:
-        """Return what reads the blob, without a request. The core calls only its ``read``, from
-        several threads, with a file that has the size, no version and the :meth:`address`."""
+        """Return a reader for the blob, without sending a request. The core calls only its
+        ``read``, from several threads, with a file that has the size, no version and the
+        :meth:`address`."""
 
     def address(self, blob: Blob) -> KeptAddress:
-        """Return where the server has sent this caller for the blob."""
+        """Return the cached address to which the server redirected this caller for the blob."""
 
     def is_silent(self) -> bool:
-        """Whether the server has just let a caller wait too long."""
+        """Return whether a request to the server has timed out recently."""
 
     def refusal(self, error: P2PError) -> P2PError:
         """Return what the caller is told about a failed read: a :class:`Refusal`, or
@@ -54,11 +55,11 @@ class Upstream(Protocol):
 
 
 class Key(NamedTuple):
-    """Blobs with the same key are one file on a host. The size counts because the id of a git blob
-    is also the plain hash of a longer file."""
+    """The identity of a blob in the stores. Blobs with the same key are one file on a host. The
+    size counts because the id of a git blob is also the plain hash of a longer file."""
 
     private: str
-    """The repository, if it is private."""
+    """The name of the blob's repository if that is private, else the empty string."""
     digest: bytes
     size: int
 
@@ -79,23 +80,23 @@ class Blob:
     """A file with a known hash and size, which one caller may read in one repository."""
 
     repository: str
-    """``hf://ORG/NAME`` or ``oci://REGISTRY/REPO``."""
+    """The repository that has the blob, as ``hf://ORG/NAME`` or ``oci://REGISTRY/REPO``."""
     digest: bytes
     size: int
     upstream: Upstream = field(compare=False, repr=False)
     path: str = ""
-    """In a repository of the Hub."""
+    """The file's path in a Hub repository. It is empty for a registry's blob."""
     is_private: bool = False
-    """Only callers of this repository get it."""
+    """Whether only callers with access to this repository may get the blob."""
     is_shared: bool = False
-    """Hosts exchange it although it is private."""
+    """Whether hosts exchange the blob although it is private."""
     may_be_git_id: bool = False
-    """Otherwise only the plain hash counts."""
+    """Whether ``digest`` may be a git blob id. Otherwise it must be the plain hash of the bytes."""
     passes_ranges: bool = False
     """Whether small ranges of a large file may go to the caller unchecked."""
     failed_s: float = 15.0
-    """After its repository has sent wrong bytes, callers get :class:`WrongBytes` for this long.
-    Otherwise containerd resumes for ever, and each time causes a download."""
+    """How long callers get :class:`WrongBytes` after the repository has sent wrong bytes for this
+    blob. Otherwise containerd would resume for ever, and cause a download each time."""
 
     @property
     def key(self) -> Key:
@@ -107,14 +108,14 @@ class Blob:
 
     @property
     def title(self) -> str:
-        """What messages call it."""
+        """The blob's name in messages."""
         if self.path:
             return f"{self.repository}/{self.path}"
         return f"{self.repository}@sha256:{self.digest.hex()}"
 
     @property
     def name(self) -> str:
-        """Its name in the store. No name of the cluster can look like that."""
+        """The blob's name in the store, in a form that no published name can have."""
         path = f":{quote(self.path)}" if self.path else ""
         mark = PRIVATE_MARK if self.is_private and self.is_shared else ""
         return f"{self.repository}{path}#{self.digest.hex()}{mark}"

@@ -1,8 +1,9 @@
-"""One blob on its way into a store.
+"""Fetches one blob into a store.
 
-One that hosts exchange is read *together*: it is bound by its hash, and fetched like any origin
-(:mod:`peer.transfer.origin`). If that fails for any reason but a refusal, the rest is read
-*alone*. So trackers that are down, and peers that lie, cost bytes and time but no download.
+A blob that hosts exchange is read *together*, with the swarm: it is bound by its hash, and fetched
+like any origin (:mod:`peer.transfer.origin`). If that fails for any reason but a refusal, the rest
+is read *alone*, straight from upstream. So trackers that are down, and peers that lie, cost bytes
+and time but fail no download.
 """
 
 from __future__ import annotations
@@ -47,16 +48,18 @@ from tracker_raft.protocol.hashed_files import version_of
 LINGER_S: Final = 60.0
 """A fetch goes on for this long without a caller: clients come back after a time-out."""
 TRACKERS_S: Final = 5.0
-"""Enough for an election."""
+"""The time limit of a call to the trackers. It is long enough for an election."""
 SILENT_S: Final = 30.0
-"""Reading together ends after this time without a reader upstream or a byte from a peer. Not
-sooner: a fleet that reads alone needs the uplink once for each host."""
+"""A fetch leaves the swarm after this time in which no host reads upstream and no peer sends a
+byte. It is long because hosts that read alone each load the uplink."""
 STALL_S: Final = 120.0
-"""And after this time without a piece, whatever the others claim to do."""
+"""A fetch leaves the swarm after this time without a new piece, whatever other peers claim to
+do."""
 MOVING_S: Final = 0.02
-"""Between two looks for a piece that has arrived, and could not be read."""
+"""The pause before another try to read a piece that has arrived but could not be read."""
 CONNECTIONS: Final = 4
-"""To the upstream, for one file on one host. Each holds a piece in memory."""
+"""The most connections that one host opens to the upstream for one file. Each holds a piece in
+memory."""
 
 _log = logging.getLogger(__name__)
 
@@ -88,13 +91,16 @@ class _FileOrigin:
             yield chunk
 
     def close(self) -> None:
-        """The connections are shared."""
+        """Do nothing, because other readers share the connections."""
 
 
 class FileFetch(Job[None]):
-    """Any thread may read what has arrived, which is not checked before :attr:`stored`. The job is
-    ``work``: it calls :meth:`read`, and tidies up after its callers have the result. All fetches
-    note in ``arrivals`` when bytes of each repository last came."""
+    """The download of one blob into a store, which all its callers share.
+
+    Any thread may read the bytes that have arrived, but they are unverified until :attr:`stored` is
+    done. The job runs ``work``, which calls :meth:`read` and cleans up after the callers have the
+    result. All fetches note in ``arrivals`` when bytes of each repository last came.
+    """
 
     def __init__(
         self,
@@ -111,13 +117,14 @@ class FileFetch(Job[None]):
         self.scope, self._work, self._arrivals = scope, work, arrivals
         self.title = blob.title
         self.stored: Future[bytes] = Future()
-        """The id of its content in the store."""
+        """The future that gives the blob's content id once it is verified and stored."""
         self.done.add_done_callback(lambda done: self.fail(done.exception()))
         self.has_company = False
-        """Whether other peers had pieces when it began."""
+        """Whether other peers had pieces of the blob when the fetch began."""
         self.bytes_done = 0
         self.callers: dict[object, Blob] = {}
-        """The blob of each caller that waits, which may take the place of :attr:`blob`."""
+        """The blob as each waiting caller described it. One of them replaces :attr:`blob` if its
+        upstream fails."""
         self._draft = draft_for(blob.key)
         self._encoded = self._draft.encode()
         self.draft = content_id(self._encoded)
@@ -125,11 +132,13 @@ class FileFetch(Job[None]):
         self._origin = _FileOrigin(blob, self._note_arrival)
         self.address = self._origin.address
         self._arriving: tuple[Path, Callable[[int], bool]] | None = None
-        """Where the pieces arrive, and whether one is there."""
+        """The file into which pieces are written, and a function that tells whether a piece is
+        there."""
         self._download: Download | None = None
-        """Of the pieces that are read together."""
+        """The download from the swarm, if one has begun."""
         self._changed: Future[None] = Future()
-        """Ends and is replaced when a download begins, and with each piece that is read alone."""
+        """The future that wakes waiting readers. It is completed and replaced when a swarm download
+        begins, and for each piece that is read without the swarm."""
 
     # -- for those who wait for it ----------------------------------------------------------------
 
@@ -138,12 +147,14 @@ class FileFetch(Job[None]):
         return self._origin.bytes_read
 
     def is_repository_moving(self, since_s: float) -> bool:
-        """Whether any file of the repository has got bytes since then, from upstream or a peer."""
+        """Return whether any file of the repository has received bytes after ``since_s``, from
+        upstream or a peer."""
         at_s = self._arrivals.recall(self.blob.repository, "")
         return at_s is not None and at_s > since_s
 
     def piece(self, number: int) -> bytes | None:
-        """None: it has not arrived, or the file is moving into the store."""
+        """Return the bytes of a piece, or None if it has not arrived or the file is moving into the
+        store."""
         if (arriving := self._arriving) is None or not arriving[1](number):
             return None
         offset = number * self.piece_bytes
@@ -154,7 +165,8 @@ class FileFetch(Job[None]):
         return None
 
     def wait(self, number: int | None, cancel: Cancel, seconds: float) -> None:
-        """Wait for that piece, or with None for the result. It may return before."""
+        """Wait up to ``seconds`` for the piece ``number``, or for the end of the fetch if it is
+        None. This may return early."""
         changed, download, arriving = self._changed, self._download, self._arriving
         if number is None:
             wait_for([self.stored, changed], cancel, seconds)
@@ -185,7 +197,7 @@ class FileFetch(Job[None]):
             self.stored.set_exception(error)
 
     def pause(self, seconds: float = 0) -> None:
-        """Raises :class:`Cancelled`."""
+        """Sleep for ``seconds``, and raise :class:`Cancelled` if the fetch is cancelled."""
         if self.cancel.wait(seconds):
             raise Cancelled(f"{self.title} is no longer wanted")
 
@@ -195,7 +207,8 @@ class FileFetch(Job[None]):
         self.blob, self.title, self.address = blob, blob.title, self._origin.address
 
     def bind(self, trackers: Trackers) -> OriginState:
-        """Raises what trackers raise."""
+        """Register the blob's hash with the trackers, so that hosts share its download, and return
+        the origin's state. The trackers' errors are passed on."""
         name = trackers.bind_hash(self.blob.key.bound_as, self.blob.size, deadline_s=TRACKERS_S)
         update = trackers.origin(name, level=Level.SESSION, deadline_s=TRACKERS_S)
         if update.origin.draft != self.draft:
@@ -204,7 +217,8 @@ class FileFetch(Job[None]):
         return replace(update.origin, url=self.title, readers=CONNECTIONS)
 
     def read(self, together: tuple[Fetcher, OriginState] | None) -> Scanned:
-        """Read, check and store it. Afterwards call :meth:`clear`, in any case."""
+        """Download, verify and store the blob. Use the swarm unless ``together`` is None. Always
+        call :meth:`clear` afterwards."""
         self.store.room_for(self.draft, self._draft)
         place, read, kept = self.store.incoming(self.draft), None, Ranges()
         partial = part_path(place, self.draft)
@@ -228,7 +242,8 @@ class FileFetch(Job[None]):
         return adopt_draft(self.store, self.draft, place, read, self.blob.name)
 
     def clear(self, *, resumable: bool) -> None:
-        """``resumable``: what was read together stays until its space is needed."""
+        """Discard the partial file. With ``resumable``, the pieces of a swarm download stay until
+        their space is needed."""
         self._arriving = None
         if resumable:
             self.store.give_up(self.draft)
@@ -272,8 +287,9 @@ class FileFetch(Job[None]):
         return read.manifest
 
     def _alone(self, place: Path, kept: Ranges) -> Manifest:
-        """``kept``: pieces that ``place`` has. Raises :class:`WrongBytes` for a wrong hash, and
-        :class:`LocalError` if something else has changed the file."""
+        """Download the blob from upstream to ``place`` without the swarm, and return its manifest.
+        ``kept`` has the pieces that are already there. Raises :class:`WrongBytes` for a wrong hash,
+        and :class:`LocalError` if something else has changed the file."""
         size, hashes = self.blob.size, bytearray()
         wholes = new_hashes(len(self.blob.digest), size)
         if not self.blob.may_be_git_id:
@@ -321,7 +337,8 @@ class FileFetch(Job[None]):
         return read
 
     def _from_upstream(self, runs: Iterable[tuple[int, int]]) -> Generator[bytes, None, None]:
-        """The pieces of each (first, end), with one request for each run."""
+        """Yield the pieces of each range ``(first, end)`` in ``runs``, with one upstream request
+        for each range."""
         size, origin = self.piece_bytes, self._origin
         for first, end in runs:
             data, stop = bytearray(), min(end * size, self.blob.size)

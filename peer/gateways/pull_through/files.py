@@ -39,21 +39,22 @@ from tracker_raft.support.output.units import size
 
 LARGE_BYTES: Final = 64 * MIB
 LARGE_MAX, SMALL_MAX = 4, 16
-"""Files that are read at a time. Others wait."""
+"""The most large files, and the most small files, that are fetched at a time. Others wait."""
 LAYERS_MAX: Final = 4
-"""Layers of one repository that are read at a time. A client may ask for all at once, and each
-fetch has threads and connections of its own, to the registry and to every peer."""
+"""The most layers of one repository that are fetched at a time. A client may ask for all at once,
+and each fetch has threads and connections of its own, to the registry and to every peer."""
 WAITING_MAX: Final = 1024
 OUTAGE_S: Final = 15.0
-"""After trackers did not answer, files are read alone for this long."""
+"""How long files are fetched without the swarm after the trackers failed to answer."""
 OFFERED_S: Final = 2.0
-"""For the trackers to say whether peers have a file."""
+"""The time limit for asking the trackers whether peers have a file."""
 
 _log = logging.getLogger(__name__)
 
 
 class BlobFiles:
-    """Until ``scope`` closes. Any thread. ``sent``: the directory for
+    """Finds blobs in this host's stores, and fetches each missing one once. Any thread may use it
+    until ``scope`` closes. ``sent`` is the directory for the records of
     :mod:`peer.gateways.pull_through.sent`."""
 
     def __init__(
@@ -73,7 +74,8 @@ class BlobFiles:
         self._lock = threading.Lock()
         self._stored: dict[Key, bytes] = {}
         self._is_plain: dict[Key, bool] = {}
-        """Whether the digest of a stored blob is its plain hash, if that is known."""
+        """Whether each stored blob's digest is the plain SHA-256 of its bytes rather than a git id,
+        where that is known."""
         self._drafts = Lingering(self._service, self._trackers, scope)
         self._scope = scope
         self._fetches = Jobs[Key, FileFetch](
@@ -99,8 +101,8 @@ class BlobFiles:
         return self._public if blob.is_exchanged else self._private
 
     def hold(self, blob: Blob, ends: ExitStack) -> Scanned | None:
-        """The file if it is stored. It stays there until ``ends`` closes. Raises
-        :class:`WrongBytes`."""
+        """Return the stored blob, or None if it is not stored. It cannot be evicted until ``ends``
+        closes. Raises :class:`WrongBytes`."""
         if (content := self._stored.get(blob.key)) is not None:
             with suppress(NotFound):
                 stored = ends.enter_context(self.store_of(blob).hold(content))
@@ -110,7 +112,8 @@ class BlobFiles:
         return None
 
     def _check_plain(self, blob: Blob, stored: Scanned) -> None:
-        """The Hub's mirror may have stored the file under a git id. One pass over it tells."""
+        """Raise :class:`WrongBytes` unless the blob's digest is the SHA-256 of the stored file. The
+        Hub's mirror may have stored it under a git id, so it is hashed once."""
         if blob.key not in self._is_plain:
             with stored_file(self.store_of(blob), stored) as file:
                 whole, at = hashlib.sha256(), 0
@@ -122,7 +125,7 @@ class BlobFiles:
             raise WrongBytes(f"{blob.title} names a git id, and no SHA-256; push the image again")
 
     def contents_of(self, blob: Blob) -> list[bytes]:
-        """The id under which it was stored, if it was."""
+        """Return a list with the content id under which ``blob`` was stored, or an empty list."""
         return [*filter(None, [self._stored.get(blob.key)])]
 
     def is_fetched(self, blob: Blob) -> bool:
@@ -136,7 +139,7 @@ class BlobFiles:
         )
 
     def is_offered(self, blob: Blob) -> bool:
-        """Whether the trackers know peers with pieces of it."""
+        """Return whether the trackers know peers that have pieces of ``blob``."""
         if not blob.is_exchanged or self._scope.now_s() < self._alone_until_s:
             return False
         name = hashed_name(blob.key.bound_as, blob.size)
@@ -151,8 +154,9 @@ class BlobFiles:
         return self._sent_of(blob).is_recorded()
 
     def obtain(self, blob: Blob, ends: ExitStack) -> Scanned | FileFetch:
-        """The stored file as by :meth:`hold`, else its fetch, which is wanted until ``ends``
-        closes. The file is not empty. Raises :class:`Busy` and :class:`WrongBytes`."""
+        """Return the stored blob, or else start or join its fetch and return that. Either is held
+        until ``ends`` closes. The blob must not be empty. Raises :class:`Busy` and
+        :class:`WrongBytes`."""
         key = blob.key
         while True:
             known = self._stored.get(key)
@@ -204,14 +208,15 @@ class BlobFiles:
                 fetch.clear(resumable=is_unwanted)
 
     def _withdraw(self, fetch: FileFetch) -> None:
-        """Stop serving the place where the blob arrived, because that goes."""
+        """Stop serving the fetch's partial file to peers, because it is about to be removed."""
         served = self._service.contents.get(fetch.draft)
         if fetch.blob.is_exchanged and not isinstance(served, ServedDraft):
             self._service.withdraw(fetch.draft)
 
     def _read(self, fetch: FileFetch) -> Scanned:
-        """Read through one caller's upstream after the other, so that one's token or repository
-        does not fail the rest. Only the first reads together: peers may have its wrong pieces."""
+        """Download the blob, trying each caller's upstream in turn, so that one bad token or
+        repository does not fail all callers. Only the first attempt uses the swarm, because peers
+        may have its wrong pieces."""
         together = self._bind(fetch) if fetch.blob.is_exchanged else None
         tried: list[Blob] = []
         while True:
@@ -279,12 +284,13 @@ class BlobFiles:
 
 
 def _differs(blob: Blob, tried: list[Blob], error: OriginError) -> bool:
-    """Whether ``blob`` may work after ``error``. Other credentials help only against a refusal."""
+    """Return whether ``blob`` is worth trying after the blobs in ``tried`` failed with ``error``.
+    Other credentials help only against a refusal."""
     if isinstance(error, OriginRefused):
         return all((blob, blob.upstream) != (one, one.upstream) for one in tried)
     return all(blob.repository != one.repository for one in tried)
 
 
 def _encoded_draft(key: Key) -> bytes:
-    """Other agents know a file by its draft."""
+    """Return the encoded draft manifest by which other agents identify the blob."""
     return draft_for(key).encode()

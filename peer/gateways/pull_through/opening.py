@@ -24,17 +24,18 @@ from tracker_raft.errors import BadRequest, P2PError, Unavailable
 from tracker_raft.support.http.messages import Request, part_of
 
 PASSED_SHARE: Final = 16
-"""Ranges of a large file come straight from upstream, until they add up to one part in so many. So
-a reader of headers and footers fetches no whole files."""
+"""Ranges of a large file come straight from upstream until they add up to its size divided by this
+number. So a reader of headers and footers fetches no whole files."""
 OFFERED_BYTES: Final = MIB // 2
-"""The same limit for a file that peers have."""
+"""The most bytes of ranges that come straight from upstream for a file that peers have."""
 PASSED_MAX: Final = 10_000
-"""Files for which that is counted."""
+"""The most files for which the mirror counts the bytes that came straight from upstream."""
 _RESUMES: Final = re.compile(r"bytes=0*[1-9][0-9]*-")
 
 
 class Opener:
-    """Any thread."""
+    """Opens the response body for a blob, from the store, a fetch or upstream. Any thread may use
+    it."""
 
     def __init__(self, files: BlobFiles, scope: Scope) -> None:
         self._files, self._scope = files, scope
@@ -44,7 +45,8 @@ class Opener:
         """Why a blob that was not stored has failed, by title."""
 
     def for_request(self, request: Request, blob: Blob, tag: str) -> tuple[OpenedFile, bool]:
-        """Return what :meth:`open` does for the range of ``request``. ``tag``: the blob's ETag."""
+        """Open the range of ``blob`` that ``request`` asks for, and return the same pair as
+        :meth:`open`. ``tag`` is the blob's ETag."""
         if request.headers.get("if-range", tag) != tag:
             return self.open(blob, 0, blob.size, resumes=False)
         try:
@@ -55,8 +57,8 @@ class Opener:
         return self.open(blob, start, end, resumes=resumes)
 
     def open(self, blob: Blob, start: int, end: int, *, resumes: bool) -> tuple[OpenedFile, bool]:
-        """The body for this range, and whether the caller must get the whole file instead.
-        ``resumes``: it has earlier bytes from another response."""
+        """Return the body for a range of ``blob``, and whether the caller must get the whole file
+        instead. ``resumes`` says that the caller has earlier bytes from another response."""
         files = self._files
         with ExitStack() as ends:
             stored = files.hold(blob, ends)
@@ -102,7 +104,8 @@ class Opener:
             raise blob.upstream.refusal(error) from None
 
     def _read_checked(self, blob: Blob, sent: bytes) -> Iterator[bytes]:
-        """Yield the rest of the blob. The last chunk waits until the whole has its hash."""
+        """Yield the bytes of the blob that follow ``sent``, from upstream. Verify the hash of the
+        whole blob before the last chunk."""
         whole, left, last = hashlib.sha256(sent), blob.size - len(sent), b""
         with closing(self._read_soon(blob, len(sent), blob.size)) as chunks:
             for chunk in chunks:
@@ -132,7 +135,8 @@ class Opener:
         return total <= OFFERED_BYTES or not self._files.is_offered(blob)
 
     def _read_soon(self, blob: Blob, start: int, end: int) -> Generator[bytes]:
-        """The first chunk raises :class:`Unavailable` if the upstream is silent."""
+        """Yield a range of the blob from upstream. Raise :class:`Unavailable` if the first chunk
+        does not arrive in time."""
         chunks, late = read_upstream(blob, start, end), Cancel(self._scope.cancel)
 
         def begin() -> bytes:

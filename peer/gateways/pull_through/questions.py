@@ -1,4 +1,5 @@
-"""Asks an upstream once for all callers, with bounded patience, and bridges its outages.
+"""Sends one upstream request (a *question*) for all callers that need it, with a time limit, and
+bridges outages.
 
 The last answer is used when the upstream fails or is slow, and forgotten when it refuses.
 """
@@ -19,16 +20,17 @@ from peer.transfer.origin.files import WAIT_MAX_S
 from tracker_raft.errors import P2PError, Unavailable
 
 PATIENCE_S: Final = 3.0
-"""For a silent upstream."""
+"""How long a caller normally waits for an upstream that does not answer."""
 FIRST_S: Final = 8.0
-"""For an answer that this host has never had: there is nothing to serve instead, and the
-upstream may only be slow. Clients give up after 10 s."""
+"""How long a caller waits for an answer that is not cached. There is nothing to serve instead, and
+the upstream may only be slow. Clients give up after 10 s."""
 SILENT_S: Final = 15.0
-"""After a silence, known answers are used for this long without a question."""
+"""How long cached answers are served without asking, after the upstream has timed out."""
 BRIEF_S: Final = 1.0
-"""For other answers during that time."""
+"""How long an urgent request waits for an upstream that has timed out recently."""
 ASKING_S: Final = 120.0
-"""A question goes on for this long without a caller, so that its answer is kept for the next."""
+"""How long an upstream request continues without a caller, so that its answer is cached for the
+next one."""
 QUESTIONS_MAX: Final = 1024
 
 _log = logging.getLogger(__name__)
@@ -45,7 +47,8 @@ class _Question(Job[Any]):
 
 
 class Recent:
-    """The newest values, each for some time and for one ``Authorization`` header. Any thread."""
+    """A bounded cache in memory. Each value expires, and belongs to one key and one
+    ``Authorization`` header. Any thread may use it."""
 
     def __init__(self, count_max: int, now_s: Callable[[], float]) -> None:
         self._count_max, self._now_s, self._lock = count_max, now_s, threading.Lock()
@@ -64,7 +67,8 @@ class Recent:
 
 
 class Questions:
-    """The questions to one upstream run until ``scope`` closes. Any thread.
+    """Runs the requests (*questions*) to one upstream. It merges equal ones, and falls back to
+    cached answers. Any thread may use it until ``scope`` closes.
 
     Messages call it ``name`` ("the Hub") or ``endpoint``. ``refusal`` turns the error of a question
     into a :class:`Refusal`, or into :class:`Unavailable` for an outage.
@@ -85,7 +89,7 @@ class Questions:
         )
         self._silent_until_s = self._limited_until_s = 0.0
         self._answered_s: dict[tuple[str, str], float] = {}
-        """When each running question with pages got its last one."""
+        """The time at which each running paginated request received its latest page."""
         self._is_failing = False
 
     def answer(
@@ -98,9 +102,13 @@ class Questions:
         is_urgent: bool = False,
         until_s: float = math.inf,
     ) -> Any:
-        """``ask`` keeps its answer under ``key``. It runs once for all who ask meanwhile.
-        ``is_urgent``: the caller may have another way, so a slow upstream gets no more time.
-        ``until_s``: the caller needs its answer then, on the clock of the scope."""
+        """Return the result of ``ask``, or the cached answer if the upstream is down or slow.
+
+        ``ask`` caches its answer under ``key``, and runs once for all concurrent callers. ``fresh``
+        rules out the cached answer. ``is_urgent`` says that the caller may have another way, so a
+        slow upstream gets no extra time. ``until_s`` is the caller's deadline, on the clock of the
+        scope.
+        """
         known = None if fresh else self._answers.recall(key, authorization)
         now_s, cancel = self._scope.now_s, self._scope.cancel
         if known is not None and (self.is_silent() or now_s() < self._limited_until_s):
@@ -125,7 +133,7 @@ class Questions:
         return known
 
     def got_page(self, key: str, authorization: str) -> None:
-        """Tell the callers of a running question that it makes progress, so that they wait on."""
+        """Note that a paginated request has received a page, so that its callers keep waiting."""
         self._answered_s[key, authorization] = self._scope.now_s()
 
     def _ask(self, key: str, authorization: str, ask: Callable[[], Any]) -> Any:
@@ -148,7 +156,7 @@ class Questions:
         return answer
 
     def is_silent(self) -> bool:
-        """Whether the upstream has just let a caller wait too long."""
+        """Return whether a request to the upstream has timed out within the last ``SILENT_S``."""
         return self._scope.now_s() < self._silent_until_s
 
     def _fell_silent(self) -> Unavailable:

@@ -28,23 +28,24 @@ class SentPart(NamedTuple):
 
 
 class SentParts:
-    """Of one file, in the file ``place``. Any thread. The methods raise
-    :class:`~tracker_raft.errors.LocalError`."""
+    """The record of which parts of one blob were sent unverified. It is kept in the file ``place``.
+    Any thread may use it, and the methods raise :class:`~tracker_raft.errors.LocalError`."""
 
     def __init__(self, place: Path, disk: Disk) -> None:
         self.wrong: frozenset[SentPart] | None = None
-        """Once the file is checked."""
+        """The sent parts that differ from the verified file, or None until the file is verified."""
         self._place, self._disk = place, disk
         self._lock = threading.Lock()
         self._parts: set[SentPart] = set()
 
     def is_recorded(self) -> bool:
-        """Whether parts were sent that the file has not proved right."""
+        """Return whether any parts were sent that are wrong or not verified yet."""
         with explained(f"read {self._place}"):
             return self._disk.exists(self._place)
 
     def add(self, offset: int, data: bytes) -> SentPart | None:
-        """Before they are sent. None: it is too late, so read the checked file."""
+        """Record unverified bytes before they are sent. Return None if the file is verified by now;
+        the caller must then read that instead."""
         part = SentPart(offset, len(data), hashlib.sha256(data).digest())
         with self._lock, explained(f"write {self._place}"):
             if self.wrong is not None:
@@ -55,7 +56,8 @@ class SentParts:
         return part
 
     def settle(self, checked: Scanned) -> None:
-        """Compare all parts with the file, also those of earlier fetches."""
+        """Compare all sent parts with the verified file, including those of earlier fetches. Delete
+        the record if all match."""
         with self._lock, explained(f"read {self._place}"):
             rows = self._disk.read(self._place) or b""
             whole = rows[: len(rows) - len(rows) % _ROW.size]

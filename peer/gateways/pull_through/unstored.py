@@ -12,8 +12,9 @@ from tracker_raft.support.http.messages import Part
 
 
 class OrUnstored(OpenedFile):
-    """This is the body of a whole blob whose fetch may yet find no room, after it has waited for
-    its turn. Then ``unstored`` gets the bytes that were sent, and returns the body for the rest."""
+    """The response body of a whole blob, which switches to upstream if the queued fetch finds no
+    room in the store. ``unstored`` then gets the bytes that were sent, and returns the body for the
+    rest."""
 
     def __init__(self, arriving: OpenedFile, unstored: Callable[[bytes], OpenedFile]) -> None:
         self.size, self._arriving, self._unstored = arriving.size, arriving, unstored

@@ -39,9 +39,11 @@ class Place(NamedTuple):
     path: str
     hold: Hold
     is_local: bool
-    """No tracker has answered, or the reference is a content id."""
+    """Whether the reference was resolved without the trackers, because none answered or it is a
+    content id."""
     record: FileRecord | None
-    """Of the held content; None once the reference has moved on."""
+    """The trackers' record of the version that is served, or None once the reference points to
+    another version."""
 
     def object(self, path: str, size: int) -> Object:
         key = f"{self.reference}/{path}" if path else self.reference
@@ -49,7 +51,8 @@ class Place(NamedTuple):
 
 
 def _tag(content: bytes, path: str) -> str:
-    """Clients would take 32 digits without a suffix for an MD5, and compare it."""
+    """Return the ETag of a file. It ends in ``-1``, because clients would take 32 digits without a
+    suffix for an MD5, and compare it."""
     return f'"{hashlib.sha256(content + path.encode()).hexdigest()[:32]}-1"'
 
 
@@ -62,8 +65,12 @@ def _may_begin_name(text: str) -> bool:
 
 
 class Bucket:
-    """As one request sees it. ``load``: see :mod:`holds`. ``access``: what limits the caller;
-    None for the agent's user. The methods raise what trackers and fetches raise."""
+    """The cluster's names as an S3 bucket, as one request sees them.
+
+    ``load`` identifies the requests that stay on one version (:mod:`holds`). ``access`` limits what
+    the caller may read, and is None for the agent's user. The methods pass on the errors of
+    trackers and fetches.
+    """
 
     def __init__(
         self,
@@ -78,16 +85,19 @@ class Bucket:
         self._load, self._access = load, access
         self._manifests = manifests
         self.held_back: Resolved | None = None
-        """A reference of this request for which the host's link differs from the tag."""
+        """A reference of this request that resolved to the version that this host runs instead of
+        the tag's version, if any."""
 
     def find(self, key: str) -> tuple[Place, Object]:
-        """Raises :class:`NotFound` and :class:`Forbidden`."""
+        """Resolve an S3 key to its version and object. Raises :class:`NotFound` and
+        :class:`Forbidden`."""
         place = self._place(key)
         size = self._index(place).file(place.path).size
         return place, place.object(place.path, size)
 
     def entries(self, call: ListObjects) -> Iterator[Entry]:
-        """For :func:`~peer.gateways.s3.listing.page`. Raises :class:`Forbidden`."""
+        """Return the objects and prefixes of a listing in key order, for
+        :func:`~peer.gateways.s3.listing.page`. Raises :class:`Forbidden`."""
         opened = () if self._access is None else self._access.opened
         if not (self._may_read(call.prefix) or any(one.startswith(call.prefix) for one in opened)):
             raise self._denied()
@@ -130,7 +140,8 @@ class Bucket:
         )
 
     def _listed_index(self, place: Place, call: ListObjects) -> Index | None:
-        """None: the name has no source, and is only one of those that ``call`` lists."""
+        """Return the file index of a version for a listing. Return None if no peer has it and
+        ``call`` lists other names too."""
         if f"{call.prefix}/".startswith(f"{place.reference}/"):
             return self._index(place)
         try:
@@ -140,7 +151,8 @@ class Bucket:
             return None
 
     def _following(self, place: Place, call: ListObjects) -> Iterator[bytes]:
-        """The contents of the directories that ``call`` may list after ``place``."""
+        """Yield the content ids of the directories that ``call`` may list after ``place``, so that
+        their manifests can be fetched early."""
         name, at, _ = call.prefix.partition("@")
         if at:
             records = list(self._trackers.versions(name))
@@ -152,7 +164,8 @@ class Bucket:
                 yield record.content
 
     def _below(self, prefix: str, call: ListObjects) -> Iterator[Entry]:
-        """A name may have files, and longer names below it."""
+        """Return the entries below ``prefix`` in key order. They include both a name's files and
+        the longer names below it."""
         directory, place = prefix.rpartition("/")[0], None
         if directory and self._may_read(directory):
             with suppress(NotFound, BadRequest):
@@ -229,7 +242,8 @@ class Bucket:
         )
 
     def _names(self, prefix: str, call: ListObjects) -> Iterator[tuple[str, Entry]]:
-        """The entry of each name in the directory in which ``prefix`` ends."""
+        """Yield each readable name that begins with ``prefix``, with its object or folder in the
+        listing."""
         for record in self._reader.as_linked(self._records(prefix, call.after)):
             name = record.name
             if not self._may_read(name):
@@ -245,7 +259,8 @@ class Bucket:
                 yield name, Prefix(f"{name}/")
 
     def _records(self, prefix: str, after: str) -> Iterator[FileRecord]:
-        """In order: all names with keys past ``after``, but only some of each subdirectory."""
+        """Yield the records of the names below ``prefix`` that have keys past ``after``, in order.
+        Only some names of each subdirectory are included."""
         if not _may_begin_name(prefix):
             return
         after = after[:NAME_BYTES_MAX]

@@ -14,9 +14,9 @@ from tracker_raft.support.http.messages import Request
 from tracker_raft.support.structs import dataclass
 
 KEYS_MAX: Final = 1000
-"""On one page, as at S3."""
+"""The most keys on one page of a listing, as at S3."""
 PARTS_MAX: Final = 10_000
-"""Of one object, as at S3."""
+"""The highest part number of an object, as at S3."""
 _SIGNING: Final = re.compile(r"x-id|x-amz-.*|awsaccesskeyid|signature|expires", re.IGNORECASE)
 _LISTING: Final = frozenset(
     ("list-type", "prefix", "delimiter", "max-keys", "encoding-type", "fetch-owner")
@@ -38,7 +38,8 @@ _ACCESS_KEY: Final = re.compile(r"(?:Credential=|^AWS )([^/:,\s]{1,128})")
 
 
 class S3Error(P2PError):
-    """``reason``: one of S3's error codes. ``elements``: further elements of its document."""
+    """An error reply in S3's terms. ``reason`` is one of S3's error codes, and ``elements`` are
+    further elements of its XML document."""
 
     def __init__(self, status: int, reason: str, message: str, **elements: object) -> None:
         super().__init__(message)
@@ -47,14 +48,14 @@ class S3Error(P2PError):
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """ListBuckets, HeadBucket or GetBucketLocation."""
+    """An S3 request without parameters: ListBuckets, HeadBucket or GetBucketLocation."""
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
 class GetObject:
-    """Also HeadObject."""
+    """An S3 GetObject or HeadObject request."""
 
     key: str
     part: int | None = None
@@ -68,7 +69,7 @@ class ListObjects:
     prefix: str = ""
     delimiter: str = ""
     start: str = ""
-    """The ``marker`` or ``start-after``."""
+    """The key after which the listing starts, from ``marker`` or ``start-after``."""
     token: str | None = None
     limit: int = KEYS_MAX
     is_v2: bool = True
@@ -77,7 +78,8 @@ class ListObjects:
 
     @property
     def after(self) -> str:
-        """The page has what follows this key or common prefix. Raises :class:`S3Error`."""
+        """The key or common prefix after which this page starts. An invalid continuation token
+        raises :class:`S3Error`."""
         try:
             return base64.b16decode(self.token).decode() if self.token else self.start
         except ValueError:
@@ -92,7 +94,7 @@ def token_after(key: str) -> str:
 
 
 def call_of(request: Request) -> Call | GetObject | ListObjects:
-    """Raises :class:`S3Error`."""
+    """Parse an HTTP request into an S3 call, or raise :class:`S3Error`."""
     query = {name: all_[0] for name, all_ in request.query.items() if not _SIGNING.fullmatch(name)}
     # Other parameters are for a bucket in the host name. Clients would read this as an empty one.
     if request.path == "/" and query.keys() <= _OF_BUCKETS:
@@ -157,16 +159,17 @@ def _invalid(message: str) -> S3Error:
 
 
 def access_key(request: Request) -> str:
-    """The id of the key that the caller claims to sign with; empty: none. Nothing checks it."""
+    """Return the access key id that the caller claims to sign with, or the empty string. Nothing
+    checks it."""
     signed = request.query.get("X-Amz-Credential") or request.query.get("AWSAccessKeyId")
     text = f"Credential={signed[0]}" if signed else request.headers.get("authorization", "")
     return found[1] if (found := _ACCESS_KEY.search(text)) else ""
 
 
 def as_etag_conditions(headers: Mapping[str, str], tag: str, modified_s: int) -> dict[str, str]:
-    """``headers`` with each condition on a date put as one on the ETag. A condition on the ETag
-    goes first, and an invalid date is ignored (RFC 9110, section 13.2.2). As at S3, the ETag may
-    lack its quotes: Amazon's SDK for Java strips them."""
+    """Return ``headers`` with each date condition translated to an ETag condition. An existing ETag
+    condition takes precedence, and an invalid date is ignored (RFC 9110, section 13.2.2). As at S3,
+    the ETag may lack its quotes: Amazon's SDK for Java strips them."""
     found = dict(headers)
     for name in ("if-match", "if-none-match", "if-range"):
         if found.get(name) == tag.strip('"'):

@@ -40,7 +40,8 @@ def location() -> Response:
 
 
 def objects(call: ListObjects, page: Page) -> Response:
-    """As at S3, a key with a control character needs ``encoding-type=url``, or parsers fail."""
+    """Return the XML response for one page of a listing. As at S3, a key with a control character
+    needs ``encoding-type=url``, or parsers fail."""
 
     def shown(key: str) -> str:
         return quote(key) if call.is_encoded else key
@@ -76,7 +77,7 @@ def objects(call: ListObjects, page: Page) -> Response:
 
 
 def _fields(**values: object) -> str:
-    """An element for each value but None."""
+    """Return an XML element for each keyword argument that is not None."""
     texts = ((name, str(value)) for name, value in values.items() if value is not None)
     return "".join(f"<{name}>{_SPECIAL.sub(_escaped, text)}</{name}>" for name, text in texts)
 

@@ -1,4 +1,4 @@
-"""Keeps a load on one version while its tag moves.
+"""Keeps an S3 client on one version while it loads files, even if the tag moves.
 
 S3 has no sessions. So the requests of one access key for one reference count as one load, until
 they pause. They all get the content that the first one got.
@@ -16,11 +16,13 @@ K = TypeVar("K")
 V = TypeVar("V")
 
 PAUSE_S: Final = 60.0
-"""Without a request, or a response under way, for this long, a load has ended."""
+"""A client is released from its version after this long without a request or a running response."""
 UNREAD_S: Final = 600.0
-"""So has one that read no file for this long: a program may poll a tag to see it move."""
+"""A client is also released from its version after this long without reading a file, because a
+program may poll a tag to see it move."""
 ENTRIES_MAX: Final = 50_000
-"""Of each table. What was used longest ago goes first."""
+"""The most entries in each table of :class:`Holds`. The least recently used entry is dropped
+first."""
 
 
 @dataclass(slots=True)
@@ -37,7 +39,8 @@ class Hold:
 
 
 class Holds:
-    """``now_s``: a monotonic clock; ``date_s``: Unix time. Any thread."""
+    """Remembers which version each S3 client is loading for each reference. ``now_s`` is a
+    monotonic clock, and ``date_s`` gives Unix time. Any thread may use it."""
 
     def __init__(self, now_s: Callable[[], float], date_s: Callable[[], float]) -> None:
         self._now_s, self._date_s = now_s, date_s
@@ -51,8 +54,9 @@ class Holds:
             return None if hold is None or hold.has_ended(self._now_s()) else hold
 
     def keep(self, load: str, reference: str, content: bytes, *, overrides: bool = False) -> Hold:
-        """What ``reference`` means for this load. ``content``: its verified meaning now.
-        ``overrides``: a load of another content ends."""
+        """Return the hold that pins ``reference`` to one version for the client ``load``. If there
+        is none, start one on ``content``, the verified current version. ``overrides`` replaces a
+        hold on another version."""
         with self._lock:
             now_s = self._now_s()
             hold = self.find(load, reference)
@@ -63,14 +67,15 @@ class Holds:
             return _put(self._holds, (load, reference), hold)
 
     def reading(self, hold: Hold, change: int) -> None:
-        """A response with a file begins (1) or ends (-1)."""
+        """Count a file response of ``hold`` as begun (``change`` is 1) or ended (-1)."""
         with self._lock:
             hold.responses += change
             hold.asked_s = hold.read_s = self._now_s()
 
     def modified_s(self, reference: str, content: bytes) -> int:
-        """When ``reference`` was first seen to mean ``content``: contents have no dates. Each move
-        gives a later one, because programs that synchronize compare only sizes and dates."""
+        """Return the Unix time at which ``reference`` was first seen to mean ``content``, since
+        contents have no dates. Each move gives a later time, because sync tools compare only sizes
+        and dates."""
         with self._lock:
             before, time_s = self._seen.get(reference, (b"", 0))
             if before != content:

@@ -19,7 +19,7 @@ class Object(NamedTuple):
 
 
 class Prefix(NamedTuple):
-    """Stands for all keys that begin so."""
+    """A common prefix in a listing, which stands for all keys that begin with it."""
 
     key: str
 
@@ -33,7 +33,8 @@ class Page(NamedTuple):
 
 
 def page(entries: Iterable[Entry], call: ListObjects) -> Page:
-    """``entries``: in order, below ``call.prefix``. Only as many are read as the page needs."""
+    """Return the page of a listing that ``call`` asks for. ``entries`` must be in key order and
+    below ``call.prefix``. Only as many are read as the page needs."""
     found = list(islice(_grouped(entries, call), call.limit + 1)) if call.limit else []
     return Page(found[: call.limit], len(found) > call.limit)
 
@@ -53,8 +54,8 @@ def _grouped(entries: Iterable[Entry], call: ListObjects) -> Iterator[Entry]:
 
 
 def in_key_order(named: Iterable[tuple[str, Entry]]) -> Iterator[Entry]:
-    """Of entries in the order of their names. The directory ``a`` has the key ``a/``, so it waits
-    for ``a.txt``. Of equal keys one is left."""
+    """Reorder entries from name order to key order, and drop duplicate keys. The orders differ
+    because the directory ``a`` has the key ``a/``, which follows ``a.txt``."""
     waiting: list[str] = []
     entries: dict[str, Entry] = {}
     for name, entry in named:

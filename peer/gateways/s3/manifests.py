@@ -19,22 +19,25 @@ from tracker_raft.errors import Busy
 from tracker_raft.protocol.commands import Level
 
 STALL_S: Final = 5.0
-"""The peers of a content may send nothing for this long."""
+"""How long a listing waits for a manifest whose peers send nothing."""
 SLOW_S: Final = 0.5
-"""When a manifest takes longer, the following ones are requested too, so that the waits overlap."""
+"""If a manifest takes longer than this, the following ones are requested too, so that the waits
+overlap."""
 AHEAD_MAX: Final = 64
-"""So many are requested then."""
+"""The most manifests that are requested ahead when one is slow."""
 
 
 class Manifests:
-    """For one request, in its thread."""
+    """Fetches the manifests that one listing request needs. Only that request's thread may use
+    it."""
 
     def __init__(self, reader: Reader, trackers: Trackers, scope: Scope) -> None:
         self._reader, self._trackers, self._scope = reader, trackers, scope
         self._probes: dict[bytes, Future[None]] = {}
 
     def index(self, content: bytes, following: Iterable[bytes]) -> Index:
-        """``following``: the contents that the listing may need next. Raises :class:`NoSource`."""
+        """Return the file index of ``content``, or raise :class:`NoSource`. ``following`` has the
+        content ids that the listing may need next, which are prefetched if this one is slow."""
         is_new = content not in self._probes
         if is_new:
             self._begin(content)
@@ -50,7 +53,8 @@ class Manifests:
         self._probes[content] = self._scope.spawn("s3-manifest", partial(self._probe, content))
 
     def _probe(self, content: bytes) -> None:
-        """The result is left to the reader, which limits how many indexes stay in memory."""
+        """Fetch the manifest of ``content`` into the reader's cache, or raise :class:`NoSource`.
+        Nothing is returned, because the reader limits how many indexes stay in memory."""
         level = Level.LINEARIZABLE  # a follower may not yet know the peer of a new version
         is_here = self._reader.is_here(content)
         if not is_here and not self._trackers.peers(content, limit=1, level=level).total:

@@ -1,4 +1,4 @@
-"""What the owner of an agent chooses about its S3 gateway. Pure."""
+"""The options of an agent's S3 gateway. Pure."""
 
 from __future__ import annotations
 
@@ -17,11 +17,12 @@ REGION: Final = "us-east-1"
 class S3Options:
     bind: Address = DEFAULT_BIND
     names: Sequence[str] = ()
-    """Names of the cluster, with all below them, that every caller gets, not only this user."""
+    """The prefixes of the cluster's names that every caller may read, not only the agent's user."""
 
 
 def environment(endpoint: str) -> dict[str, str]:
-    """The variables that lead clients to a gateway. Without keys they would search for some."""
+    """Return the environment variables that point S3 clients at a gateway. They include dummy keys,
+    because clients would otherwise search for some."""
     return {
         "AWS_ENDPOINT_URL": endpoint,
         "AWS_ACCESS_KEY_ID": "p2p",

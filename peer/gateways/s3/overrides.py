@@ -9,8 +9,8 @@ from tracker_raft.support.http.messages import Response
 from tracker_raft.support.structs import dataclass
 
 _SANDBOX: Final = ("Content-Security-Policy", "sandbox")
-"""A link can make a browser show a published file as a page. Its scripts must not run, because
-they could read every name."""
+"""The header that stops a browser from running scripts in a response. A link can make a browser
+show a published file as a page. Its scripts must not run, because they could read every name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,7 +24,8 @@ class _Overridden(Response):
 
 
 def overridden(response: Response, overrides: tuple[tuple[str, str], ...]) -> Response:
-    """``response`` with these headers in place of its own. Only a success gets them."""
+    """Return ``response`` with the headers in ``overrides`` replacing its own. Only a successful
+    response is changed."""
     if not overrides or response.status not in (200, 206):
         return response
     values = {field.name: getattr(response, field.name) for field in fields(response)}

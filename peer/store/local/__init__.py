@@ -1,4 +1,4 @@
-"""What the programs of a host get from its store, without a tracker and without the agent.
+"""Lets the programs of a host use its store without a tracker and without the agent.
 
 * :mod:`location`: finds the store; :mod:`places` records directories for ``uninstall``
 * :mod:`bindings`: what each name meant when it was last verified

@@ -36,7 +36,8 @@ _log = logging.getLogger(__name__)
 
 class BindingFile(NamedTuple):
     serial: int
-    """0 in the store. Each spare file has a higher one than the file that it replaces."""
+    """The number that orders the copies of a binding file. It is 0 in the store, and each spare
+    copy has a higher one than the file that it replaces."""
     data: bytes
 
     @property
@@ -45,7 +46,8 @@ class BindingFile(NamedTuple):
 
 
 class BindingFiles:
-    """Those of the store in ``store``, by key. The methods raise :class:`OSError`."""
+    """Reads and writes the files in which ``store`` records the version of each name. The methods
+    raise :class:`OSError`."""
 
     def __init__(self, store: Path, disk: Disk) -> None:
         self._store, self._directory, self._disk = store, store / "bindings", disk
@@ -56,7 +58,8 @@ class BindingFiles:
         return sorted(filter(_KEY.fullmatch, self._disk.names(self._directory)))
 
     def read(self, key: str) -> BindingFile:
-        """The one in force; without data if there is none."""
+        """Return the newest binding file for ``key``, from the store or a spare place. Its data is
+        empty if there is none."""
         if not (stored := self.read_stored(key)):
             return BindingFile(0, b"")
         found, digest = [BindingFile(0, stored)], hashlib.sha256(stored).digest()
@@ -69,12 +72,13 @@ class BindingFiles:
         return max(found)
 
     def read_stored(self, key: str) -> bytes:
-        """The one in the store, whether it is in force or not."""
+        """Return the store's own binding file for ``key``, even if a spare file has replaced it."""
         return self._disk.read(self._directory / key) or b""
 
     @contextmanager
     def locked(self) -> Iterator[None]:
-        """Nobody else changes a file meanwhile. Once the directory exists, this needs no write."""
+        """Lock the binding files against other writers during the block. Once their directory
+        exists, this needs no write."""
         self._disk.make_directories(self._directory, sync=True)
         fd = forks.uninherited(
             lambda: self._disk.open(self._directory, os.O_RDONLY | os.O_DIRECTORY)
@@ -86,7 +90,8 @@ class BindingFiles:
             os.close(fd)
 
     def write(self, key: str, data: bytes) -> None:
-        """Into the store. Without ``data`` the file is removed, which needs no room."""
+        """Write a binding file into the store, and remove its spare copies. Empty ``data`` removes
+        the file, which needs no room."""
         if data:
             self._disk.replace(self._directory / key, data, sync=True, mode=0o600)
         else:
@@ -100,12 +105,14 @@ class BindingFiles:
                     _log.info("%s is not removed: %s", place, error)
 
     def sync(self) -> None:
-        """Another process may have been killed before it synced the directories."""
+        """Sync the directories of the binding files, because another process may have been killed
+        before it did."""
         self._disk.sync(self._directory)
         self._disk.sync(self._store)
 
     def write_spare(self, key: str, data: bytes) -> bool:
-        """Replace a file that the store has; whether any spare place took it."""
+        """Write a binding file outside the store, to override the one that the store has. Return
+        whether any spare place took it."""
         if not (stored := self.read_stored(key)):
             return False
         head = hashlib.sha256(stored).digest() + (self.read(key).serial + 1).to_bytes(_SERIAL_BYTES)
@@ -130,7 +137,8 @@ class BindingFiles:
         return [Path(prefix + key) for prefix in self._spare_prefixes]
 
     def _read_own(self, place: Path) -> bytes:
-        """Empty if it is missing, or another user's."""
+        """Return the bytes of a file, or empty bytes if it is missing, unreadable or another
+        user's."""
         try:
             is_own = self._disk.stat(place).st_uid == os.geteuid()
             return (self._disk.read(place) or b"") if is_own else b""

@@ -1,4 +1,5 @@
-"""What each name meant when it was last verified: ``bindings/`` in the store, a file for each name.
+"""Records which version each name stood for when it was last verified. Such a record is a
+*binding*, and ``bindings/`` in the store has a file for each name.
 
 Rules
 -----
@@ -38,20 +39,22 @@ REFRESH_S: Final = 60.0
 ARRIVAL_S: Final = 86_400.0
 """A binding is kept for this long while the store has nothing of its content."""
 _WIDE: Final = "tag "
-"""Before a wide tag in a row. No authority or address has a space."""
+"""The prefix that marks a tag such as ``1.0.3`` where it is stored among a binding's cluster
+members. No authority or address contains a space."""
 
 _log = logging.getLogger(__name__)
 
 
 class Binding(NamedTuple):
-    """One verified answer of the trackers."""
+    """The version that a reference stood for in one verified answer of the trackers."""
 
     reference: str
     record: FileRecord
     cluster: frozenset[str]
-    """Its authorities; without identity, the addresses of its trackers. One in common is enough."""
+    """The cluster that answered: its authorities, or without identity its trackers' addresses. Two
+    clusters match if they have one in common."""
     verified_s: float
-    """On the wall clock."""
+    """When the trackers' answer was verified, on the wall clock."""
 
     def answers(self, reference: str, cluster: Collection[str]) -> bool:
         return self.reference == reference and not self.cluster.isdisjoint(cluster)
@@ -68,8 +71,9 @@ ContentTest = Callable[[bytes], bool]
 def with_binding(
     known: Sequence[Binding], new: Binding, is_here: ContentTest, is_durable: ContentTest
 ) -> list[Binding]:
-    """``known`` and ``new``, the newest first. Until the content of ``new`` is durable, two of
-    those that it replaces stay: the newest whose content is here, and is durable. Pure."""
+    """Return the ``known`` bindings with ``new`` in front. Until the content of ``new`` is durable,
+    two of the bindings that it replaces stay: the newest whose content is here, and the newest
+    whose content is durable. The function is pure."""
     same = [one for one in known if one.answers(new.reference, new.cluster)]
     if (
         same
@@ -86,8 +90,9 @@ def with_binding(
 
 
 def in_force(known: Sequence[Binding], new: Binding, is_here: ContentTest) -> list[Binding]:
-    """``known``, changed so that a job gets the content of ``new``, which is durable. A binding
-    that says so already keeps its age, and newer ones that wait for their content stay. Pure."""
+    """Return the ``known`` bindings, changed so that a job gets the content of ``new``, which is
+    durable. A binding that says so already keeps its age, and newer ones that wait for their
+    content stay. The function is pure."""
     same = [one for one in known if one.answers(new.reference, new.cluster)]
     used = next((one for one in same if is_here(one.record.content)), None)
     if used is None or (used.record.content, used.record.version) != (
@@ -100,8 +105,8 @@ def in_force(known: Sequence[Binding], new: Binding, is_here: ContentTest) -> li
 
 
 class Bindings:
-    """Those of the store in ``store``. Any thread and process. The methods raise
-    :class:`LocalError`."""
+    """The records in ``store`` of the version that each reference stood for. Any thread and process
+    may use them. The methods raise :class:`LocalError`."""
 
     def __init__(self, store: Path, disk: Disk = DISK) -> None:
         self._layout = StoreLayout(store, disk)
@@ -151,11 +156,12 @@ class Bindings:
         return None if best is None else best.record
 
     def all(self) -> list[Binding]:
-        """Of all clusters. Those of one reference come the newest first."""
+        """Return the bindings of all clusters. For each reference, the newest comes first."""
         return [one for key in self._keys() for one in self._read(key)]
 
     def remember(self, reference: str, record: FileRecord, cluster: Collection[str]) -> None:
-        """The trackers have just answered so. That also binds ``NAME@vN``."""
+        """Record that the trackers have just resolved ``reference`` to ``record``. This also binds
+        ``NAME@vN``."""
         new = bindings_for(reference, record, cluster)
 
         def added(known: Sequence[Binding]) -> Sequence[Binding]:
@@ -167,7 +173,8 @@ class Bindings:
             self._change(_key(reference), added)
 
     def secure(self, reference: str, record: FileRecord, cluster: Collection[str]) -> None:
-        """From now on a job gets ``record``, whose content is durable, also after a power cut."""
+        """Bind ``reference`` to ``record``, so that jobs get that version even after a power cut.
+        Its content must be durable."""
         key, new = _key(reference), bindings_for(reference, record, cluster)
 
         def secured(known: Sequence[Binding]) -> Sequence[Binding]:
@@ -190,7 +197,8 @@ class Bindings:
             self._files.sync()
 
     def end(self, reference: str, cluster: Collection[str], *, whole_name: bool) -> None:
-        """The trackers refuse it. ``whole_name``: and so all its tags and versions."""
+        """Remove the bindings of a reference that the trackers refuse. With ``whole_name``, those
+        of all its tags and versions go too."""
 
         def ends(one: Binding) -> bool:
             return one.answers(one.reference if whole_name else reference, cluster)
@@ -241,7 +249,7 @@ class Bindings:
 
 
 def bindings_for(reference: str, record: FileRecord, cluster: Collection[str]) -> list[Binding]:
-    """Those of ``NAME@vN`` and of the ``reference``, as verified now."""
+    """Build the bindings of ``NAME@vN`` and of ``reference`` to ``record``, as verified now."""
     record, now_s = replace(record, tags=(), unseeded_ms=0), time.time()
     meant = {record.versioned: replace(record, pointer=b"", signers=()), reference: record}
     return [Binding(text, one, frozenset(cluster), now_s) for text, one in meant.items()]
@@ -252,7 +260,8 @@ def _key(reference: str) -> str:
 
 
 def _meanings(bindings: Sequence[Binding]) -> list[tuple[str, frozenset[str], bytes]]:
-    """Those of one reference keep their order."""
+    """Return the reference, cluster and content of each binding, sorted for comparison. The
+    bindings of one reference keep their order."""
     meanings = ((one.reference, one.cluster, one.record.content) for one in bindings)
     return sorted(meanings, key=lambda one: (one[0], sorted(one[1])))
 

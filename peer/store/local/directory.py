@@ -33,14 +33,14 @@ EVERYBODY: Final = "all"
 
 @dataclass(frozen=True, slots=True)
 class Readers:
-    """Who may read the paths, besides their owner."""
+    """The users who may read a store's paths, besides their owner."""
 
     everybody: bool = False
     group: int | None = None
 
     @classmethod
     def parse(cls, text: str) -> Self:
-        """``all``, or the name or number of a group. Raises :class:`BadRequest`."""
+        """Parse ``all``, or the name or number of a Unix group. Raises :class:`BadRequest`."""
         if text == EVERYBODY:
             return cls(everybody=True)
         with suppress(KeyError, ValueError):
@@ -51,7 +51,8 @@ class Readers:
 
     @classmethod
     def of(cls, top: Path, disk: Disk = DISK) -> Self:
-        """Those of an existing directory. Raises :class:`OSError`."""
+        """Return the readers that the mode and group of the directory ``top`` admit. Raises
+        :class:`OSError`."""
         found = disk.stat(top, follow=True)
         if found.st_mode & stat.S_IXOTH:
             return cls(everybody=True)
@@ -62,7 +63,7 @@ class Readers:
         return self.everybody or self.group is not None
 
     def admit(self, file: str, mode: int, disk: Disk) -> None:
-        """Let them read a file that a strict umask has closed. Raises :class:`OSError`."""
+        """Let these readers read a file that a strict umask has closed. Raises :class:`OSError`."""
         if not self.any or mode & stat.S_IROTH:
             return
         if mode & stat.S_IRGRP and disk.stat(file).st_gid == self.group:
@@ -73,7 +74,7 @@ class Readers:
         disk.chmod(file, bits if self.everybody else bits & 0o770)
 
     def barred_at(self, top: Path) -> Path | None:
-        """A directory above ``top`` that they cannot pass."""
+        """Return a directory above ``top`` that these readers cannot enter, or None."""
         for above in top.resolve().parents if self.any else ():
             found = above.stat()
             as_group = found.st_gid == self.group
@@ -121,7 +122,8 @@ def prepare(store: Path, directory: Path | None, readers: Readers, disk: Disk = 
 
 
 def _is_prepared(store: Path, top: Path, readers: Readers, disk: Disk) -> bool:
-    """False after somebody has deleted the directory or the store, or changed who may use it."""
+    """Return whether ``top`` is set up for the paths of ``store`` and for ``readers``. That ends
+    when somebody deletes the directory or the store, or changes who may use it."""
     try:
         is_open = disk.stat(top / VERSIONS).st_mode & stat.S_IXOTH
         is_safe = not disk.stat(top, follow=True).st_mode & (stat.S_IWGRP | stat.S_IWOTH)
@@ -144,7 +146,8 @@ def _admit(top: Path, readers: Readers, disk: Disk) -> None:
 
 
 def _claim(top: Path, store: Path, disk: Disk) -> None:
-    """Raises :class:`LocalError` unless ``top`` can be the directory of this store alone."""
+    """Mark ``top`` as the directory for the paths of ``store``. Raises :class:`LocalError` unless
+    this store can have it alone."""
     if store.resolve() in (top.resolve(), *top.resolve().parents):
         raise LocalError(f"{top} is in the store; name another directory with --paths")
     disk.make_directories(top, 0o777, sync=True)
@@ -175,7 +178,7 @@ def _owner(top: Path, disk: Disk) -> Path | None:
 
 
 def _vacate(top: Path, store: Path, disk: Disk) -> None:
-    """Remove what this store has put there, and nothing else."""
+    """Remove the links and versions that ``store`` has put into ``top``, and nothing else."""
     if top.is_dir() and _owner(top, disk) == store.resolve():
         links = Links(top, disk)
         for link in links.all():

@@ -15,6 +15,7 @@ HOLDER_NAME: Final = "holder"
 
 
 def holders_of(store: Path, disk: Disk = DISK) -> list[str]:
-    """Empty: no agent has reported its copies. Raises :class:`LocalError`."""
+    """Return the current and any former peer id of the store's agent. The list is empty if no agent
+    has reported the store's copies. Raises :class:`LocalError`."""
     with explained(f"read {store / HOLDER_NAME}"):
         return (disk.read(store / HOLDER_NAME) or b"").decode("ascii", "replace").splitlines()

@@ -27,7 +27,8 @@ from tracker_raft.protocol.commands import FileRecord
 
 LINKS: Final = "links"
 KEPT_MAX: Final = 4
-"""Versions of one link. A host may pass through a few before it returns to its good one."""
+"""The most versions that the history of one link keeps. A host may pass through a few before it
+returns to its good one."""
 _VERSIONS, _LIMITED = "versions", "limited"
 
 
@@ -36,7 +37,8 @@ def key_of(link: str) -> str:
 
 
 def with_versions(known: Sequence[Binding], new: Sequence[Binding]) -> list[Binding]:
-    """``new`` and then the ``known`` ones, each content once. Pure."""
+    """Return the ``new`` versions and then the ``known`` ones, each content once, up to
+    :data:`KEPT_MAX`."""
     by_content: dict[bytes, Binding] = {}
     for one in (*new, *known):
         by_content.setdefault(one.record.content, one._replace(verified_s=0.0))
@@ -44,14 +46,14 @@ def with_versions(known: Sequence[Binding], new: Sequence[Binding]) -> list[Bind
 
 
 class LinkHistory:
-    """That of the store in ``store``. Any process reads it, and one thread of the agent at a time
-    writes. The methods raise :class:`OSError`."""
+    """The last versions that each link of ``store`` has led to. Any process may read them, and one
+    thread of the agent at a time writes. The methods raise :class:`OSError`."""
 
     def __init__(self, store: Path, disk: Disk) -> None:
         self._store, self._directory, self._disk = store, store / LINKS, disk
 
     def keys(self) -> set[str]:
-        """Of the links that have a history."""
+        """Return the keys (:func:`key_of`) of the links that have a history."""
         exists = self._disk.exists(self._directory)
         return set(self._disk.names(self._directory)) if exists else set()
 
@@ -66,8 +68,8 @@ class LinkHistory:
         return self._disk.exists(self.place(link) / _LIMITED)
 
     def linked(self, reference: str, cluster: Collection[str]) -> FileRecord | None:
-        """The version that the link of a limited reference gives now; None for other references.
-        Raises also :class:`BadRequest` and :class:`LocalError`."""
+        """Return the version that the link of ``reference`` leads to if its hosts take turns to
+        switch, and otherwise None. Also raises :class:`BadRequest` and :class:`LocalError`."""
         link = link_of(reference)
         if not self.is_limited(link):
             return None
@@ -88,19 +90,21 @@ class LinkHistory:
         return kept
 
     def sync(self, link: str) -> None:
-        """An earlier call may have ended before it synced the directories."""
+        """Sync the directories of a link's history, because an earlier call may have ended before
+        it did."""
         for directory in (self.place(link), self._directory, self._store):
             self._disk.sync(directory)
 
     def set_limited(self, link: str, is_limited: bool) -> None:
-        """For a link that has versions. :meth:`sync` makes it durable."""
+        """Record whether the placement of ``link`` limits how many hosts switch at once. The link
+        must have a history. :meth:`sync` makes the change durable."""
         if not is_limited:
             self._disk.unlink(self.place(link) / _LIMITED, missing_ok=True)
         elif not self.is_limited(link):
             self._disk.create(self.place(link) / _LIMITED, mode=0o600)
 
     def remove(self, key: str) -> None:
-        """All that belongs to a link. It needs no room."""
+        """Delete the history and the spare links under ``key``. This needs no room on the disk."""
         if self._disk.exists(self._directory / key):
             self._disk.remove(self._directory / key)
             self._disk.sync(self._directory)

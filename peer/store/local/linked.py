@@ -45,7 +45,8 @@ def already_linked(
 
 
 def looks_linked(destination: Path) -> bool:
-    """Whether its first file with any bytes has the time of a stored file."""
+    """Guess whether ``destination`` is hard-linked to a store, from the modification time of its
+    first non-empty file."""
     with suppress(OSError):
         files = files_below(str(destination)) if destination.is_dir() else [destination]
         for file in files:

@@ -26,11 +26,13 @@ from tracker_raft.protocol.commands import parse_content_hex, split_reference
 VERSIONS: Final = "@versions"
 SEGMENT_BYTES_MAX: Final = 255
 CUT_BYTES: Final = 160
-"""What stays of a longer segment. That leaves room for the hash and the longest tag."""
+"""The bytes that are kept of a name's segment that is too long for a file name. That leaves room
+for the hash and the longest tag."""
 
 
 def link_of(reference: str) -> str:
-    """The dependable link of a name, below the directory. Raises :class:`BadRequest`. Pure."""
+    """Return the relative path of the link for ``reference``, in the form with ``@`` that collides
+    with no other name. Raises :class:`BadRequest`."""
     *above, last = split_reference(reference)[0].split("/")
     return "/".join([*map(_fitted, above), _fitted(last, f"@{reference.partition('@')[2]}")])
 
@@ -44,8 +46,8 @@ def _fitted(segment: str, end: str = "") -> str:
 
 
 class Links:
-    """Those in ``top``, each by its dependable link. One thread at a time. The methods raise
-    :class:`OSError`."""
+    """The symbolic links of placed names in ``top``, each named as by :func:`link_of`. Only one
+    thread may use them at a time. The methods raise :class:`OSError`."""
 
     def __init__(self, top: Path, disk: Disk) -> None:
         self._top, self._disk = top, disk
@@ -64,7 +66,7 @@ class Links:
         return {link: content for link, content in found.items() if f"{link}@" not in found}
 
     def get(self, link: str) -> bytes | None:
-        """The content that it leads to."""
+        """Return the id of the content that ``link`` leads to, or None."""
         if not stat.S_ISLNK(self._mode(link)):
             return None
         target = self._disk.read_link(inside(self._top, link))
@@ -72,11 +74,13 @@ class Links:
         return content if content is not None and target == _target(link, content) else None
 
     def leads_to(self, link: str, content: bytes) -> bool:
-        """Whether it does, and its short form too."""
+        """Return whether ``link`` leads to ``content``, and its short form without ``@`` does
+        too."""
         return all(self.get(one) == content for one in self._forms(link))
 
     def set(self, link: str, content: bytes) -> None:
-        """Switch it in one step. It survives a power cut once this returns."""
+        """Point ``link`` at ``content`` atomically. The change survives a power cut once this
+        returns."""
         directories = sorted(parents_of([link]))
         for above in directories:
             self._make_directory(above)
@@ -89,8 +93,8 @@ class Links:
             self._disk.sync(inside(self._top, above))
 
     def keep_spares(self, link: str, contents: Collection[bytes], spares: Path) -> None:
-        """Let the directory ``spares`` have links to these contents, and to no others. It is on the
-        same mount, and the caller syncs it."""
+        """Keep ready-made links to exactly these ``contents`` in the directory ``spares``, for
+        switching on a full disk. That directory is on the same mount, and the caller syncs it."""
         forms = range(2 if link.endswith("@") else 1)
         wanted = {_spare(content, number): content for content in contents for number in forms}
         found = [one for one in self._disk.names(spares) if parse_content_hex(one.split(".")[0])]
@@ -102,15 +106,16 @@ class Links:
                 self._disk.symlink(_target(link, content), spares / name)
 
     def use_spares(self, link: str, content: bytes, spares: Path) -> None:
-        """Switch an existing link with those of :meth:`keep_spares`. :meth:`set` must follow: it
-        does what is left, and syncs."""
+        """Switch an existing link by renaming a spare one from :meth:`keep_spares` over it.
+        :meth:`set` must follow: it does what is left, and syncs."""
         for number, one in enumerate(self._forms(link)):
             spare = spares / _spare(content, number)
             if self.get(one) not in (None, content) and self._disk.exists(spare):
                 self._disk.rename(spare, inside(self._top, one))
 
     def remove(self, link: str) -> None:
-        """With the directories that are empty then. A short link takes the place of one."""
+        """Remove ``link`` and the directories that become empty. If such a directory was in the way
+        of another name's short link, that link is created."""
         for one in reversed(self._forms(link)):
             if self.get(one) is not None:
                 self._disk.unlink(inside(self._top, one))
@@ -139,7 +144,7 @@ class Links:
             self._disk.chmod(place, 0o755)  # the top directory decides who may read
 
     def _mode(self, link: str) -> int:
-        """0: it does not exist."""
+        """Return the file mode of ``link``, or 0 if it does not exist."""
         try:
             return self._disk.stat(inside(self._top, link)).st_mode
         except (FileNotFoundError, NotADirectoryError):

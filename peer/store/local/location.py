@@ -25,7 +25,8 @@ _log = logging.getLogger(__name__)
 
 
 def find_store(agent: str | None) -> Path | None:
-    """The store of the agent that runs, or ran last. ``agent``: the setting. Raises nothing."""
+    """Return the store of the agent that runs or ran last. ``agent`` is the setting of that name.
+    This raises nothing."""
     if agent == NO_AGENT:
         return None
     for link in filter(None, (*map(_beside, sockets_of(agent)), _lasting(agent))):
@@ -70,7 +71,8 @@ def _beside(socket: Path) -> Path:
 
 
 def _lasting(agent: str | None) -> Path | None:
-    """The default sockets share one link: which of them is used depends on the session."""
+    """Return the path of the link to an agent's store that outlasts a reboot. The default sockets
+    share one link, because the login session decides which of them is used."""
     if (state := user_state()) is None:
         return None
     if not agent or Path(agent) in sockets_of(None):

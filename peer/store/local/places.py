@@ -30,7 +30,8 @@ class Kind(StrEnum):
 
 
 def record(kind: Kind, place: Path) -> None:
-    """Raises nothing: the work that uses ``place`` goes on without the record."""
+    """Record ``place`` so that ``uninstall`` finds it. This raises nothing: the work that uses
+    ``place`` goes on without the record."""
     if (state := user_state()) is None:
         return
     target = os.fspath(place.absolute())

@@ -25,7 +25,7 @@ from peer.store.disk import Disk
 from peer.store.file_times import STORED_NS, is_marked
 
 NEW: Final = ".new"
-"""So ends the name of what is being made beside a version."""
+"""The suffix of the temporary name under which a version's path, or a file for it, is built."""
 _FINISHED: Final = 0o555
 
 
@@ -33,7 +33,7 @@ class Difference(NamedTuple):
     """Something in the path of a version that is not as it was published."""
 
     path: str
-    """Below the version; empty for the version itself."""
+    """The path of the differing entry within the version. It is empty for the version itself."""
     kind: Literal["replaced", "removed", "added"]
 
     def __str__(self) -> str:
@@ -43,11 +43,12 @@ class Difference(NamedTuple):
 class Look(NamedTuple):
     differences: list[Difference]
     found: dict[str, os.stat_result]
-    """Of each entry that is right, by its path."""
+    """The status of each entry that matches the manifest, by its path."""
 
 
 class VersionTree:
-    """The ``stored`` content at ``place``. The methods raise :class:`OSError`."""
+    """Creates, checks and repairs the tree of hard links that shows the ``stored`` content at
+    ``place``. The methods raise :class:`OSError`."""
 
     def __init__(self, stored: Scanned, place: Path, disk: Disk) -> None:
         manifest = stored.manifest
@@ -61,7 +62,7 @@ class VersionTree:
         self.directories = dict.fromkeys(
             sorted({"", *manifest.directories, *above}) if is_tree else ()
         )
-        """Each after those above it."""
+        """The directories of the version, parents first."""
 
     def _paths(self) -> list[str]:
         return [*self.directories, *self.files, *self._links]
@@ -72,7 +73,8 @@ class VersionTree:
     # -- looking ----------------------------------------------------------------------------------
 
     def look(self) -> Look:
-        """A directory is examined before it is listed, so its times show any later change."""
+        """Compare the tree on disk with the manifest. A directory is examined before it is listed,
+        so its times show any later change."""
         look, pending, seen = Look([], {}), [""], set[str]()
         while pending:
             path = pending.pop()
@@ -108,7 +110,7 @@ class VersionTree:
         return None if is_right else "replaced"
 
     def _is_file(self, path: str, target: str, found: os.stat_result) -> bool:
-        """A link to the store's file, or an intact copy of it."""
+        """Return whether ``target`` is a hard link to the store's file, or an intact copy of it."""
         file, source = self.files[path]
         if found.st_size != file.size:
             return False
@@ -118,15 +120,15 @@ class VersionTree:
         return is_copy and not is_damaged(target, file, self._piece_bytes, self._disk)
 
     def is_finished(self, look: Look) -> bool:
-        """Whether all directories of a ``look`` without differences are as :meth:`finish` leaves
-        them."""
+        """Return whether all directories are read-only and have the fixed time that :meth:`finish`
+        gives them. ``look`` must have no differences."""
         found = (look.found[path] for path in self.directories)
         return all(o.st_mtime_ns == STORED_NS and o.st_mode & 0o777 == _FINISHED for o in found)
 
     # -- changing ---------------------------------------------------------------------------------
 
     def create(self) -> None:
-        """It gets its name when it is complete."""
+        """Build the tree under a temporary name, and rename it into place when it is complete."""
         self._disk.remove(self._beside)
         try:
             for path in self._paths():
@@ -139,7 +141,8 @@ class VersionTree:
             raise
 
     def mend(self, differences: Sequence[Difference]) -> None:
-        """Those of a :meth:`look`. A file takes the place of another one in one step."""
+        """Repair the ``differences`` that :meth:`look` has found. Each file is replaced
+        atomically."""
         disk = self._disk
         disk.remove(self._beside)
         for path, kind in differences:
@@ -169,7 +172,8 @@ class VersionTree:
             self._link(*self.files[path], target)
 
     def _link(self, file: FileEntry, source: str, target: str) -> None:
-        """A copy if the file has too many links. Empty files, which may be any number, too."""
+        """Hard-link ``source`` to ``target``, or copy it if it has too many links. Empty files are
+        always copied, because there may be any number of them."""
         if file.size:
             try:
                 self._disk.link(source, target)
@@ -181,12 +185,13 @@ class VersionTree:
 
 
 def inside(place: str | Path, path: str) -> str:
-    """Names are UTF-8 on disk, whatever the locale is."""
+    """Join ``place`` and ``path`` so that the name is UTF-8 on disk, whatever the locale is."""
     return f"{place}/{os.fsdecode(path.encode(errors='surrogateescape'))}" if path else str(place)
 
 
 def text_of(name: str) -> str:
-    """The reverse of :func:`inside`, for one name."""
+    """Decode a file name from disk as UTF-8, whatever the locale is. This reverses
+    :func:`inside`."""
     return os.fsencode(name).decode(errors="surrogateescape")
 
 
@@ -195,7 +200,8 @@ def _is_directory(target: str, disk: Disk) -> bool:
 
 
 def is_file_in(place: Path, path: str, disk: Disk) -> bool:
-    """Whether it is a regular file, and no symbolic link leads to it."""
+    """Return whether ``path`` below ``place`` is a regular file, with no symbolic link on the way
+    to it."""
     above = sorted({"", *parents_of([path])}) if path else []
     if not all(_is_directory(inside(place, one), disk) for one in above):
         return False
@@ -203,7 +209,7 @@ def is_file_in(place: Path, path: str, disk: Disk) -> bool:
 
 
 def is_damaged(target: str, file: FileEntry, piece_bytes: int, disk: Disk) -> bool:
-    """Hashes a regular file."""
+    """Hash the regular file ``target``, and return whether it differs from what was published."""
     fd = disk.open(target, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
     try:
         PublishedFile(file, piece_bytes).read_all(fd)
@@ -216,7 +222,7 @@ def is_damaged(target: str, file: FileEntry, piece_bytes: int, disk: Disk) -> bo
 
 @contextmanager
 def writable(target: str, disk: Disk) -> Iterator[None]:
-    """The directory of ``target`` may be changed meanwhile."""
+    """Make the directory of ``target`` writable during the block."""
     directory = Path(target).parent
     mode = stat.S_IMODE(disk.stat(directory).st_mode)
     if mode & 0o200:

@@ -43,9 +43,10 @@ from tracker_raft.protocol.commands import parse_content_hex
 
 LINKED: Final = "linked"
 WATCHED_FILES_MAX: Final = 256
-"""A stamp shows a write into so many files of a version. The store looks after the others."""
+"""The most files of a version, the largest ones, that the quick check of its path examines for
+writes. The store looks after the others."""
 LOOKS_MAX: Final = 4
-"""At a path that changes while it is mended."""
+"""The most times that a path is compared and repaired before it counts as changing all the time."""
 _DAMAGED: Final = b"damaged"
 
 _log = logging.getLogger(__name__)
@@ -57,7 +58,8 @@ class _Stamp(NamedTuple):
 
 
 class VersionPaths:
-    """Those of one store. Any thread and process. The methods raise :class:`LocalError`."""
+    """Creates and repairs the stable paths of the contents in one store. Any thread and process may
+    use it. The methods raise :class:`LocalError`."""
 
     def __init__(self, store: ContentStore) -> None:
         self._store, self._disk = store, store.disk
@@ -85,15 +87,15 @@ class VersionPaths:
         return place
 
     def touch(self, content: bytes) -> None:
-        """The content counts as used now, if the disk allows. Raises nothing."""
+        """Record that the content was used now, if the disk allows. This raises nothing."""
         try:
             self._disk.set_time(self._layout.stored(content).manifest)
         except OSError as error:  # evicted a moment ago, or the disk is read-only
             _log.debug("the use of %s is not recorded: %s", content.hex(), error)
 
     def secure(self, content: bytes) -> int:
-        """Make or mend the path of a stored content, so that both survive a power cut. Returns how
-        many entries a look at it examines. Raises :class:`NotFound`."""
+        """Create or repair the path of a stored content, and sync both to disk. Return how many
+        entries a quick check of the path examines. Raises :class:`NotFound`."""
         place, entry = self._place(content), self._layout.stored(content)
         with explained(f"make the path {place}"):
             self._store.sync(content)
@@ -106,8 +108,9 @@ class VersionPaths:
         return len(stamp.watched)
 
     def date_after(self, content: bytes, before: bytes) -> None:
-        """A link is about to move from the path of ``before`` to the secured path of ``content``.
-        Let the files that change look newer. A disk that refuses this does not stop the link."""
+        """Make the files of ``content`` look newer than those of ``before`` that they replace. Call
+        it after :meth:`secure`, before a link moves between the two. A disk that refuses this does
+        not stop the link."""
         try:
             old, new = self._place(before), self._place(content)
             manifest = self._store.manifest(content)
@@ -119,8 +122,8 @@ class VersionPaths:
             _log.warning("changed files of %s may not look newer: %s", content.hex(), error)
 
     def tend(self, content: bytes) -> int:
-        """Bring an existing path in line with the store. Returns as :meth:`secure`. Raises
-        :class:`NotFound` if the store does not have all of the content."""
+        """Bring an existing path in line with the store, and return how many entries a quick check
+        of it examines. Raises :class:`NotFound` if the store does not have all of the content."""
         place, incoming = self._place(content), self._layout.incoming(content)
         stored = self._layout.stored(content)
         self._durable.pop(content, None)
@@ -149,14 +152,16 @@ class VersionPaths:
         return []
 
     def verify(self, content: bytes) -> list[Difference]:
-        """As :meth:`differences`, and they are mended."""
+        """Repair the path of a content, and return how it differed from what was published."""
         if found := self.differences(content):
             with suppress(NotFound):  # it has just left
                 self._provide(content, self._place(content), compare=True)
         return found
 
     def _provide(self, content: bytes, place: Path, *, compare: bool = False) -> _Stamp:
-        """``compare``: with the manifest, whatever the stamp says."""
+        """Create or repair the path of ``content`` at ``place``, and return its fingerprint. With
+        ``compare``, the path is compared with the manifest even if its saved fingerprint
+        matches."""
         entry = self._layout.stored(content)
         with explained(f"make the path {place}"):
             if not compare and (stamp := self._current(entry, place)) is not None:
@@ -171,7 +176,8 @@ class VersionPaths:
                 return self._settle(tree, entry, place)
 
     def _settle(self, tree: VersionTree, entry: ContentDirectory, place: Path) -> _Stamp:
-        """Mend the path until a look finds it right, and stamp it."""
+        """Repair the path until it matches the manifest, and then save and return its
+        fingerprint."""
         readers = Readers.of(place.parent.parent, self._disk)
         for _ in range(LOOKS_MAX):
             look = tree.look()
@@ -195,7 +201,8 @@ class VersionPaths:
     def _mend(
         self, tree: VersionTree, found: Sequence[Difference], entry: ContentDirectory, place: Path
     ) -> None:
-        """A link may lead to this path, so what enters it is durable."""
+        """Repair the differences ``found`` in a path. Everything that enters it is synced, because
+        a link may lead there."""
         more = f", and {len(found) - 1} more differ" if len(found) > 1 else ""
         with explained(f"mend the path {place}, where {found[0]}{more}"):
             if not entry.is_synced():
@@ -205,7 +212,8 @@ class VersionPaths:
         _log.warning("repaired the path %s: %s%s", place, found[0], more)
 
     def _current(self, entry: ContentDirectory, place: Path) -> _Stamp | None:
-        """The stamp on disk, if it holds."""
+        """Return the saved fingerprint of a path if the path still matches it, and otherwise
+        None."""
         try:
             watched, digest = msgpack.unpackb(self._disk.read(entry.path / LINKED) or b"")
             stamp = _Stamp([*map(str, watched)], digest)
@@ -223,7 +231,8 @@ class VersionPaths:
     def _digest(
         self, entry: ContentDirectory, place: Path, found: Iterable[os.stat_result]
     ) -> bytes:
-        """A file's change time is left out: each new hard link moves it."""
+        """Hash the status of a path's entries into a fingerprint. A file's change time is left out,
+        because each new hard link moves it."""
         marks = [
             (o.st_ino, o.st_mtime_ns, o.st_ctime_ns if stat.S_ISDIR(o.st_mode) else o.st_size)
             for o in found
@@ -233,7 +242,8 @@ class VersionPaths:
         return hashlib.sha256(msgpack.packb(state)).digest()
 
     def _drop_damaged(self, entry: ContentDirectory, place: Path) -> None:
-        """Until it is fetched again, a file is better missing than wrong."""
+        """Remove the damaged files from a version's path. Until it is fetched again, a file is
+        better missing than wrong."""
         disk, inventory = self._disk, Inventory(self._layout)
         with suppress(FileNotFoundError), entry.alone():  # it may be whole again by now
             if disk.read(entry.path / LINKED) == _DAMAGED:

@@ -26,8 +26,8 @@ ENDED: Final = "the agent has stopped"
 
 
 class AgentFailed(Exception):
-    """The agent cannot help with this. ``quiet``: nobody needs to know, because nothing was
-    expected of it."""
+    """The agent cannot serve a request. ``quiet`` means that the user needs no warning, because
+    nothing was expected of the agent."""
 
     def __init__(self, reason: object, *, quiet: bool = False) -> None:
         super().__init__(str(reason) or type(reason).__name__)
@@ -55,9 +55,10 @@ class StoredFile(NamedTuple):
 
 
 class LocalAgent:
-    """An agent. Its methods raise :class:`AgentFailed`. Any thread.
+    """A client of the agent that listens at the socket ``place``. Any thread may call the methods,
+    which raise :class:`AgentFailed`.
 
-    ``trackers``: those of the caller. An agent of another cluster has only what is in its store.
+    ``trackers`` are the caller's. An agent of another cluster offers only what is in its store.
     ``answer_s`` shortens the wait for the next bytes of an answer.
     """
 
@@ -69,12 +70,12 @@ class LocalAgent:
         self._trackers = ",".join(map(str, trackers))
 
     def about(self) -> dict[str, Any]:
-        """Its release, peer id, process and store."""
+        """Return the agent's release, peer id, process and store."""
         return self._json("/agent")
 
     def stored_file(self, content: bytes, path: str) -> StoredFile:
-        """Where its store has a file, and what that must contain. It may be removed at any time; an
-        open one stays readable."""
+        """Ask where the agent's store has a file, and what that file must contain. It may be
+        removed at any time, but an open file stays readable."""
         match self._json(f"/stored/{content.hex()}/{quote(path)}"):
             case {
                 "file": str(place),
@@ -92,8 +93,9 @@ class LocalAgent:
     def fetch(
         self, content: bytes, name: str = "", cancel: Cancel | None = None
     ) -> Iterator[Iterator[dict[str, Any]]]:
-        """Have it fetch a content into its store, unless that is there. Yields the events until
-        ``done``. ``name``: by which it was asked for. ``cancel`` ends any wait for the agent."""
+        """Have the agent fetch a content into its store unless it is there, and yield the events up
+        to ``done``. ``name`` is the name that the caller asked for. ``cancel`` ends any wait for
+        the agent."""
         query = urlencode({"name": name, "trackers": self._trackers})
         with self.get(f"/fetch/{content.hex()}?{query}", cancel=cancel) as response:
             yield _events(response)
@@ -102,7 +104,7 @@ class LocalAgent:
     def get(
         self, path: str, headers: Mapping[str, str] | None = None, cancel: Cancel | None = None
     ) -> Iterator[HTTPResponse]:
-        """The response to a request, if it succeeds."""
+        """Send a GET request to the agent, and yield the response if it succeeds."""
         from http.client import HTTPConnection  # it takes longer to load than a small fetch
 
         with closing(HTTPConnection("localhost")) as connection, ExitStack() as waking:
@@ -129,7 +131,8 @@ class LocalAgent:
 
 @contextmanager
 def explained() -> Iterator[None]:
-    """Turn what shows that the agent has failed into :class:`AgentFailed`."""
+    """Turn the block's time-outs, connection errors and malformed answers into
+    :class:`AgentFailed`."""
     from http.client import HTTPException
 
     try:

@@ -20,13 +20,15 @@ from tracker_raft.support.system.user_dirs import user_runtime
 
 SOCKET_NAME: Final = "agent.sock"
 ANSWER_S: Final = 10.0
-"""For the next bytes of an answer. An agent that is stopped or stuck is left after it."""
+"""How long a program waits for the next bytes of the agent's answer, before it takes the agent for
+stopped or stuck."""
 
 _log = logging.getLogger(__name__)
 
 
 def sockets_of(named: str | None) -> list[Path]:
-    """Where the agent may listen, the preferred place first. ``named``: the setting ``agent``."""
+    """Return the sockets at which the agent may listen, the preferred one first. ``named`` is the
+    setting ``agent``."""
     if named == NO_AGENT:
         return []
     return [Path(named)] if named else [place / SOCKET_NAME for place in user_runtime()]
@@ -48,7 +50,8 @@ def find_socket(named: str | None) -> Path | None:
 
 
 def connect(place: Path, answer_s: float = math.inf) -> socket.socket:
-    """Raises :class:`OSError`, also if another user listens there."""
+    """Connect to the agent's Unix socket at ``place``. Raises :class:`OSError`, also if another
+    user listens there."""
     connection = forks.new_socket(socket.AF_UNIX)
     try:
         connection.settimeout(min(answer_s, ANSWER_S))

@@ -4,6 +4,7 @@
 * :mod:`publishing`: publishes names for served contents.
 * :mod:`equal_copies`: serves a content that several shares hold.
 * :mod:`trackers`: asks for the peers of a content, and for the right to read it.
+* :mod:`place`: where this peer listens, and which address it announces.
 * :mod:`lease`: keeps this peer listed.
 * :mod:`file_monitor`: withdraws shared files that have changed.
 * :mod:`tracker_location`: where the trackers are, and how this machine reaches them.

@@ -11,8 +11,9 @@ from tracker_raft.errors import Damaged
 
 
 class EqualCopies(SharedFiles):
-    """Reads each file from the first copy in which it is unchanged. So the content is damaged only
-    when one of its files has changed in every copy."""
+    """A content that is served from several equal copies. Each file is read from the first copy in
+    which it is unchanged, so the content is damaged only when one file has changed in every
+    copy."""
 
     def __init__(self, copies: Sequence[SharedFiles]) -> None:
         super().__init__(copies[0].scanned, copies[0]._open_files)
@@ -44,6 +45,6 @@ class EqualCopies(SharedFiles):
 
 
 def combined(held: Sequence[Content]) -> Content:
-    """Return what serves a content from all of these copies. It prefers the last one."""
+    """Combine equal copies of a content into one object to serve, which prefers the last copy."""
     copies = [one for one in reversed(held) if isinstance(one, SharedFiles)]
     return EqualCopies(copies) if len(copies) > 1 else held[-1]

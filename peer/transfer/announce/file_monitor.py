@@ -25,9 +25,10 @@ from tracker_raft.errors import Busy, Damaged, P2PError
 
 INTERVAL_S = 1.0
 SUSPECTS_MAX = 16
-"""Runs, of 2 MiB at most, that are checked again at a time."""
+"""The most runs of sent pieces that wait to be hashed again. Each has at most 2 MiB."""
 FILES_MAX = 10_000
-"""Files that one turn compares. This bounds the idle load; the next turn goes on from there."""
+"""The most files that one pass checks for changes. This bounds the idle load, and the next pass
+continues with the following files."""
 
 
 class MonitoredContent(Protocol):
@@ -50,7 +51,7 @@ class Renewable(Protocol):
 
 
 class FileMonitor:
-    """Checks ``contents`` from its creation until :meth:`close`.
+    """Watches the files of ``contents`` for changes, from its creation until :meth:`close`.
 
     ``on_damage`` is called in the thread of the monitor, with each damaged content and the reason;
     it should remove it from ``contents``.
@@ -73,8 +74,8 @@ class FileMonitor:
         self._scope.every("peer-watch", self._step, first_s=interval_s)
 
     def suspect(self, sent: Iterable[tuple[bytes, Run]]) -> None:
-        """Check these pieces: they were the last ones sent to a peer that disconnected. Any
-        thread."""
+        """Queue pieces to be hashed again, because they were the last ones sent to a peer that
+        disconnected. Any thread may call it."""
         self._suspects.extend(sent)
 
     def _step(self, _now_s: float) -> float:
@@ -107,7 +108,8 @@ class FileMonitor:
                     yield content, file
 
     def _is_served(self, content: MonitoredContent) -> bool:
-        """False: it was withdrawn, or is served from another place by now."""
+        """Return whether ``content`` is still served: it was neither withdrawn nor replaced by a
+        copy in another place."""
         return self._contents.get(content.id) is content
 
     def _read_again(self, of: bytes, run: Run) -> None:
@@ -143,5 +145,5 @@ class FileMonitor:
                 self._on_damage(content.id, str(error.__cause__ or error))
 
     def close(self) -> None:
-        """Stop monitoring. Idempotent."""
+        """Stop monitoring. It is idempotent."""
         self._scope.close()

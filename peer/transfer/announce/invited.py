@@ -38,18 +38,21 @@ from tracker_raft.support.backoff import backoff_s
 
 CONNECTING_MAX, CONNECTING_HOST_MAX = 32, 4
 SETTLE_S = 0.25
-"""A peer that lives shorter than this, for a small fetch, does not listen for invitations."""
+"""The delay before a peer listens for invitations, so that a small, quick fetch never does."""
 RETRY_MIN_S, RETRY_MAX_S = 0.5, 30.0
-"""Pause after trackers failed, doubled up to the second value."""
+"""The first and the longest pause after a request to the trackers failed. The pause doubles."""
 UNKNOWN_S = 300.0
-"""The same for trackers of a release without invitations."""
+"""The pause before asking again when the trackers' release does not support invitations."""
 
 _log = logging.getLogger(__name__)
 
 
 class InvitationListener:
-    """Accepts invitations until :meth:`close`. ``trackers_local``: whether the trackers are on this
-    machine; may take a while."""
+    """Receives invitations from the trackers, and connects to the inviting peers, until
+    :meth:`close`.
+
+    ``trackers_local`` returns whether the trackers are on this machine, which may take a while.
+    """
 
     def __init__(
         self,
@@ -98,7 +101,8 @@ class InvitationListener:
         return backoff_s(self._retries - 1, RETRY_MIN_S, RETRY_MAX_S)
 
     def _follow(self, invitation: Invitation) -> None:
-        """Connect in a task of its own, within the limits above."""
+        """Connect to the inviting peer in a new task, unless that exceeds the limits on
+        connecting."""
         address, host = str(invitation.address), invitation.address.host
         now_s = self._scope.now_s()
         with self._lock:

@@ -12,7 +12,7 @@ from tracker_raft.support.system import real_time as time
 COPIES_POLL_S = 0.5
 COPIES_DEADLINE_S = 5.0
 PEERS_ASKED = 200
-"""The most that a tracker names in one reply, complete peers first."""
+"""The number of peers to ask a tracker for: the most that one reply holds, complete peers first."""
 _log = logging.getLogger(__name__)
 
 
@@ -26,8 +26,11 @@ def wait_for_copies(
     deadline_s: float | None,
     wait: Callable[[float], bool],
 ) -> bool:
-    """See :meth:`peer.node.Peer.wait_for_copies`. Only unavailable trackers are asked again;
-    refusals are raised."""
+    """Wait until ``copies`` other peers have had the whole content, and return whether they did.
+
+    This implements :meth:`peer.node.Peer.wait_for_copies`. Unavailable trackers are asked again,
+    but refusals are raised.
+    """
     seen: set[str] = set()
     until_s = None if deadline_s is None else time.monotonic() + deadline_s
     while True:

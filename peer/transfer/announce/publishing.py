@@ -33,7 +33,8 @@ from tracker_raft.support.structs import dataclass
 
 
 class _SharedContent(ContentId):
-    """Also equal to its hexadecimal text, which ``Shared.content`` once was."""
+    """A content id that also equals its hexadecimal text, because ``Shared.content`` once was
+    text."""
 
     __slots__ = ()
     __hash__ = ContentId.__hash__
@@ -57,7 +58,7 @@ class Shared(AsyncClosing):
     record: FileRecord
     path: Path
     address: Address
-    """Where other peers connect to fetch it."""
+    """The address to which other peers connect to fetch the content."""
     _withdraw: Callable[[bytes], object] = field(repr=False, compare=False, default=lambda _: None)
 
     @property
@@ -66,7 +67,7 @@ class Shared(AsyncClosing):
 
     @property
     def content(self) -> ContentId:
-        """``str()`` of it is 64 hexadecimal digits."""
+        """The id of the shared content. ``str()`` turns it into 64 hexadecimal digits."""
         return _SharedContent(self.record.content)
 
     @property
@@ -81,7 +82,7 @@ class Shared(AsyncClosing):
 
     def close(self) -> None:
         """End this share. The name stays published, and every other share of the peer stays served,
-        even one with equal bytes. Idempotent."""
+        even one with equal bytes. It is idempotent."""
         self._withdraw(self.record.content)
 
     def to_dict(self) -> dict[str, Any]:
@@ -110,7 +111,8 @@ class Shared(AsyncClosing):
 
 
 def version_meant(trackers: Trackers, name: str) -> FileRecord | None:
-    """The record of ``name@vN`` or ``name@tag``; None for a bare name, which may be new.
+    """Look up the version that ``name@vN`` or ``name@tag`` refers to. Return None for a bare name,
+    which may be new.
 
     Raises :class:`BadRequest` and what the trackers raise.
     """
@@ -122,7 +124,7 @@ def version_meant(trackers: Trackers, name: str) -> FileRecord | None:
 
 
 def check_holds(version: FileRecord, scanned: Scanned) -> None:
-    """Raises :class:`Conflict` unless ``scanned`` is the content of ``version``."""
+    """Raise :class:`Conflict` unless ``scanned`` is the content of ``version``."""
     found = content_id(scanned.manifest.encode())
     if found != version.content:
         raise Conflict(
@@ -145,12 +147,12 @@ def publish_one(
     tag: str | None = None,
     meta: Mapping[str, Any] | None = None,
 ) -> FileRecord:
-    """Serve and publish one content. After an error it is neither, unless the outcome is unknown
-    or only the tag has failed.
+    """Serve and publish one content. After an error it is neither served nor published, unless the
+    outcome is unknown or only the tag has failed.
 
-    ``version``: an existing version that the content must match; else :class:`Conflict`.
-    ``holder``: see :meth:`SharingService.serve`. ``tag`` moves to the version. ``meta`` is the
-    metadata of a new version.
+    ``version`` is an existing version that the content must match, or :class:`Conflict` is raised.
+    ``holder`` is passed to :meth:`SharingService.serve`. ``tag`` moves to the version. ``meta`` is
+    the metadata of a new version.
     """
     if tag is not None:
         check_tag(tag)
@@ -228,7 +230,7 @@ def publish_each(
 
 
 def _named(prefix: str, tree: Scanned) -> list[tuple[str, Scanned]]:
-    """Each file of a directory with its name: ``prefix`` and the path inside.
+    """Return each file of a directory with the name to publish it under: ``prefix`` plus its path.
 
     Raises :class:`BadRequest` for invalid names.
     """
@@ -236,7 +238,7 @@ def _named(prefix: str, tree: Scanned) -> list[tuple[str, Scanned]]:
 
 
 def _alone(tree: Scanned) -> Iterator[tuple[str, Scanned]]:
-    """Each file as the content that it is when shared alone."""
+    """Yield the path of each file of a directory, and that file as a content of its own."""
     piece_bytes = tree.manifest.piece_bytes
     for entry, source in zip(tree.manifest.files, tree.sources, strict=True):
         if (

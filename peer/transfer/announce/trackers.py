@@ -13,11 +13,13 @@ from tracker_raft.protocol.commands import PeerRecord
 
 MAY_READ_S = 2.0
 SKIP_MAX = 2**31
-"""Far beyond any swarm: the trackers wrap around after the last peer."""
+"""The upper bound of the random offset into a swarm's list of peers. It exceeds any swarm, and the
+trackers wrap around after the last peer."""
 
 
 def may_read(trackers: Trackers, content: bytes) -> bool:
-    """Whether ``content`` has a name that this peer may read. If so, it gets a ticket for it."""
+    """Return whether ``content`` has a name that this peer may read. If so, obtain a ticket for
+    it."""
     try:
         trackers.lookup(content, deadline_s=MAY_READ_S)
     except NotFound:
@@ -30,8 +32,8 @@ class PeerFinder:
     """Looks up peers of one content. For a large swarm each call returns other peers.
 
     The first call starts at a random peer, so that a crowd of newcomers spreads over the swarm.
-    ``tickets``: of this peer; None: it has no identity. Without one for the content, only peers of
-    its own key are of use.
+    ``tickets`` holds this peer's tickets, and is None without an identity. Without a ticket for the
+    content, only peers with this peer's own key are of use.
     """
 
     PEERS_MAX = 50

@@ -8,7 +8,8 @@
 4. It puts the piece together, and verifies it by its hash like any other.
 
 :mod:`.receiving` and :mod:`.sending` hold the state of each side, and :mod:`.exchange` carries the
-requests of one connection. :mod:`.trend` says where outlines can be left out.
+requests of one connection. :mod:`.trend` says where outlines can be left out. Both sides
+work in :mod:`.buffers`.
 
 :mod:`.base` reads the files of a base. A seeder finds a base that it does not serve through
 :mod:`.host_store`, which looks among the :mod:`.pushed_files` and in the agent's store.

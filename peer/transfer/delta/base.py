@@ -19,7 +19,11 @@ OpenFile = Callable[[int], AbstractContextManager[int]]
 
 
 class Base:
-    """Files by path and size. It keeps none open, so it holds no space. Any thread."""
+    """The files of an old version, read as one sequence of bytes.
+
+    ``files`` lists their paths and sizes. No file stays open, so a deleted one holds no disk space.
+    Any thread may use it.
+    """
 
     def __init__(self, files: Sequence[tuple[str, int]], open_file: OpenFile) -> None:
         self.files = files
@@ -39,21 +43,23 @@ class Base:
 
     @classmethod
     def at(cls, top: Path) -> Base:
-        """A file or a tree, not hashed. Links are not followed."""
+        """Make a base of the file or tree at ``top``, without hashing it or following links."""
         return cls.of(sorted(_files_below(os.fspath(top)), key=lambda one: os.fsencode(one[0])))
 
     @classmethod
     def of(cls, found: Sequence[tuple[str, SourceFile]]) -> Base:
-        """Files with their paths in the content, in the order of its manifest."""
+        """Make a base of files, given with their paths in the content and in the order of its
+        manifest."""
         sources = [source for _, source in found]
         return cls([(path, source.size) for path, source in found], partial(_open_source, sources))
 
     def extents(self) -> dict[str, tuple[int, int]]:
-        """The start and the end of each file, by path."""
+        """Return the offsets in the base at which each file starts and ends, by path."""
         return dict(zip((path for path, _ in self.files), pairwise(self._starts), strict=True))
 
     def read(self, offset: int, length: int) -> bytes:
-        """Returns less at the end, and from a file on that is changed or gone."""
+        """Read ``length`` bytes of the base from ``offset``. The result stops short at the end of
+        the base, and at a file that has changed or is gone."""
         found, end = [], min(offset + length, self.size)
         with suppress(OSError, P2PError):
             while offset < end:
@@ -67,7 +73,8 @@ class Base:
         return b"".join(found)
 
     def read_into(self, offset: int, into: memoryview) -> int:
-        """As :meth:`read`, without allocating. Returns the number of bytes."""
+        """Read the base from ``offset`` into a buffer, and return the number of bytes. It stops
+        short where :meth:`read` does."""
         done, length = 0, min(len(into), self.size - offset)
         with suppress(OSError, P2PError):
             while done < length:

@@ -18,14 +18,14 @@ from tracker_raft.protocol.commands import check_int
 
 
 class RunDelta(NamedTuple):
-    """How the pieces of a run are put together."""
+    """The plans for building the pieces of one run from the old version and from received parts."""
 
     spans: Sequence[Span]
     plans: Sequence[Plan]
     outline_bytes: int = 0
-    """0: the plans are guessed."""
+    """The size of the outline that the plans were made from. 0 means that they are guessed."""
     base: bytes = b""
-    """The content id that the request names."""
+    """The content id of the old version that the request names as its base, if any."""
 
     @property
     def is_all_here(self) -> bool:
@@ -37,8 +37,8 @@ class RunDelta(NamedTuple):
         return GetDelta(content, first, count, queue, parts, self.base, xor)
 
     def sizes(self, result: Result) -> Sequence[int]:
-        """The payload of each piece, by the reply to :meth:`request`. Raises
-        :class:`BadRequest`."""
+        """Return the payload size of each piece from the reply to :meth:`request`. Raises
+        :class:`BadRequest` for impossible sizes."""
         sizes = result.get("sizes")
         if not isinstance(sizes, list | tuple) or len(sizes) != len(self.plans):
             raise BadRequest(f"announced the sizes {sizes!a:.80} for {len(self.plans)} pieces")
@@ -49,17 +49,22 @@ class RunDelta(NamedTuple):
 
 
 class Start(NamedTuple):
-    """How a run begins. By default its pieces are requested plain."""
+    """The first step in fetching a run of pieces. By default they are requested whole, without a
+    delta."""
 
     needs_outline: bool = False
     delta: RunDelta | None = None
-    """What to request without an outline."""
+    """The delta to request right away, without asking for an outline first."""
     stored: int = 0
     """The number of leading pieces that were copied from the base without a request."""
 
 
 class DeltaExchange:
-    """``receive`` returns exactly so many bytes of the connection to ``peer``. One thread."""
+    """Plans the delta requests of one connection, and stores the pieces from their replies.
+
+    ``receive(n)`` reads exactly ``n`` bytes from the connection to ``peer``. Only one thread may
+    use it.
+    """
 
     def __init__(self, deltas: DeltaReceiver, peer: str, receive: Callable[[int], bytes]) -> None:
         self.deltas, self._peer, self._receive = deltas, peer, receive
@@ -67,10 +72,15 @@ class DeltaExchange:
         self._is_metered = False
         """Whether the peer limits its upload."""
         self._shift = 0
-        """From the joined files of the content to the base, where moved bytes were found last."""
+        """The distance from a position in the new content to the same bytes in the base, as of the
+        last match. Both count as their files joined together."""
 
     def start(self, run: Run, *, saves_bytes: bool) -> Start:
-        """``saves_bytes``: traffic matters more than CPU time. Raises :class:`LocalError`."""
+        """Decide how to fetch ``run``: whole, as a delta, after an outline, or by copying from the
+        base.
+
+        ``saves_bytes`` says that traffic matters more than CPU time. Raises :class:`LocalError`.
+        """
         if not self.deltas.suits(self._peer, run):
             return Start()
         change = self._trend.guess(saves_bytes=saves_bytes or self._is_metered)
@@ -99,7 +109,8 @@ class DeltaExchange:
         return False
 
     def outlined(self, run: Run, result: Result) -> RunDelta:
-        """Read the reply to an ``outline``. Raises :class:`BadRequest`."""
+        """Read the reply to an ``outline`` request, and plan how to build each piece of ``run``.
+        Raises :class:`BadRequest`."""
         spans, plans = self.deltas.spans(run), []
         size = check_int("bytes", result.get("bytes"), 1, outline_bytes_max(spans))
         outlines = decode_outlines(self._receive(size), spans)
@@ -123,14 +134,15 @@ class DeltaExchange:
         return Change.NEW if plan == Plan.whole(span.length) else Change.UNKNOWN
 
     def to_request(self, delta: RunDelta) -> RunDelta | None:
-        """With the base named, if a patch may help. None: plain pieces are as good."""
+        """Return ``delta`` ready to request, with its base named if a patch may help. Return None
+        if whole pieces are as good."""
         if any(part.source < NOWHERE for plan in delta.plans for part in plan.lacking):
             delta = delta._replace(base=self.deltas.base_id())
         return delta if delta.base or any(plan.here for plan in delta.plans) else None
 
     def put(self, delta: RunDelta, sizes: Sequence[int]) -> Iterator[tuple[int, int]]:
-        """Read all payloads. Yields each piece that is stored, up to the first wrong one, with the
-        bytes that travelled for it."""
+        """Receive all payloads of a delta reply, and store the pieces up to the first wrong one.
+        Yield each stored piece with the number of bytes that travelled for it."""
         is_right, extra = True, delta.outline_bytes
         for span, plan, size in zip(delta.spans, delta.plans, sizes, strict=True):
             payload = self._receive(size)

@@ -17,17 +17,24 @@ from peer.transfer.delta.base import Base
 from tracker_raft.errors import P2PError
 
 WAIT_S: Final = 2.0
-"""A request waits no longer for a look-up: the store may have to verify the content first."""
+"""The longest that a request waits for the look-up of a base. The store may have to verify the
+content first."""
 KEPT_S: Final = 30.0
 KEPT_MAX: Final = 16
-"""Answers at a time. So requests for ever new bases cause few look-ups."""
+"""The most look-ups that are remembered at a time. No more are started, so requests for ever new
+bases cause few look-ups."""
 
 _log = logging.getLogger(__name__)
 
 
 class HostStore:
-    """``agent``: the setting that names its socket. ``may_read``: whether the cluster of the seeder
-    has a name for a content; the store may belong to another cluster. Any thread."""
+    """Finds an old version by content id, among this machine's pushed files or in its agent's
+    store.
+
+    ``agent`` is the setting that names the agent's socket. ``may_read`` returns whether the
+    seeder's cluster has a name for a content, since the store may belong to another cluster. Any
+    thread may call it.
+    """
 
     def __init__(self, agent: str | None, may_read: Callable[[bytes], bool], scope: Scope) -> None:
         self._agent, self._may_read, self._scope = agent, may_read, scope
@@ -36,7 +43,8 @@ class HostStore:
         )
         self._lock = threading.Lock()
         self._recent: dict[bytes, _LookUp] = {}
-        """Those that began within :data:`KEPT_S`, with their answers once they have ended."""
+        """The look-ups that began within :data:`KEPT_S`, by content id. Finished ones hold their
+        answers."""
 
     def __call__(self, content: bytes) -> Base | None:
         now_s = self._scope.now_s()
@@ -85,5 +93,6 @@ class _LookUp(Job[Base | None]):
         self._scope, self._find, self.began_s = scope, find, now_s
 
     def run(self) -> Base | None:
-        """Nothing wakes the store while it verifies a content."""
+        """Find the base in another thread, because the store cannot be interrupted while it
+        verifies a content."""
         return call_aside(self._scope, "seeder-base-find", self._find)

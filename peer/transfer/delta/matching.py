@@ -23,20 +23,22 @@ from peer.transfer.delta.outline import ANCHOR_BYTES, CHUNKS_PER_PIECE, Chunk, a
 from peer.transfer.delta.parts import NOWHERE, Part, Read, bytes_of
 
 SLOTS_MAX: Final = 1 << 20
-"""Of the index, 8 bytes each."""
+"""The most slots in the index of a base. Each takes 8 bytes."""
 SAMPLE_CHUNKS: Final = 2
-"""Sampled of every :data:`CHUNKS_PER_PIECE`, so that a moved piece contains a sample."""
+"""The number of chunks in every :data:`CHUNKS_PER_PIECE` that are indexed first, as samples, so
+that a moved piece contains a sample."""
 INDEX_STEP_BYTES: Final = 1024 * 1024
 BLOCK_BYTES: Final = 64 * 1024
 BLOCKS_KEPT: Final = 16
 EQUAL_MIN: Final = 1 / 32
-"""Of a piece; less is not taken from the base."""
+"""The smallest fraction of a piece that is worth copying from the base."""
 _CHECK_BITS: Final = 12
-"""Of an anchor, kept beside its position."""
+"""The number of an anchor's bits that the index keeps beside its position, to detect collisions."""
 
 
 class AnchorIndex:
-    """Positions in a base by anchor. One thread at a time lets it grow; any may look."""
+    """An index from anchors (checksums of the last bytes of chunks) to positions in a base. One
+    thread at a time may grow it, and any thread may read it."""
 
     def __init__(self, read: Read, size: int, average: int) -> None:
         self._read, self._average = read, average
@@ -44,7 +46,8 @@ class AnchorIndex:
         self._unread = self._extents(size)
         self.bytes_read = 0
         self.sample_bytes = size * SAMPLE_CHUNKS // CHUNKS_PER_PIECE
-        """What :meth:`grow` reads until it has the samples."""
+        """The number of bytes that :meth:`grow` reads until it has indexed samples from all over
+        the base."""
 
     def _extents(self, size: int) -> Iterator[tuple[int, int]]:
         for start in range(0, size, CHUNKS_PER_PIECE * self._average):
@@ -53,7 +56,8 @@ class AnchorIndex:
             yield start, INDEX_STEP_BYTES
 
     def grow(self) -> int:
-        """Index one more extent of the base, and return its length; 0: all is indexed."""
+        """Index one more extent of the base, and return its length. Return 0 once all is
+        indexed."""
         offset, length = next(self._unread, (0, 0))
         data, slots = self._read(offset, length), self._slots
         for _, end in cuts(data, self._average):
@@ -63,7 +67,8 @@ class AnchorIndex:
         return length
 
     def end_of(self, anchor: int) -> int:
-        """Where a chunk with this anchor may end; 0: nowhere."""
+        """Return the offset in the base at which a chunk with this anchor may end, or 0 if none is
+        known."""
         end, check = divmod(self._slots[anchor % len(self._slots)], 1 << _CHECK_BITS)
         return end if check == _check_of(anchor) else 0
 
@@ -73,13 +78,14 @@ def _check_of(anchor: int) -> int:
 
 
 class Plan(NamedTuple):
-    """How to put one piece together."""
+    """A plan for building one piece: the parts to copy from the base, and the parts to request."""
 
     here: Sequence[Part]
-    """Equal in the base."""
+    """The parts of the piece that can be copied from the base."""
     lacking: Sequence[Part]
     similar_bytes: int = 0
-    """Of lacking chunks whose anchors are in the base."""
+    """The total size of the lacking chunks that resemble the base, because their anchors occur
+    there."""
 
     @classmethod
     def whole(cls, length: int, source: int = NOWHERE) -> Plan:
@@ -87,7 +93,8 @@ class Plan(NamedTuple):
 
     @property
     def unexplained_bytes(self) -> int:
-        """What may be elsewhere in the base. A few anchors may have matched by repetition."""
+        """The number of lacking bytes that may be elsewhere in the base. It is 0 only once half of
+        them resemble the base, because a few anchors may have matched by repetition."""
         lacking = bytes_of(self.lacking)
         return lacking if self.similar_bytes < lacking // 2 else 0
 
@@ -95,7 +102,8 @@ class Plan(NamedTuple):
 def plan_piece(
     chunks: Sequence[Chunk], read: Read, index: AnchorIndex, guesses: Sequence[int]
 ) -> Plan:
-    """``guesses``: where the piece may begin in the base."""
+    """Find the chunks of a piece in the base, and return which parts to copy and which to request.
+    ``guesses`` are offsets in the base at which the piece may begin."""
     base = _Blocks(read)
     shifts: list[int | None] = [None] * len(chunks)
     equal, anchored = [False] * len(chunks), [False] * len(chunks)

@@ -15,10 +15,11 @@ from peer.content.pieces import Span
 from tracker_raft.errors import BadRequest
 
 ANCHOR_BYTES: Final = 48
-"""All that decides a cut. Fewer would be equal too often in rows of text."""
+"""The length of a chunk's anchor: its last bytes, which alone decide where it is cut. Shorter
+anchors would be equal too often in rows of text."""
 CHUNK_BYTES_MIN: Final = 64
-"""Only the last chunk of a piece is shorter. So little that a cut hardly depends on the one before,
-and is found from wherever the search starts."""
+"""The smallest size of a chunk, except for the last one of a piece. It is so small that a cut
+hardly depends on the one before, and is found from wherever the search starts."""
 CHUNK_BYTES_MAX: Final = 2**16 - 1
 AVERAGE_BYTES_MIN: Final = 1024
 AVERAGE_BYTES_MAX: Final = 16 * 1024
@@ -27,25 +28,27 @@ _ENTRY: Final = struct.Struct(">HII")
 
 
 class Chunk(NamedTuple):
-    """A chunk, with its position in the piece."""
+    """A content-defined section of a piece, with its position in the piece and two checksums."""
 
     start: int
     end: int
     anchor: int
-    """CRC-32 of its last :data:`ANCHOR_BYTES`, which often survive where the chunk does not."""
+    """The CRC-32 of the chunk's last :data:`ANCHOR_BYTES`, which often survive a change to the
+    chunk."""
     checksum: int
-    """CRC-32 of all of it."""
+    """The CRC-32 of the whole chunk."""
 
 
 def average_bytes(manifest: Manifest) -> int:
-    """The size of chunks. A small content has smaller ones, because each change costs about two."""
+    """Return the average size of the chunks into which pieces are cut. A small content has smaller
+    chunks, because each change costs about two."""
     by_size = 1 << (manifest.size // 8192).bit_length()
     by_piece = manifest.piece_bytes // CHUNKS_PER_PIECE
     return max(min(by_size, by_piece, AVERAGE_BYTES_MAX), AVERAGE_BYTES_MIN)
 
 
 def cuts(data: bytes | memoryview, average: int) -> Iterator[tuple[int, int]]:
-    """The start and end of each chunk of ``data``."""
+    """Cut ``data`` into content-defined chunks, and return the start and end of each."""
     from pyfastcdc import FastCDC
 
     longest = min(8 * average, CHUNK_BYTES_MAX)
@@ -71,7 +74,8 @@ def outline_bytes_max(spans: Sequence[Span]) -> int:
 
 
 def decode_outlines(data: bytes, spans: Sequence[Span]) -> list[list[Chunk]]:
-    """The chunks of each of these pieces. Raises :class:`BadRequest`."""
+    """Decode the outlines in ``data`` into a list of chunks for each piece of ``spans``. Raises
+    :class:`BadRequest` if they do not fit."""
     if len(data) % _ENTRY.size or len(data) > outline_bytes_max(spans):
         raise BadRequest(f"sent an outline of {len(data)} bytes for {len(spans)} pieces")
     entries, outlines = _ENTRY.iter_unpack(data), []

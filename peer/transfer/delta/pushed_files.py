@@ -21,13 +21,13 @@ from tracker_raft.support.system.user_dirs import NO_HOME, user_state
 
 RECORDS_MAX: Final = 64
 FILES_MAX: Final = 10_000
-"""Larger contents are not remembered."""
+"""The most files that a pushed content may have to be remembered."""
 
 _log = logging.getLogger(__name__)
 
 
 def remember(content: bytes, scanned: Scanned) -> None:
-    """Raises nothing."""
+    """Record which local files ``content`` was pushed from. A failure is only logged."""
     if len(scanned.sources) > FILES_MAX:
         return
     rows = [
@@ -45,7 +45,7 @@ def remember(content: bytes, scanned: Scanned) -> None:
 
 
 def find(content: bytes) -> Base | None:
-    """The files that ``content`` was pushed from, if they are still the same."""
+    """Return the files that ``content`` was pushed from, if they are still the same."""
     files = []
     try:
         rows = json.loads(own_files.read_own(_directory() / content.hex()))

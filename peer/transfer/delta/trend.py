@@ -1,4 +1,4 @@
-"""Expects the next run of a connection to have changed like those before it. Pure.
+"""Predicts how the next run of pieces differs from the old version, from the runs before it. Pure.
 
 An outline costs more CPU time than a plain piece does, so most are left out while runs are alike.
 
@@ -16,26 +16,28 @@ from enum import Enum, auto
 from typing import Final
 
 GUESSES_MAX: Final = 15
-"""Between two outlines. These also keep the connection from being closed as idle."""
+"""The most runs whose change is guessed between two outlines. The outlines also keep the connection
+from being closed as idle."""
 RUNS_PER_GUESS: Final = 8
 MISSES_MAX: Final = 3
-"""After this many wrong guesses, the receiver stops omitting outlines because of small patches."""
+"""The number of wrong guesses after which small patches no longer make the receiver omit
+outlines."""
 
 
 class Change(Enum):
-    """What has happened to the bytes of a run since the base."""
+    """The way in which a run of pieces differs from the old version."""
 
     MOVED = auto()
-    """All of them are in the base."""
+    """All bytes of the run are somewhere in the old version."""
     IN_PLACE = auto()
-    """They are similar to those at their old place."""
+    """The run's bytes resemble those at the same place in the old version."""
     NEW = auto()
     UNKNOWN = auto()
-    """Only an outline can show it."""
+    """The change is not known, so an outline must be requested."""
 
 
 class Trend:
-    """Of one connection."""
+    """Predicts how the next run on one connection differs from the old version."""
 
     def __init__(self) -> None:
         self._change = Change.UNKNOWN
@@ -43,19 +45,21 @@ class Trend:
         self._is_patched = False
 
     def outlined(self, change: Change) -> None:
-        """An outline has shown this change."""
+        """Record the kind of change that the latest outline showed."""
         self._runs = self._runs + 1 if change is self._change else 1
         self._change = change
 
     def patched(self, *, is_small: bool, was_guessed: bool) -> None:
-        """A piece that was requested in place has arrived."""
+        """Record whether the patch was small for a piece that was expected to have changed in
+        place."""
         if was_guessed and self._is_patched and not is_small:
             self._misses += 1
             self._change = Change.UNKNOWN
         self._is_patched = is_small
 
     def guess(self, *, saves_bytes: bool) -> Change:
-        """The change of the next run. ``saves_bytes``: traffic matters more than CPU time."""
+        """Predict how the next run has changed. ``saves_bytes`` says that traffic matters more than
+        CPU time."""
         change = self._change
         if change is Change.IN_PLACE and self._is_patched and self._misses < MISSES_MAX:
             return change

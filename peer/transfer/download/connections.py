@@ -28,11 +28,15 @@ from tracker_raft.support.system import real_time as time
 
 THREADS_MAX = 256
 JOIN_S = 0.1
-"""For all threads that still connect; they see the end before they do anything else."""
+"""The total time that a stopping download waits for threads that are still connecting. They notice
+the stop before they do anything else."""
 
 
 class DownloadConnections:
-    """``trackers_local``: whether the trackers are on this machine; may take a while."""
+    """Starts and ends the connections of one download.
+
+    ``trackers_local`` returns whether the trackers are on this machine, which may take a while.
+    """
 
     def __init__(
         self, task: Task, peers: PeerTable, limits: PeerLimits, trackers_local: Callable[[], bool]
@@ -44,10 +48,10 @@ class DownloadConnections:
         self._threads: dict[DownloadConnection, threading.Thread] = {}
         self._widenings: dict[str, widening.Widening] = {}
         self._added: set[DownloadConnection] = set()
-        """Those beyond the usual ones. A peer need not accept them."""
+        """The extra connections beyond the usual number per peer. A peer need not accept them."""
         self._cores = _cores()
         self._ended_counts = DownloadCounts()
-        """Of the connections that are over."""
+        """The summed counters of the connections that have ended."""
         self._rechoose_at_s = time.monotonic() + limits.rechoose_s
 
     # -- under the lock of the download -----------------------------------------------------------
@@ -87,7 +91,7 @@ class DownloadConnections:
                     connection.abort()
 
     def _widen(self, entry: Entry, usual: int, peers: int, now_s: float) -> int:
-        """The connections that a connected peer is to have now."""
+        """Return how many connections to keep to a connected peer now."""
         swarm, store = self._task.swarm, self._task.store
         if store is None or usual == 1 or not swarm.tuning.adds_connections or swarm.in_crowd:
             self._widenings.pop(entry.peer, None)
@@ -117,17 +121,19 @@ class DownloadConnections:
 
     @property
     def payload_bytes(self) -> int:
-        """Bytes of content that arrived, right or wrong: some peer is alive."""
+        """The bytes of content received so far, right or wrong. They show that some peer is
+        alive."""
         return self._ended_counts.received_bytes + sum(one.bytes_payload for one in self._threads)
 
     def counts(self) -> DownloadCounts:
-        """What the connections brought so far."""
+        """Return the bytes and the wrong pieces that all connections have received so far."""
         return sum(map(_counts, self._threads), self._ended_counts)
 
     def _start(
         self, entry: Entry, peers: int, link: PeerConnection | None = None
     ) -> DownloadConnection:
-        """``peers``: how many the download can use; in a crowd a connection does it all."""
+        """Start a connection to a peer in a new thread. ``peers`` is the number of usable peers. If
+        there are many, one connection carries all requests to each."""
         connection = DownloadConnection(self._task, entry.record, self._limits, link)
         if link is None:
             self._note_dial(connection, entry.record.address)
@@ -181,7 +187,8 @@ class DownloadConnections:
                 raise
 
     def stop(self) -> None:
-        """End all connections; afterwards nothing is written. The task has stopped before."""
+        """End all connections, after which nothing is written. The download must have stopped
+        already."""
         with self._task.changed:
             threads = dict(self._threads)
         for connection in threads:
@@ -193,8 +200,8 @@ class DownloadConnections:
     def _check_address(
         self, entry: Entry, connection: DownloadConnection, host: str, port: int
     ) -> str:
-        """Why a numeric address is not to be dialled (:mod:`peer.transfer.swarm.reach`); empty: it
-        is."""
+        """Return why an IP address must not be dialled, or "" if it may be. The rules are in
+        :mod:`peer.transfer.swarm.reach`."""
         local = entry.named_locally
         if not_to_be_dialled(host, named_locally=False) and local is None:
             local = self._trackers_local()
@@ -209,7 +216,7 @@ class DownloadConnections:
         return ""
 
     def _use(self, entry: Entry, connection: DownloadConnection, depth: int) -> None:
-        """The life of one connection, in its own thread."""
+        """Run one connection from dialling to closing, in its own thread."""
         outcome = Outcome()
         try:
             connection.open(partial(self._check_address, entry, connection))
@@ -231,7 +238,8 @@ class DownloadConnections:
                 self._task.wake()
 
     def _greet(self, entry: Entry, connection: DownloadConnection, outcome: Outcome) -> bool:
-        """Exchange hellos; False: other peers have taken all places meanwhile."""
+        """Exchange hellos with a peer. Return False if the download has reached its limit of peers
+        meanwhile."""
         outcome.fruitless = True
         greeting = connection.greet()
         outcome.fruitless = False
@@ -251,7 +259,7 @@ class DownloadConnections:
         return True
 
     def _ended(self, entry: Entry, connection: DownloadConnection, outcome: Outcome) -> None:
-        """Count a connection that is over, then decide about its peer."""
+        """Record the end of a connection, and decide whether to retry, give up or ban its peer."""
         now_s, peers, trouble = time.monotonic(), self.peers, outcome.trouble
         peers.measure(entry, now_s)
         entry.connections.discard(connection)
@@ -284,8 +292,8 @@ class DownloadConnections:
         self._decide(entry, connection, outcome)
 
     def _turned_away(self, entry: Entry, connection: DownloadConnection, now_s: float) -> None:
-        """An added connection brought nothing. That is not held against a peer that delivers on
-        the others."""
+        """Back off after an extra connection to a peer brought nothing. That is not held against a
+        peer that delivers on its other connections."""
         for address in connection.places:
             self.peers.dials.ended(address, now_s, failed=False, fruitless=False)
         entry.retry_at_s = max(entry.retry_at_s, now_s + widening.MEASURE_S)
@@ -322,7 +330,7 @@ def _counts(connection: DownloadConnection) -> DownloadCounts:
 
 
 def _cores() -> int:
-    """Those that this process may use."""
+    """Return the number of CPU cores that this process may use."""
     if hasattr(os, "sched_getaffinity"):
         return len(os.sched_getaffinity(0))
     return os.cpu_count() or 1

@@ -16,21 +16,24 @@ if TYPE_CHECKING:
 
 
 class Copies:
-    """Copies in a thread of ``scope``. The lock of the download guards its state."""
+    """Copies each downloaded piece to the places of the pieces that equal it, in a thread of
+    ``scope``. The lock of the download guards its state."""
 
     def __init__(self, download: Download, store: Store, scope: Scope) -> None:
         self._download, self._store, self._scope = download, store, scope
         self._equal = EqualPieces(store.manifest, store.selected.files, store.verified)
         self._due = deque[tuple[int, list[int]]]()
         self.bytes = 0
-        """Copied so far."""
+        """The number of bytes copied so far."""
 
     @property
     def works(self) -> bool:
         return bool(self._due)
 
     def start(self, here: Ranges) -> bool:
-        """Under the lock, before the first request. False: no missing piece has an equal."""
+        """Hold back the requests for duplicate pieces, and start copying. Return False if no
+        missing piece has a duplicate. Call it under the download's lock, before the first
+        request."""
         if not self._equal.copies:
             return False
         self._loop = self._scope.every("peer-copies", self._step, first_s=None)
@@ -41,13 +44,15 @@ class Copies:
         return True
 
     def arrived(self, first: int, end: int) -> None:
-        """Under the lock."""
+        """Queue the copying of newly arrived pieces to their duplicates. The caller holds the
+        download's lock."""
         if due := self._equal.take(first, end):
             self._due.extend(due)
             self._loop.wake()
 
     def request(self, first: int, end: int) -> None:
-        """Ask the peers for these pieces themselves, unless an equal one is here."""
+        """Request these pieces from peers instead of waiting to copy them, unless an equal one is
+        here."""
         with self._download.changed:
             for start, stop in self._equal.give_up(first, end):
                 self._download.learned(start, stop - start)

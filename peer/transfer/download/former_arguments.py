@@ -20,7 +20,8 @@ _FORMER = (
 
 
 def takes_former_arguments(options_type: Callable[..., object]) -> Callable[[_Init], _Init]:
-    """``own_peer``, which was required, marks a call of the former kind."""
+    """Return a decorator that translates the deprecated arguments of ``Download.__init__``. It
+    recognises an old call by ``own_peer``, which was required."""
 
     def decorate(init: _Init) -> _Init:
         @functools.wraps(init)

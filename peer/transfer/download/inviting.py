@@ -24,8 +24,8 @@ _log = logging.getLogger(__name__)
 
 
 class Inviter:
-    """Of one download, until :meth:`close`. ``take`` gets the name and the connection of each
-    invited peer that connects to ``seeder``."""
+    """Invites unreachable peers to connect to one download, until :meth:`close`. ``take`` gets the
+    name and the connection of each invited peer that connects to ``seeder``."""
 
     def __init__(
         self,
@@ -40,7 +40,7 @@ class Inviter:
         self._token = secrets.token_bytes(TOKEN_BYTES)
         self._asking: Future[None] | None = None
         self._in_vain = False
-        """The trackers do not support invitations."""
+        """Whether the trackers turned out not to support invitations."""
         seeder.accept_invited(self._token, take)
 
     @property

@@ -49,8 +49,11 @@ class Follow:
         on_wait: Callable[[FileRecord | None], object] | None = None,
         cancel: Cancel | None = None,
     ) -> None:
-        """``on_wait`` is called when the wait for another version begins: with the present one, or
-        with None if the name does not exist; once for each. ``cancel``: ends the iteration."""
+        """Prepare to follow ``name``.
+
+        ``on_wait`` is called once for each wait for another version. It gets the present version,
+        or None if the name does not exist. Setting ``cancel`` ends the iteration.
+        """
         self.name = check_followed(name)
         self._bare, _ = split_reference(name)
         if not retry_s > 0:
@@ -60,18 +63,18 @@ class Follow:
         self._retry_s = retry_s
         self._fetched: FileRecord | None = None
         self._missed = False
-        """The present version was not fetched."""
+        """Whether the caller failed to fetch the present version."""
         self._on_wait = on_wait
         self._cancel = cancel or Cancel()
         self.place: Place | None = None
-        """A position in the log from before the last lookup."""
+        """The position in the trackers' log from just before the name was last looked up."""
         self._again = False
         self._seen: FileRecord | None = None
         self._notified: tuple[FileRecord | None] | None = None
         """The last argument of ``on_wait``."""
 
     def fetched(self, record: FileRecord) -> None:
-        """The reported version was fetched. Without this call it is reported again."""
+        """Record that the reported version was fetched. Without this call it is reported again."""
         self._fetched = record
 
     def is_fetched(self, record: FileRecord) -> bool:
@@ -80,15 +83,16 @@ class Follow:
         return last is not None and (last.content, last.meta) == (record.content, record.meta)
 
     def look_again(self) -> None:
-        """The reported version was abandoned for a newer one: look it up at once."""
+        """Look up the name again at once, because the reported version was abandoned for a newer
+        one."""
         self._again = True
 
     def __iter__(self) -> Iterator[FileRecord]:
         return (record for record in self._follow(polls=False) if record is not None)
 
     def with_absences(self) -> Iterator[FileRecord | None]:
-        """Also yields None every ``retry_s`` while the name does not exist. Binding it to an origin
-        causes no notification."""
+        """Iterate over the name's versions, and also yield None every ``retry_s`` while the name
+        does not exist. Binding a name to an origin causes no notification."""
         return self._follow(polls=True)
 
     def _follow(self, *, polls: bool) -> Iterator[FileRecord | None]:

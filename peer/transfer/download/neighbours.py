@@ -31,22 +31,24 @@ from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.syscalls import listening_user
 
 ANSWER_S = 1.0
-"""A holder that does not answer within this time, because it is stopped perhaps, is ignored."""
+"""The time within which the local fetch that uses the network must answer. Otherwise it is ignored,
+since it may be stopped."""
 ANSWER_BYTES_MAX = 4096
 WAITING_MAX = 256
 TRIES = 3
 LINGER_S = 1.0
 """A finished fetch serves for this long while others on this machine still need it."""
 RETRY_S = 0.01
-"""After the system has refused a connection."""
+"""The pause before accepting again after the system has refused a connection."""
 
 _log = logging.getLogger(__name__)
 
 
 class Neighbours:
-    """The turn of one content. One thread calls :meth:`take`; :meth:`close` ends it.
+    """Decides which of this machine's fetches of one content uses the network.
 
-    ``record``: this peer, with its local address.
+    One thread calls :meth:`take`, and :meth:`close` gives up the turn. ``record`` describes this
+    peer, with its local address.
     """
 
     def __init__(self, content: bytes, record: PeerRecord) -> None:
@@ -56,13 +58,13 @@ class Neighbours:
         self._scope = Scope()
         self._holder: socket.socket | None = None
         self._holder_record = record
-        """The record that the holder sent."""
+        """The peer record of the local fetch that holds the turn to use the network."""
         self._waiting = list[socket.socket]()
         self._here = dict[str, bool]()
         self._lock = threading.Lock()
 
     def is_here(self, address: str) -> bool:
-        """Whether ``address`` is on this machine. Resolves no name."""
+        """Return whether ``address`` is on this machine. Resolves no name."""
         here = self._here.get(address)
         if here is None:
             with contextlib.suppress(BadRequest):
@@ -72,7 +74,8 @@ class Neighbours:
         return here
 
     def take(self) -> PeerRecord | None:
-        """The peer to fetch from; None: use the network."""
+        """Try to take the turn to use the network. Return the local peer that has it and can be
+        fetched from, or None if this fetch should use the network."""
         if self._listener is not None:
             return None
         if self._holder is not None and not self.left_alone:
@@ -91,11 +94,11 @@ class Neighbours:
 
     @property
     def left_alone(self) -> bool:
-        """Whether the peer from :meth:`take` has ended."""
+        """Whether the local peer that :meth:`take` returned as the source has ended."""
         return self._holder is not None and not _is_open(self._holder)
 
     def linger(self) -> None:
-        """After a fetch: wait for others that still fetch from this one."""
+        """Wait briefly, after a fetch, for other local fetches that still read from this one."""
         until_s = time.monotonic() + LINGER_S
         while (left_s := until_s - time.monotonic()) > 0:
             with self._lock:
@@ -107,7 +110,7 @@ class Neighbours:
             ends.poll(left_s * 1000)
 
     def close(self) -> None:
-        """Release the turn. Any thread."""
+        """Give up the turn to use the network, and close the sockets. Any thread may call it."""
         with self._lock:
             self._scope.cancel.set()
             listener, holder = self._listener, self._holder
@@ -117,7 +120,7 @@ class Neighbours:
                 one.close()
 
     def _listen(self) -> bool:
-        """Take the turn, if it is free."""
+        """Take the turn to use the network by binding its socket. Return False if that fails."""
         listener = forks.new_socket(socket.AF_UNIX)
         try:
             listener.bind(self._name)
@@ -135,8 +138,8 @@ class Neighbours:
         return True
 
     def _ask(self) -> PeerRecord:
-        """Connect to the holder. Raises :class:`OSError`, and :class:`ValueError` or
-        :class:`BadRequest` for an invalid answer."""
+        """Connect to the local fetch that uses the network, and return its record. Raises
+        :class:`OSError`, and :class:`ValueError` or :class:`BadRequest` for an invalid answer."""
         with contextlib.ExitStack() as ends:
             holder = ends.enter_context(forks.new_socket(socket.AF_UNIX))
             holder.settimeout(ANSWER_S)
@@ -156,7 +159,7 @@ class Neighbours:
         return record
 
     def _answer(self, listener: socket.socket, _now_s: float) -> float:
-        """A step: wait for the next fetch, and send it the address."""
+        """Wait for another local fetch to connect, and send it this peer's address."""
         try:
             with self._scope.cancel.waking(partial(shut, listener)):
                 one, _ = listener.accept()
@@ -178,8 +181,8 @@ class Neighbours:
 
 
 def _is_open(connection: socket.socket) -> bool:
-    """Whether the other side is still connected; it never sends anything. The socket must not
-    block."""
+    """Return whether the other side is still connected; it never sends anything. The socket must
+    not block."""
     try:
         return bool(connection.recv(1))
     except BlockingIOError:

@@ -1,4 +1,4 @@
-"""What the end of a connection says of its peer."""
+"""Judges a peer by the way in which its connection ended."""
 
 from __future__ import annotations
 
@@ -12,22 +12,25 @@ from tracker_raft.support.system.descriptors import SHORT
 
 @dataclass(slots=True)
 class Outcome:
-    """How a connection ended. ``trouble`` continues a sentence that begins with the peer."""
+    """The way in which a connection ended. ``trouble`` continues a sentence that begins with the
+    peer."""
 
     trouble: str = ""
     fruitless: bool = False
-    """It was established and brought nothing."""
+    """Whether the connection was established but brought nothing."""
     refused: bool = False
-    """The peer is left alone for the rest of the download."""
+    """Whether the peer is not to be asked again in this download."""
     banned: bool = False
-    """The peer sent wrong bytes or broke the protocol."""
+    """Whether the peer is banned, because it sent wrong bytes or broke the protocol."""
     doubts_ticket: bool = False
-    """The peer was shown a ticket, and may not know its tracker yet."""
+    """Whether the peer may have rejected a ticket only because it does not know the signing tracker
+    yet."""
     retry_s: float = 0.0
-    """The peer asked for this pause."""
+    """The pause that the peer asked for before the next attempt."""
 
     def judge(self, error: Exception, *, asked: bool) -> None:
-        """Note an error that ended the connection; ``asked``: after a request for content."""
+        """Classify the error that ended the connection. ``asked`` says that content had been
+        requested."""
         self.trouble = str(error)
         match error:
             case Lost():

@@ -17,15 +17,16 @@ from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import PeerRecord
 
 ANNOUNCING_S = 2.0
-"""The end waits this long for an announcement under way, which would otherwise undo it. One that
-takes longer hangs in a call, and meets its interruption there."""
+"""The longest that an ending download waits for an announcement in progress, which could otherwise
+list the peer again. A slower announcement hangs in a call, and is interrupted there."""
 
 
 class PartialService:
-    """Of one download, from :meth:`begin` to :meth:`end`. Without a ``seeder`` it does nothing.
+    """Serves the pieces of one running download, from :meth:`begin` to :meth:`end`.
 
-    ``lease`` announces the content to the trackers; None: only peers that already know this one
-    find it. ``seed``: go on once the content is complete.
+    Without a ``seeder`` it does nothing. ``lease`` announces the content to the trackers. Without
+    it, only peers that already know this one find the content. ``seed`` keeps serving once the
+    content is complete.
 
     A peer may have several downloads of one content. The one that was added last is served, and the
     others change nothing when they gain pieces or end.
@@ -47,14 +48,15 @@ class PartialService:
         self._seed = seed
         self._announced = False
         self._may_be_known = False
-        """An announcement was begun, and may have arrived although it was interrupted."""
+        """Whether the trackers may list this download. Even an interrupted announcement may have
+        arrived."""
         self._announcing = threading.Lock()
         self._has_ended = False
         self._inviter: Inviter | None = None
 
     @property
     def is_announced(self) -> bool:
-        """Whether the trackers know it, or never will."""
+        """Whether no announcement is due: the trackers know of this download, or never will."""
         return self._announced or self._seeder is None or self._lease is None
 
     @property
@@ -64,7 +66,7 @@ class PartialService:
 
     @property
     def deltas(self) -> DeltaSender | None:
-        """Passes on the deltas of the download."""
+        """The seeder's delta sender, which passes this download's patches on to other peers."""
         return None if self._seeder is None else self._seeder.deltas
 
     def begin(
@@ -73,15 +75,19 @@ class PartialService:
         on_peer: Callable[[PeerRecord, bool], object],
         take_in: Callable[[str, Channel], object],
     ) -> None:
-        """``on_peer`` gets each peer that fetches from this one, and whether it is on this
-        machine; ``take_in`` the name and the connection of each peer that was invited."""
+        """Prepare the seeder for peers that ask for this content.
+
+        ``on_peer`` gets each peer that fetches from this one, and whether it is on this machine.
+        ``take_in`` gets the name and the connection of each invited peer.
+        """
         if self._seeder is not None:
             self._seeder.expect(self._content, on_peer)
             if self._lease is not None:
                 self._inviter = Inviter(scope, self._lease, self._seeder, take_in)
 
     def add(self, store: Store, here: Ranges, knows: Callable[[str], Ranges]) -> None:
-        """Serve the pieces that are ``here``. ``knows``: the pieces that a peer has."""
+        """Serve the pieces ``here`` from ``store``. ``knows`` returns the pieces that a given peer
+        has."""
         self._may_be_known |= self._is_replaced()  # it inherits the other one's announcement
         self._store = store
         if self._seeder is not None:
@@ -97,8 +103,8 @@ class PartialService:
         return added is not None and added is not self._store
 
     def announce(self) -> None:
-        """Tell the trackers, if they answer now; the download does not depend on it. Any
-        thread; after :meth:`end` it does nothing."""
+        """Announce this download to the trackers, if they answer now. The download does not depend
+        on it. Any thread may call it, and after :meth:`end` it does nothing."""
         with self._announcing:
             if not self._has_ended:
                 self._announce()
@@ -118,7 +124,7 @@ class PartialService:
             self._inviter.ask(peers)
 
     def end(self, store: Store | None, *, failed: bool) -> None:
-        """The download has ended: go on as a seeder, if that was asked for, or leave the swarm."""
+        """Keep serving the completed content if ``seed`` was set, and otherwise leave the swarm."""
         self._has_ended = True
         if self._announcing.acquire(timeout=ANNOUNCING_S):
             self._announcing.release()

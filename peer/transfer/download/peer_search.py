@@ -19,11 +19,13 @@ from tracker_raft.support.backoff import backoff_s
 
 ENOUGH_PEERS = 8
 SKIPS_MAX = 3
-"""A download that receives data and knows enough peers skips up to this many requests in a row."""
+"""The most tracker requests in a row that a download skips while it receives data and knows enough
+peers."""
 
 
 class PeerSearch:
-    """From :meth:`start` until ``scope`` is cancelled."""
+    """Asks the trackers for peers and announces the download, from :meth:`start` until ``scope`` is
+    cancelled."""
 
     def __init__(
         self,
@@ -44,25 +46,27 @@ class PeerSearch:
         self._neighbours = neighbours
         self._ask_interval_s = ask_interval_s
         self.trouble = ""
-        """Why the last request for peers failed; empty: it did not."""
+        """The reason why the last request for peers failed, or "" if it succeeded."""
         self.asked_at_s = -1.0
-        """When the last request that was answered began."""
+        """The start time of the last request for peers that the trackers answered."""
         self._idle: Loop | None = None
-        """The loop, between two turns. Under the lock of the download."""
+        """The search loop while it sleeps, and otherwise None. The lock of the download guards
+        it."""
         self._loop: Loop
         self._turns = self._retries = self._skips = 0
         self._payload_bytes = 0
-        """What had arrived by the last turn."""
+        """The number of bytes that the download had received at the previous pass of the search."""
         self._announce_at_s = 0.0
-        """After an announcement has failed, a new piece is no reason to try again before."""
+        """The earliest time at which a new piece causes another attempt after a failed
+        announcement."""
 
     def start(self) -> None:
-        """Raises as :meth:`Scope.every`."""
+        """Start looking for peers in the background. Raises what :meth:`Scope.every` raises."""
         self._loop = self._scope.every("fetch-find", self._step, first_s=None)
         self._loop.wake()
 
     def wake(self) -> None:
-        """Take the next turn now, if there is a reason. Under the lock of the download."""
+        """Wake the search loop if it has work to do. The caller holds the download's lock."""
         if self._idle is not None and self._has_work(self._scope.now_s()):
             self._idle.wake()
             self._idle = None
@@ -97,7 +101,7 @@ class PeerSearch:
         return self._skips > 0
 
     def _ask(self, started_s: float) -> bool:
-        """Ask the trackers; whether there may be more peers to find at once."""
+        """Ask the trackers for peers. Return whether asking again soon may find more."""
         try:
             records = call_aside(self._scope, "fetch-ask", self._find)
             trouble = ""
@@ -135,14 +139,14 @@ class PeerSearch:
         return not self._peers.uses_network and neighbours is not None and neighbours.left_alone
 
     def _is_among_others(self) -> bool:
-        """Whether a download that has nothing yet should be known: then others are connected to it
-        when its first piece arrives."""
+        """Return whether to announce a download that has no piece yet, so that other peers are
+        already connected when its first piece arrives."""
         with self._task.changed:
             known = self._peers.uses_network and len(self._peers) > 0
         return known and not self._service.is_announced
 
     def _can_announce(self) -> bool:
-        """Whether there is something to serve that the trackers do not know of."""
+        """Return whether there is something to serve that the trackers do not know of."""
         task = self._task
         return (
             not self._service.is_announced

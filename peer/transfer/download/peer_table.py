@@ -19,18 +19,20 @@ from peer.transfer.swarm.reach import Dials
 from tracker_raft.protocol.commands import INVITED_MAX, PeerRecord
 
 UNANSWERED_S = 0.25
-"""A dialled peer that has not sent its hello after this time no longer holds a place."""
+"""The time after which a dialled peer that has sent no hello stops counting against the peer
+limit."""
 ANSWERING_S = 5.0
-"""The same for a peer that has accepted the connection, while another one is connected. It is
-probably busy, and more dials and invitations would only add to the load of the swarm."""
+"""The time allowed for a hello if the peer has accepted the connection and another peer is
+connected. The peer is probably busy, and more dials and invitations would only add to the swarm's
+load."""
 DIALLED_MAX = 64
-"""Peers dialled at a time, in a swarm where many do not answer."""
+"""The most peers that are dialled at a time, in a swarm where many do not answer."""
 
 Entry = KnownPeer[DownloadConnection]
 
 
 def _is_overdue(entry: Entry, now_s: float, *, has_company: bool) -> bool:
-    """Whether a dialled peer should have sent its hello by now."""
+    """Return whether a dialled peer should have sent its hello by now."""
     for connection in entry.connections:
         patience_s = ANSWERING_S if has_company and connection.is_open else UNANSWERED_S
         if now_s - connection.dialled_at_s >= patience_s:
@@ -39,7 +41,7 @@ def _is_overdue(entry: Entry, now_s: float, *, has_company: bool) -> bool:
 
 
 class PeerTable(KnownPeers[DownloadConnection]):
-    """The peers of one download."""
+    """The table of the peers that one download knows, which chooses those to dial."""
 
     def __init__(
         self,
@@ -50,21 +52,22 @@ class PeerTable(KnownPeers[DownloadConnection]):
         random_source: random.Random,
         neighbours: Neighbours | None = None,
     ) -> None:
-        """``places_max``: peers to be connected to at a time. ``neighbours``: other fetches of the
-        content on this machine; None: use the network at once."""
+        """Create an empty table. ``places_max`` is the most peers to be connected to at a time.
+        ``neighbours`` are the other fetches of the content on this machine, and None means that the
+        network is used at once."""
         super().__init__(own.peer, own.zone, random_source, swarm.tuning)
         self._swarm = swarm
         self._selection = selection
         self._places_max = places_max
         self._neighbours = neighbours
         self.uses_network = neighbours is None
-        """False: peers on other machines are not dialled yet."""
+        """Whether peers on other machines may be dialled yet."""
         self.dials = Dials(swarm.tuning)
 
     # -- learning ---------------------------------------------------------------------------------
 
     def add(self, records: Iterable[PeerRecord]) -> bool:
-        """Add peers that the trackers named; whether any of them is new."""
+        """Add peers that the trackers named, and return whether any of them is new."""
         before = len(self)
         for record in records:
             if self.learn(record):
@@ -79,8 +82,9 @@ class PeerTable(KnownPeers[DownloadConnection]):
     # -- deciding ---------------------------------------------------------------------------------
 
     def usable(self, now_s: float) -> tuple[list[Candidate], int]:
-        """The connected peers, with one for each address that may be dialled now; and how many
-        peers were not given up."""
+        """Return the candidate peers, and the number of peers that were not given up. The
+        candidates are the connected peers, and one peer for each address that may be dialled
+        now."""
         useless = {entry.peer for entry in self if self.useless(entry)}
         found, addresses = [], set[str]()
         for one in self.candidates(useless, now_s):
@@ -95,14 +99,14 @@ class PeerTable(KnownPeers[DownloadConnection]):
         return found, len(self) - len(useless)
 
     def choose(self, candidates: list[Candidate], places: int, now_s: float) -> Iterator[Entry]:
-        """The peers to dial now, up to ``places``, as often as :class:`Dials` allows."""
+        """Yield the peers to dial now, up to ``places``, as often as :class:`Dials` allows."""
         for peer in self._selection.choose(candidates, places) if places > 0 else ():
             if not self.dials.take(now_s):
                 return
             yield self[peer]
 
     def free_places(self, now_s: float, *, any_payload: bool) -> int:
-        """How many peers may be dialled now.
+        """Return how many peers may be dialled now.
 
         A peer that does not answer at once holds no place. Until content arrives, each silent peer
         allows one more dial, so hundreds of dead peers hide a live one for a second or two.
@@ -125,7 +129,8 @@ class PeerTable(KnownPeers[DownloadConnection]):
         return (free if any_payload else min(free + silent, DIALLED_MAX)) - dialled
 
     def release(self, waiting: list[Candidate], now_s: float) -> Entry | None:
-        """The connected peer that makes room for one of those ``waiting``; None: nobody."""
+        """Choose a connected peer to drop in favour of a ``waiting`` one, or return None to keep
+        all."""
         connected = [entry for entry in self if entry.connections]
         for entry in connected:
             self.measure(entry, now_s)
@@ -137,15 +142,16 @@ class PeerTable(KnownPeers[DownloadConnection]):
         return self[released]
 
     def busy(self, waiting: int, now_s: float) -> list[Entry]:
-        """Connected peers that accept no requests now; each makes room for one of those
-        ``waiting``."""
+        """Choose up to ``waiting`` connected peers that accept no requests now, to drop in favour
+        of others."""
         busy = [self[peer] for peer in self._swarm.busy_peers(now_s)[:waiting]]
         for entry in busy:
             self.leave_busy(entry, now_s)
         return busy
 
     def end_rests(self) -> None:
-        """There is work again. If all peers were left for lack of it, dial them at once."""
+        """Record that pieces are wanted again. If all peers were disconnected for lack of work,
+        allow dialling them at once."""
         for entry in self:
             for connection in entry.connections:  # it may be ending for lack of work right now
                 connection.missed_work = True
@@ -155,7 +161,7 @@ class PeerTable(KnownPeers[DownloadConnection]):
                     entry.retry_at_s = 0.0
 
     def is_full(self, newcomer: Entry) -> bool:
-        """Whether other peers took all places before ``newcomer`` answered."""
+        """Return whether the limit of connected peers was reached before ``newcomer`` answered."""
         held = sum(
             any(connection.greeted for connection in entry.connections)
             for entry in self
@@ -164,7 +170,7 @@ class PeerTable(KnownPeers[DownloadConnection]):
         return held >= self._places_max
 
     def unreached(self, now_s: float) -> list[str]:
-        """Peers that do not answer and are to be invited now
+        """Return peers that do not answer and are to be invited now
         (:mod:`peer.transfer.download.inviting`)."""
         found: list[str] = []
         has_company = self._has_company()
@@ -183,12 +189,13 @@ class PeerTable(KnownPeers[DownloadConnection]):
         return found
 
     def _has_company(self) -> bool:
-        """Whether some peer has sent its hello and is still connected."""
+        """Return whether some peer has sent its hello and is still connected."""
         return any(connection.greeted for entry in self for connection in entry.connections)
 
     @property
     def wants_network(self) -> bool:
-        """Whether there are peers that may not be dialled yet."""
+        """Whether peers on other machines are known, but this download may not use the network
+        yet."""
         return not self.uses_network and any(
             not self._may_reach(entry.record.address) for entry in self
         )
@@ -200,7 +207,7 @@ class PeerTable(KnownPeers[DownloadConnection]):
     # -- what became of them ----------------------------------------------------------------------
 
     def useless(self, entry: Entry) -> str | None:
-        """Why a peer is not to be asked again, or None."""
+        """Return why a peer is not to be asked again, or None."""
         useless = self._swarm.useless(entry.peer)
         if useless is None and not entry.connections:
             useless = self.dials.useless(entry.record.address)
@@ -226,7 +233,7 @@ class PeerTable(KnownPeers[DownloadConnection]):
         return tuple((entry.peer, entry.bytes_received) for entry in self if entry.bytes_received)
 
     def troubles(self) -> list[str]:
-        """What became of each peer, for an error message."""
+        """Describe what went wrong with each peer, for an error message."""
         return [
             f"{entry.peer} at {entry.record.address} "
             f"{self.useless(entry) or entry.trouble or 'sent nothing'}"
@@ -234,7 +241,7 @@ class PeerTable(KnownPeers[DownloadConnection]):
         ]
 
     def snapshot(self, now_s: float) -> list[dict[str, Any]]:
-        """One map for each peer."""
+        """Return a dictionary for each peer, with its address, state, bytes and rate."""
         return [self._row(entry, now_s) for entry in self]
 
     def _row(self, entry: Entry, now_s: float) -> dict[str, Any]:

@@ -38,16 +38,21 @@ class FetchRequest:
     fresh: bool = False
     offline: bool = False
     is_local: bool = False
-    """It was resolved without a tracker, so the store comes first in any case."""
+    """Whether the name was resolved without a tracker, in which case the store is always tried
+    first."""
     will_move: bool = False
-    """The caller moves the seeded files right after the fetch, as an agent does into its store."""
+    """Whether the caller moves the seeded files right after the fetch, as an agent does into its
+    store."""
     follows: bool = False
-    """Replace what earlier versions wrote at the destination, and keep every other file."""
+    """Whether to replace only what earlier versions wrote at the destination, and keep every other
+    file."""
     known: FileRecord | None = None
-    """The verified version that ``name`` meant just now. It counts if retention has dropped it."""
+    """The verified version that ``name`` just resolved to. It is used if retention has dropped it
+    since."""
 
     def __post_init__(self) -> None:
-        """An empty text usually comes from an unset variable, and must not widen the request."""
+        """Reject empty texts and options that contradict each other. An empty text usually comes
+        from an unset variable, and must not widen the request."""
         if self.dest == "":
             raise BadRequest("the destination is empty; the current directory is './'")
         if "" in signers_of(self.signed_by):
@@ -60,7 +65,7 @@ class FetchRequest:
 
     @property
     def left_s(self) -> float | None:
-        """The time until the deadline; None: there is none."""
+        """The time until the deadline, or None without a deadline."""
         until_s = self.options.until_s
         return None if until_s is None else until_s - time.monotonic()
 
@@ -68,7 +73,7 @@ class FetchRequest:
         return self.cancel is not None and self.cancel.is_set()
 
     def stopped(self) -> bool:
-        """Whether it is cancelled or past its deadline."""
+        """Return whether the fetch is cancelled or past its deadline."""
         return self.cancelled() or ((left_s := self.left_s) is not None and left_s <= 0)
 
     def resolved(self, content: bytes, record: FileRecord | None, to: Path) -> ResolvedRequest:
@@ -79,24 +84,26 @@ class FetchRequest:
 
 @dataclass(frozen=True, slots=True)
 class Resolved:
-    """What a name or an id means."""
+    """The content and version that a name or a content id refers to."""
 
     asked: str
-    """As the caller wrote it; for a short id, the whole one."""
+    """The name as the caller wrote it. An abbreviated content id is given in full."""
     content: bytes
     record: FileRecord | None
-    """None: no name is known for this id."""
+    """The record of the version, or None if no name is known for this content id."""
     age_s: float | None = None
-    """The time since this binding was verified; None: a tracker has just answered, or it is an
-    id."""
+    """The time since the name was last verified to mean this content. None means that a tracker has
+    just answered, or that the caller gave an id."""
     is_local: bool = False
-    """No tracker has answered, and none may be there."""
+    """Whether the name was resolved on this host without a tracker, so that none may be
+    reachable."""
     tag_version: int | None = None
     """The version that the trackers name, if the link of this host gives another one."""
 
     @property
     def held_back(self) -> str:
-        """Says so in ASCII, and without the name; empty without a :attr:`tag_version`."""
+        """An ASCII message, without the name, which says that this host is at another version than
+        the trackers name. It is empty without a :attr:`tag_version`."""
         if self.tag_version is None or self.record is None:
             return ""
         return (
@@ -111,5 +118,5 @@ class ResolvedRequest(FetchRequest):
 
     content: bytes
     record: FileRecord | None
-    """None: the trackers know no name for the content."""
+    """The record of the version, or None if the trackers know no name for the content."""
     destination: Path

@@ -23,12 +23,13 @@ class IdleConnection(Protocol):
     @property
     def peer(self) -> str: ...
     def wake(self) -> None:
-        """Make it ask for a new decision. Under the lock of the download."""
+        """Wake the connection, so that it asks the swarm what to do. The caller holds the
+        download's lock."""
 
 
 class Task(Protocol):
-    """What a connection needs of its download. ``changed`` guards ``swarm``, ``stopped`` and
-    ``waiting``."""
+    """The interface that a connection needs of its download. The lock ``changed`` guards ``swarm``,
+    ``stopped`` and ``waiting``."""
 
     @property
     def changed(self) -> threading.Condition: ...
@@ -40,38 +41,41 @@ class Task(Protocol):
     def stopped(self) -> bool: ...
     @property
     def waiting(self) -> set[IdleConnection]:
-        """Connections to wake at the next event."""
+        """The idle connections to wake at the next event."""
 
     @property
     def down(self) -> Throttle: ...
     @property
     def own(self) -> PeerRecord:
-        """This peer; its address is empty when it serves nobody."""
+        """The record of this peer. Its address is empty if it serves nobody."""
 
     @property
     def tls(self) -> PeerTls | None:
-        """The identity of this peer; None: it has none, and no other peer has to show one."""
+        """The identity of this peer. None means that it has none, and no other peer has to show
+        one."""
 
     @property
     def pieces_max(self) -> int:
-        """Pieces of the content, or an upper bound until the manifest has arrived."""
+        """The number of pieces in the content, or an upper bound until the manifest has arrived."""
 
     @property
     def store(self) -> Store | None:
-        """Set before the swarm gets the manifest."""
+        """The store that pieces are written to. It is set before the swarm gets the manifest."""
 
     @property
     def deltas(self) -> DeltaReceiver | None:
-        """Set with ``store``, if there is an old version."""
+        """The builder of pieces from an old version, if there is one. It is set together with
+        ``store``."""
 
     def wake(self) -> None:
-        """Wake the supervisor and all idle connections. Under ``changed``."""
+        """Wake the supervisor and all idle connections. The caller holds the lock ``changed``."""
 
     def wake_readers(self) -> None:
-        """The store has more pieces, which may be reported later."""
+        """Wake the threads that wait to read. The store has new pieces, which may not be reported
+        yet."""
 
     def gained(self, first: int, count: int) -> None:
-        """These pieces are verified and on disk. Without any lock."""
+        """Report that these pieces are verified and on disk. The caller must hold no lock."""
 
     def pause(self, seconds: float) -> None:
         """Wait, unless the download stops."""
@@ -83,4 +87,5 @@ class Task(Protocol):
         """End the download with this error."""
 
     def describe(self, encoded: bytearray) -> None:
-        """Take the manifest. Raises :class:`BadRequest` if it is not that of the content."""
+        """Give the download its manifest. Raises :class:`BadRequest` if that does not match the
+        content id."""

@@ -1,4 +1,4 @@
-"""How the steps of one fetch share its limit on the time without progress. Pure.
+"""Divides a fetch's limit on the time without progress among its steps. Pure.
 
 Rules
 -----
@@ -17,12 +17,13 @@ STEP_MIN_S: Final = 1.0
 TRACKERS_MIN_S: Final = 2.0
 
 MORE_TIME: Final = "Repeat the fetch to resume it, or raise --deadline (deadline_s)"
-"""The cure for a deadline that has passed."""
+"""The advice that an error message gives when the deadline has passed."""
 
 
 def for_trackers(timeout_s: float | None, left_s: float | None, usual_s: float) -> float | None:
-    """The time for a look-up, if ``timeout_s`` shortens it. ``left_s``: until the deadline.
-    ``usual_s``: what a look-up gets without a deadline."""
+    """Return the time limit for a look-up at the trackers, or None if ``timeout_s`` does not
+    shorten it. ``left_s`` is the time until the deadline, and ``usual_s`` is the limit without
+    one."""
     if timeout_s is None:
         return None
     limit_s = max(timeout_s, TRACKERS_MIN_S)
@@ -30,10 +31,11 @@ def for_trackers(timeout_s: float | None, left_s: float | None, usual_s: float) 
 
 
 def for_agent(timeout_s: float) -> float:
-    """The fetch continues without an agent that has received nothing for this long."""
+    """Return how long the agent may receive nothing before the fetch continues without it."""
     return min(AGENT_MAX_S, max(timeout_s / 2, STEP_MIN_S))
 
 
 def carried_over(timeout_s: float, silent_s: float) -> float:
-    """How much of the agent's silence counts against the download that replaces the agent."""
+    """Return how much of the agent's silence counts against the download that replaces the
+    agent."""
     return max(min(silent_s, timeout_s - STEP_MIN_S), 0.0)

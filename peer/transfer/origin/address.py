@@ -19,23 +19,26 @@ if TYPE_CHECKING:
 
 
 class KeptAddress:
-    """Of one file, for one set of credentials. Any thread."""
+    """Remembers the address that one file's URL redirects to, for one set of credentials. Any
+    thread may use it."""
 
     def __init__(self) -> None:
         self.url = ""
-        """A secret, as it may be signed. Empty: none is known."""
+        """The target of the redirect, or "" if none is known. It is a secret, as it may be
+        signed."""
         self.is_direct = False
-        """Whether the server has sent the file without a redirect, so that each request counts."""
+        """Whether the server sent the file without a redirect, so that each request counts against
+        its limit."""
         self.replies = 0
-        """Grows with each reply."""
+        """The number of replies received for this file so far."""
         self._asking = Slots(1)
 
     @contextmanager
     def request(
         self, url: str, send: Callable[[str], AbstractContextManager[Reply]]
     ) -> Iterator[Reply]:
-        """The reply of ``send`` for the kept address, else for ``url``. Only errors of the latter
-        are raised, so none has the signature."""
+        """Yield the reply of ``send`` for the remembered address, or else for ``url``. Only errors
+        for ``url`` are raised, so none reveals the signature."""
         with ExitStack() as ends:
             reply = self._reply(url, lambda at: ends.enter_context(send(at)))
             self.replies += 1

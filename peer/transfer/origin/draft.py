@@ -28,18 +28,22 @@ from tracker_raft.support.structs import dataclass
 
 PART_BYTES_MIN: Final = 4 * MIB
 PART_BYTES_MAX: Final = 64 * MIB
-"""Larger only if there would be more than ``PARTS_MAX``."""
+"""The largest part of an origin that a reader claims, unless that gives more than ``PARTS_MAX``
+parts."""
 PARTS_WANTED: Final = 64
-"""So many peers can read at a time, and a dead one holds up little."""
+"""The number of parts to aim for, so that many peers can read at a time and a dead one delays
+little."""
 _SHA256: Final = b"\0sha256\0"
 _GIT_BLOB: Final = {20: b"\0git\0blob\0id", 32: b"\0git\0sha256\0"}
 _MARKS: Final = ((32, _SHA256), *_GIT_BLOB.items())
-"""With the length of a digest: each begins a stand-in whose other bytes are the first of that."""
+"""Pairs of a digest length and a prefix. A stand-in hash with such a prefix continues with the
+first bytes of the whole file's digest."""
 
 
 def draft_of(files: Sequence[OriginFile]) -> Manifest:
-    """The draft of the files at an origin. Raises :class:`BadRequest` and
-    :class:`~tracker_raft.errors.TooLarge` for what a manifest cannot hold."""
+    """Return the draft of the files at an origin: a manifest with stand-ins for the piece hashes.
+    Raises :class:`BadRequest` and :class:`~tracker_raft.errors.TooLarge` for what a manifest cannot
+    hold."""
     piece_bytes = piece_bytes_for(max((file.size for file in files), default=0))
     entries = [
         FileEntry(file.path, file.size, file.executable, _stand_ins(file, piece_bytes))
@@ -61,30 +65,32 @@ def _stand_ins(file: OriginFile, piece_bytes: int) -> bytes:
 
 
 def digest_bytes(entry: FileEntry) -> int:
-    """The length of the known hash of this file of a draft; 0: none is known."""
+    """Return the length of the whole-file digest that a draft records for ``entry``, or 0 if it has
+    none."""
     return next((count for count, mark in _MARKS if entry.hashes.startswith(mark)), 0)
 
 
 def has_digest(entry: FileEntry) -> bool:
-    """Whether a hash of this whole file of a draft is known."""
+    """Return whether a hash of this whole file of a draft is known."""
     return digest_bytes(entry) > 0
 
 
 def matches_digest(entry: FileEntry, digest: bytes) -> bool:
-    """Whether a file that :func:`has_digest` should have this one."""
+    """Return whether ``digest`` is the whole-file digest that a draft records for ``entry``."""
     marks = (mark for count, mark in _MARKS if count == len(digest))
     return any(entry.hashes.startswith((mark + digest)[:HASH_BYTES]) for mark in marks)
 
 
 def part_pieces_for(size: int, pieces: int, piece_bytes: int) -> int:
-    """Pieces of a part, for a content of so many bytes and pieces."""
+    """Return the number of pieces in each part that a reader claims, for a content of this size."""
     wanted = min(max(size // PARTS_WANTED, PART_BYTES_MIN), PART_BYTES_MAX)
     return max(wanted // piece_bytes, -(-pieces // PARTS_MAX), 1)
 
 
 @dataclass(frozen=True)
 class Draft(Manifest):
-    """A draft with the hashes known so far. Any thread: a hash is stored before it is known."""
+    """A manifest whose piece hashes are filled in while its origin is read. Any thread may use it,
+    because a hash is stored before it is marked as known."""
 
     hashes: bytearray = field(default_factory=bytearray, compare=False, repr=False)
     known: Ranges = field(default_factory=Ranges, compare=False, repr=False)
@@ -99,11 +105,12 @@ class Draft(Manifest):
         return self.hash_at(self.pieces.pieces_of(file).first + piece_of_file)
 
     def hash_at(self, piece: int) -> bytes:
-        """Zeros if it is not known, which no bytes have."""
+        """Return the hash of a piece. An unknown hash is all zeros, which matches no bytes."""
         return bytes(self.hashes[piece * HASH_BYTES : (piece + 1) * HASH_BYTES])
 
     def learn(self, first: int, hashes: bytes) -> list[Run]:
-        """Take the joined hashes of pieces from ``first`` on; return those that are new.
+        """Store the joined hashes of the pieces from ``first`` on, and return the runs that were
+        unknown.
 
         Raises :class:`BadRequest` if they differ from known ones, or for pieces that do not exist.
         """
@@ -122,11 +129,11 @@ class Draft(Manifest):
         return [Run(start, stop - start) for start, stop in new]
 
     def unknown(self) -> Iterable[tuple[int, int]]:
-        """The pieces without a hash, as (first, end)."""
+        """Return the pieces without a hash, as (first, end)."""
         return self.known.gaps(0, self.pieces.count)
 
     def final(self) -> Manifest:
-        """The manifest of the content, once all hashes are known."""
+        """Return the manifest of the content, once all hashes are known."""
         files = []
         for number, entry in enumerate(self.files):
             run = self.pieces.pieces_of(number)

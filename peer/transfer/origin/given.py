@@ -10,17 +10,21 @@ from tracker_raft.support.structs import dataclass
 
 @dataclass(frozen=True, slots=True)
 class GivenOrigin:
-    """The caller vouches for ``digest``, so the file needs no signature and no allowed URL. It is
-    read in one attempt: the caller decides what follows a failure."""
+    """An origin of one file that the caller supplies, in place of a URL from the trackers.
+
+    The caller vouches for ``digest``, so the file needs no signature and no allowed URL. It is read
+    in one attempt, and the caller decides what follows a failure.
+    """
 
     origin: Origin
-    """All readers share it, and each closes it."""
+    """The opened origin. All readers share it, and each closes it."""
     state: OriginState
     encoded: bytes
-    """The draft."""
+    """The encoded draft: the file's manifest with stand-ins for its piece hashes."""
     digest: bytes
     """The SHA-256 of the file, or the id of its git blob."""
     scope: Scope
-    """For the report of a wrong hash. It waits for a lease to end, and the caller does not."""
+    """The scope that reports a wrong hash in the background. That report waits for a lease to end,
+    and the caller does not."""
     may_be_git_id: bool = True
-    """False: only the plain SHA-256 counts."""
+    """Whether ``digest`` may be a git blob id. Otherwise only the plain SHA-256 counts."""

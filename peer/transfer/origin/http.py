@@ -1,4 +1,4 @@
-"""Files behind ``http://`` and ``https://``.
+"""Reads files at ``http://`` and ``https://`` URLs.
 
 One request for a byte range shows size, version and whether there are ranges. Each reply is
 compared with that, so a file that changes between two requests is noticed.
@@ -19,13 +19,16 @@ from peer.transfer.origin.replies import check_codings, contradiction, extent_of
 from peer.transfer.origin.session import Session, chunks_of, is_same_server
 
 CLOCK_STEP_S: Final = 1.0
-"""Of ``Last-Modified``, and of the ETags that servers make of it."""
+"""The time resolution of ``Last-Modified``, and of the ETags that servers make of it."""
 
 
 class HttpOrigin:
-    """One file. ``credentials``: headers for its server (:meth:`Session.request`). :meth:`close`
-    closes the session; whoever shares one closes that instead. ``is_listed``: the size of the
-    file comes from a listing, not from :meth:`describe`."""
+    """An origin that is one file at an HTTP URL.
+
+    ``credentials`` are headers for its server (:meth:`Session.request`). :meth:`close` closes the
+    session, so a caller that shares one closes that instead. ``is_listed`` says that the file's
+    size comes from a listing, not from :meth:`describe`.
+    """
 
     def __init__(
         self,
@@ -54,8 +57,11 @@ class HttpOrigin:
         return [OriginFile("", size, _version_of(headers))]
 
     def read(self, file: OriginFile, start: int, end: int) -> Iterator[bytes]:
-        """The version is not compared if the file has none, or a hash: servers behind one address
-        often have different ETags for the same bytes."""
+        """Yield a byte range of the file, and check that its size and version are unchanged.
+
+        The version is not compared if the file has none, or has a hash: servers behind one address
+        often have different ETags for the same bytes.
+        """
         with self._get(start, end, file.address) as reply:
             if reply.status == 416:
                 raise OriginChanged(f"{self._url} changed while it was read: it is shorter")
@@ -87,7 +93,7 @@ class HttpOrigin:
     def _get(
         self, start: int, end: int, address: KeptAddress | None = None
     ) -> AbstractContextManager[Reply]:
-        """The reply to a request for these bytes, which may have all of them."""
+        """Request a byte range, and return the reply, which may contain the whole file."""
         wanted = {"Range": f"bytes={start}-{end - 1}"}
 
         def send(url: str) -> AbstractContextManager[Reply]:
@@ -99,7 +105,8 @@ class HttpOrigin:
 
 
 def _version_of(headers: Mapping[str, str]) -> str:
-    """A weak ETag alone is no version: it may stay the same when the bytes change."""
+    """Return a file's version from its ``ETag`` or ``Last-Modified`` header. A weak ETag alone is
+    no version: it may stay the same when the bytes change."""
     etag, modified = headers.get("ETag", ""), headers.get("Last-Modified", "")
     if etag.startswith("W/"):
         return modified and f"{etag} {modified}"

@@ -26,7 +26,7 @@ from tracker_raft.support.structs import dataclass
 REPLY_BYTES_MAX: Final = 64 * MIB
 PAGES_MAX: Final = 10_000
 GIT_ID: Final = re.compile("[0-9a-f]{40}(?:[0-9a-f]{24})?")
-"""Of a commit or a blob: a repository uses SHA-1 or SHA-256."""
+"""The pattern of the id of a git commit or blob, which is a SHA-1 or a SHA-256."""
 _URL: Final = re.compile(
     r"hf://(?:(models|datasets|spaces|kernels)/)?+(\w[\w.-]*(?:/\w[\w.-]*)?+)"
     r"(?:@(refs/pr/\d+|refs/convert/[\w.-]+|[^/]+))?(?:/(.*))?",
@@ -40,14 +40,14 @@ class HubPath:
     """A file or folder in a repository."""
 
     kind: str
-    """``models``, ``datasets``..."""
+    """The type of the repository, such as ``models`` or ``datasets``."""
     repository: str
     revision: str = "main"
     path: str = ""
 
     @classmethod
     def parse(cls, url: str) -> Self:
-        """The path stays encoded. Raises :class:`OriginError`."""
+        """Parse an ``hf://`` URL. The path stays percent-encoded. Raises :class:`OriginError`."""
         found = _URL.fullmatch(url)
         if found is None:
             raise OriginError(f"{url}: expected hf://[datasets/]ORG/NAME[@REVISION][/PATH]")
@@ -55,13 +55,13 @@ class HubPath:
         return cls(kind or "models", repository, unquote(revision) or "main", path.strip("/"))
 
     def has(self, file: str) -> bool:
-        """Whether ``file`` is this path or lies below it. The path may be encoded or not."""
+        """Return whether ``file`` is this path or lies below it. The path may be encoded or not."""
         return not self.path or f"{file}/".startswith((f"{self.path}/", f"{unquote(self.path)}/"))
 
 
 class HubOrigin:
-    """``endpoint``: the address of the Hub. ``credentials`` and ``session``: as for
-    :class:`HttpOrigin`."""
+    """An origin that is a file or folder on the Hugging Face Hub. ``endpoint`` is the address of
+    the Hub. ``credentials`` and ``session`` are as for :class:`HttpOrigin`."""
 
     has_ranges = True
 
@@ -79,7 +79,8 @@ class HubOrigin:
         self._api = f"{endpoint}/api/{self._at.kind}/{self._at.repository}"
 
     def commit(self) -> str:
-        """That of the revision, now. Raises what :meth:`describe` raises."""
+        """Return the commit that the revision points to now. Raises what :meth:`describe`
+        raises."""
         found, _ = self._ask(f"{self._api}/revision/{quote(self._at.revision, '')}")
         commit = str(found.get("sha")) if isinstance(found, dict) else ""
         if not GIT_ID.fullmatch(commit):
@@ -93,7 +94,8 @@ class HubOrigin:
         return self.files_at(self.commit())
 
     def files_at(self, commit: str) -> Sequence[OriginFile]:
-        """The version of each is the id of its git blob, and large ones have their SHA-256."""
+        """List the files at ``commit``. Each has its git blob id as its version, and large ones
+        have a SHA-256."""
 
         def listed(url: str) -> Sequence[OriginFile]:
             return self._list(commit, url.removeprefix("hf:///"))
@@ -166,7 +168,7 @@ class HubOrigin:
 
 
 def next_query(link: str) -> str:
-    """The query of the next page in a ``Link`` header; empty: there is none."""
+    """Return the query of the next page in a ``Link`` header, or "" if there is none."""
     more = _NEXT.search(link)
     return urlsplit(more[1]).query if more else ""
 
@@ -174,8 +176,11 @@ def next_query(link: str) -> str:
 def ask_json(
     session: Session, url: str, credentials: Mapping[str, str] | None, form: bytes = b""
 ) -> tuple[Any, str]:
-    """The JSON reply, and the query of the next page. Only that is taken from the link, so the
-    token stays with the endpoint. ``form``: the body of a POST."""
+    """Request ``url``, and return its JSON reply and the query of the next page.
+
+    Only the query is taken from the ``Link`` header, so the token stays with the endpoint. ``form``
+    is the body of a POST.
+    """
     with session.request(
         url,
         {"Content-Type": "application/x-www-form-urlencoded"} if form else None,

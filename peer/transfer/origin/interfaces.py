@@ -1,4 +1,4 @@
-"""What reading an origin needs of the download."""
+"""The interface through which the readers of an origin use their download."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ from tracker_raft.errors import P2PError
 
 
 class PieceTaker(Protocol):
-    """The download. :class:`~peer.transfer.download.downloader.Download` implements it."""
+    """A download that accepts pieces read at an origin.
+    :class:`~peer.transfer.download.downloader.Download` implements it."""
 
     @property
     def store(self) -> Store | None: ...

@@ -24,9 +24,10 @@ from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.support.structs import dataclass
 
 LINGER_S: Final = 120.0
-"""After the name was published, for peers that fetch the draft."""
+"""The time for which a draft is still served after its name was published, for peers that fetch
+it."""
 OFFER_S: Final = 1.0
-"""Between two looks at which contents are served."""
+"""The interval between checks of which drafts should be served."""
 
 _log = logging.getLogger(__name__)
 
@@ -37,7 +38,8 @@ class ServedDraft:
     def __init__(
         self, encoded: bytes, content: Content, find: Callable[[bytes], Content | None]
     ) -> None:
-        """``find``: the served content with an id; it may be served from another place later."""
+        """Wrap ``content`` under the id of the draft ``encoded``. ``find`` returns a served content
+        by id, because the content may later be served from another place."""
         self.id = content_id(encoded)
         self.encoded = encoded
         self.manifest: Manifest = content.manifest
@@ -57,7 +59,7 @@ class ServedDraft:
         return self._whole().has(first, count)
 
     def check(self, file: int) -> None:
-        """The content itself is monitored."""
+        """Do nothing, because the files are already monitored under the content's final id."""
 
     def open(self, file: int) -> AbstractContextManager[int]:
         return self._whole().open(file)
@@ -72,13 +74,14 @@ class _Offer:
     encode: Callable[[], bytes]
     name: str
     ask_at_s: float
-    """When to ask whether the name is published."""
+    """The next time to ask the trackers whether the name is published."""
     is_published: bool = False
     is_announced: bool = False
 
 
 class Lingering:
-    """Serves drafts, each while its content is served. Any thread."""
+    """Keeps serving finished contents under the ids of their drafts, for peers that still fetch
+    those. A draft is served only while its content is. Any thread may use it."""
 
     def __init__(self, service: SharingService, trackers: Trackers, scope: Scope) -> None:
         self._service = service
@@ -89,8 +92,8 @@ class Lingering:
         self._loop: Loop | None = None
 
     def add(self, content: bytes, encode: Callable[[], bytes], name: str = "") -> bytes:
-        """Serve the draft that ``encode`` makes, from the next look on, and return its id. That
-        ends when ``name``, if there is one, has been published for :data:`LINGER_S`."""
+        """Serve the draft that ``encode`` makes, from the next check on, and return its id. Serving
+        ends when ``name``, if given, has been published for :data:`LINGER_S`."""
         draft, ask_at_s = content_id(encode()), self._scope.now_s() + LINGER_S if name else math.inf
         with self._lock:
             self._offers[draft] = _Offer(content, encode, name, ask_at_s)
@@ -100,8 +103,8 @@ class Lingering:
         return draft
 
     def serve(self, content: bytes, encode: Callable[[], bytes], name: str = "") -> None:
-        """As :meth:`add`, and take over from the finished download of the draft at once. Raises
-        what trackers raise; it is tried again."""
+        """Serve a draft as :meth:`add` does, but at once, in place of its finished download. Errors
+        of the trackers are raised, and the announcement is retried later."""
         draft = self.add(content, encode, name)
         with self._lock:
             if (offer := self._offers.get(draft)) is not None:
@@ -159,5 +162,5 @@ class Lingering:
         return True
 
     def close(self) -> None:
-        """Idempotent."""
+        """Stop the loop that keeps drafts served. It is idempotent."""
         self._scope.close()

@@ -1,4 +1,4 @@
-"""Files behind ``file://``: a disk that several machines mount, or the one machine that has it.
+"""Reads files at ``file://`` URLs, on a disk that one machine has or that several mount.
 
 Links below the URL are refused, because they could lead out of what is listed. The exception is a
 Hugging Face cache, whose snapshots consist of links to its blobs.
@@ -24,11 +24,11 @@ from peer.transfer.origin.files import (
 )
 
 _CACHED: Final = re.compile(r"(?:models|datasets|spaces|kernels)--.+")
-"""The folder of one repository in a Hugging Face cache."""
+"""The pattern of the folder name of a repository in a Hugging Face cache."""
 
 
 class LocalOrigin:
-    """A file or a directory."""
+    """An origin that is a local file or directory."""
 
     has_ranges = True
 
@@ -69,7 +69,7 @@ class LocalOrigin:
             raise _refusal(error) from error
 
     def close(self) -> None:
-        """Nothing is open between reads."""
+        """Do nothing, because no file stays open between reads."""
 
 
 def _below(top: Path) -> Iterator[OriginFile]:
@@ -95,7 +95,8 @@ def _below(top: Path) -> Iterator[OriginFile]:
 
 
 def _snapshot_of(repository: Path) -> Path:
-    """That of the branch ``main``, or the only one."""
+    """Return the snapshot folder of a cached repository: that of the branch ``main``, or the only
+    one."""
     snapshots = {one.name: one for one in (repository / "snapshots").iterdir()}
     main = repository / "refs" / "main"
     commits = [main.read_text().strip()] if main.is_file() else [*snapshots]
@@ -118,8 +119,8 @@ def _file(path: str, place: Path, sha256: bytes = b"") -> OriginFile:
 
 
 def _version_of(found: os.stat_result) -> str:
-    """Programs such as rsync set the time of modification back. None can do that to the time of
-    the last change."""
+    """Return a file's version, made of its mtime and ctime. Programs such as rsync set the mtime
+    back, but none can do that to the ctime."""
     return f"{found.st_mtime_ns} {found.st_ctime_ns}"
 
 

@@ -20,8 +20,8 @@ _S3 = ("s3://", "s3a://")
 
 
 def open_origin(url: str, allowed: Sequence[str]) -> Origin:
-    """``allowed``: beginnings of URLs, from the settings of this machine. Raises
-    :class:`OriginError`."""
+    """Return the origin that reads ``url``. ``allowed`` has the URL prefixes that this machine's
+    settings allow. Raises :class:`OriginError`."""
     # Imported here: they load urllib3, which most commands and agents never need.
     from peer.transfer.origin.credentials import hub_credentials, hub_endpoint, own_credentials
     from peer.transfer.origin.http import HttpOrigin
@@ -51,7 +51,7 @@ def open_origin(url: str, allowed: Sequence[str]) -> Origin:
 
 
 def is_listed(url: str, allowed: Sequence[str]) -> bool:
-    """Whether ``url`` is one of ``allowed``, or lies below it."""
+    """Return whether ``url`` is one of ``allowed``, or lies below it."""
     path = url.partition("?")[0] if url.startswith(WEB) else url  # others have no queries
     path = urllib.parse.unquote(path)
     is_chain = "::" in path and not url.startswith((*WEB, *_S3, "file://"))  # to fsspec

@@ -1,4 +1,4 @@
-"""Which bytes of a file a reply has. Its status, headers and body must agree on that."""
+"""Works out which bytes of a file an HTTP reply has. Its status, headers and body must agree."""
 
 from __future__ import annotations
 
@@ -20,14 +20,17 @@ _SUFFIXES: Final = {
     "deflate": (".zz",),
     "compress": (".z",),
 }
-"""Of files that are stored in a content coding. Other values of that header compress nothing."""
+"""The suffixes of files that are stored compressed, by ``Content-Encoding``. Other values of that
+header compress nothing."""
 _OF_STORAGE: Final = ("x-amz-request-id", "x-ms-blob-type")
-"""S3 and Azure send these headers. They compress nothing, and repeat the uploader's label."""
+"""The headers that identify S3 and Azure. Those services compress nothing, and only repeat the
+uploader's ``Content-Encoding``."""
 
 
 @dataclass(frozen=True, slots=True)
 class Extent:
-    """The body has the bytes from ``start`` to ``end`` of a file of ``size`` bytes."""
+    """The range in an HTTP reply: the bytes from ``start`` to ``end`` of a file of ``size``
+    bytes."""
 
     start: int
     end: int
@@ -35,8 +38,8 @@ class Extent:
 
 
 def extent_of(url: str, status: int, headers: Mapping[str, str]) -> Extent:
-    """``Content-Range`` counts with any status: some servers send a part with 200. Raises
-    :class:`OriginError`."""
+    """Return the byte range and the file size that a reply states. ``Content-Range`` counts with
+    any status: some servers send a part with 200. Raises :class:`OriginError`."""
     stated, length = headers.get("Content-Range", "").strip(), headers.get("Content-Length", "")
     sent = int(length) if _LENGTH.fullmatch(length.strip()) else None
     if not stated and status not in (206, 416) and sent is not None:
@@ -61,8 +64,9 @@ def extent_of(url: str, status: int, headers: Mapping[str, str]) -> Extent:
 
 
 def check_codings(url: str, headers: Mapping[str, str], *, target: str, is_known: bool) -> None:
-    """Raises :class:`OriginError` if the body may be a compressed form of the file. ``target``:
-    where redirects led. ``is_known``: a hash or a listed size would expose such a form."""
+    """Raise :class:`OriginError` if the body may be a compressed form of the file. ``target`` is
+    the URL after redirects. ``is_known`` says that a hash or a listed size would expose such a
+    form."""
     for coding in _codings(headers.get("Transfer-Encoding", "")):
         if coding not in ("chunked", "identity"):
             raise contradiction(url, f"it sends the transfer coding {coding!r} unasked")
@@ -80,8 +84,9 @@ def check_codings(url: str, headers: Mapping[str, str], *, target: str, is_known
 
 
 def up_to(url: str, chunks: Iterator[bytes], length: int) -> Iterator[bytes]:
-    """The chunks of a body that should have ``length`` bytes. The last one waits for the end of the
-    body, as its reader asks for no more. Raises :class:`OriginError` if the body is longer."""
+    """Yield the chunks of a body that should have ``length`` bytes. The last one waits for the end
+    of the body, as its reader asks for no more. Raises :class:`OriginError` if the body is
+    longer."""
     left = length
     for chunk in chunks:
         left -= len(chunk)
@@ -98,7 +103,8 @@ def contradiction(url: str, how: str) -> OriginError:
 
 
 def _is_stored_in(coding: str, urls: tuple[str, ...], headers: Mapping[str, str]) -> bool:
-    """Whether a name, the media type or an object store shows that the file is compressed."""
+    """Return whether a name, the media type or an object store shows that the file is
+    compressed."""
     named = unquote(" ".join((*urls, headers.get("Content-Disposition", "")))).lower()
     media_type = headers.get("Content-Type", "").partition(";")[0].strip().lower()
     is_negotiated = "accept-encoding" in headers.get("Vary", "").lower()

@@ -14,7 +14,7 @@ WEB: Final = ("http://", "https://")
 
 
 def encoded_url(typed: str) -> str:
-    """A URL as the trackers store it. One in printable ASCII is that already.
+    """Return a URL in the ASCII form that the trackers store. Printable ASCII stays unchanged.
 
     In a path or key with spaces or other characters, ``%`` stands for itself too. HTTP keeps its
     escapes, as in a browser.
@@ -31,7 +31,7 @@ def encoded_url(typed: str) -> str:
 
 
 def decoded_url(url: str) -> str:
-    """The URL with its path as the storage knows it."""
+    """Return the URL with its path percent-decoded, as the storage knows it."""
     scheme, between, rest = url.partition("://")
     host, slash, path = rest.partition("/")
     return scheme + between + host + slash + unquote(path)
@@ -40,8 +40,8 @@ def decoded_url(url: str) -> str:
 def in_either_spelling(
     url: str, describe: Callable[[str], Sequence[OriginFile]]
 ) -> Sequence[OriginFile]:
-    """The files at the decoded URL; if there are none, those at a key with ``%20`` in it as it
-    stands, which is how the tools of object stores print it."""
+    """List the files at the percent-decoded URL. If there are none, try the URL as it stands,
+    because a key may itself contain ``%20``, and the tools of object stores print it so."""
     decoded = decoded_url(url)
     try:
         return describe(decoded)

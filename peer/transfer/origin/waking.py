@@ -17,18 +17,20 @@ from urllib3.util.ssltransport import SSLTransport
 from tracker_raft.support.system.cancel import interrupting
 
 _sockets: WeakKeyDictionary[urllib3.BaseHTTPResponse, Any] = WeakKeyDictionary()
-"""A connection forgets its socket if the reply is its last one."""
+"""The socket of each reply. It is kept here, because a connection forgets its socket after its last
+reply."""
 
 
 def make_wakeable(pools: urllib3.PoolManager) -> urllib3.PoolManager:
-    """Let the wait for the headers be interrupted, in whatever kind of pools these are."""
+    """Change ``pools`` so that a cancellation interrupts the wait for a reply's headers."""
     kinds = pools.pool_classes_by_scheme
     pools.pool_classes_by_scheme = {scheme: _wakeable(kind) for scheme, kind in kinds.items()}
     return pools
 
 
 def reading(reply: urllib3.BaseHTTPResponse) -> AbstractContextManager[None]:
-    """Around a read of the body. Raises :class:`OSError` if that is interrupted."""
+    """Return a context in which a cancellation interrupts a read of the body with
+    :class:`OSError`."""
     return _waiting(_sockets.get(reply) if reply.connection is not None else None)
 
 

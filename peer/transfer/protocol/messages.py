@@ -53,12 +53,12 @@ from tracker_raft.support.structs import dataclass
 CANCELS_MAX = 1024
 FEATURES_MAX = 64
 PARTS_MAX = 2048
-"""In one request for deltas: half a frame."""
+"""The most parts of pieces in one delta request. They fill half a frame."""
 EXCHANGED_MAX = 32
-"""Peers named in one reply."""
+"""The most other peers that one reply names."""
 ADDRESS_BYTES_MAX = 300
 ERROR_CHARS_MAX = 300
-"""Characters of a peer's error message that are shown."""
+"""The most characters of a peer's error message that are shown."""
 MANIFEST_BYTES_MAX = ManifestLimits().manifest_bytes_max
 PIECES_MAX = MANIFEST_BYTES_MAX // HASH_BYTES
 """A content has no more pieces than a manifest has room for hashes."""
@@ -89,8 +89,8 @@ class Hello(Operation):
 
 @dataclass(frozen=True, slots=True)
 class GetManifest(Operation):
-    """Reply: ``{"bytes": n}``, then the encoded manifest. ``not_found`` if the peer does not have
-    it."""
+    """Requests the manifest of a content. The reply is ``{"bytes": n}`` and then the encoded
+    manifest, or ``not_found`` if the peer does not have it."""
 
     op: ClassVar[str] = "manifest"
     content: bytes
@@ -108,7 +108,7 @@ class Have(Operation):
     ``start`` proposes where to begin. With ``follow`` the peer announces new pieces from then on,
     between any two replies (:func:`encode_new_pieces`).
 
-    ``address``: where the requesting side serves what it fetches; empty: nowhere. The reply then
+    ``address`` is where the requesting side serves what it fetches, if it does. The reply then
     names other peers that sent the same request and are still connected (:func:`encode_exchange`),
     so fetching peers find each other with one request.
     """
@@ -118,7 +118,7 @@ class Have(Operation):
     follow: bool = False
     address: str = ""
     zone: str = ""
-    """Zone of the requesting side."""
+    """The zone of the requesting peer, such as its rack."""
 
     def __post_init__(self) -> None:
         check_content("content", self.content)
@@ -196,7 +196,7 @@ class GetDelta(GetPieces):
 
 @dataclass(frozen=True, slots=True)
 class Pass(Operation):
-    """There is nothing to request in this turn. It has no reply."""
+    """Gives up a turn to be sent pieces, because there is nothing to request. It has no reply."""
 
     op: ClassVar[str] = "pass"
 
@@ -244,7 +244,7 @@ class Invited(Operation):
     ``token``.
 
     Reply: ``{}``. From then on the receiver sends the requests, beginning with its hello, as if it
-    had opened the connection. ``not_found``: no invitation has this token.
+    had opened the connection. ``not_found`` means that no invitation has this token.
     """
 
     op: ClassVar[str] = "invited"
@@ -264,7 +264,7 @@ BY_OPERATION: dict[str, type[Operation]] = {
 
 
 def parse(message: Mapping[str, Any]) -> tuple[int, Operation]:
-    """The id and the operation of a request frame. Raises :class:`BadRequest`."""
+    """Parse a request frame into its id and its operation. Raises :class:`BadRequest`."""
     number = check_int("id", message.get("id"), 0, INTEGER_MAX)
     word = message.get("op")
     cls = BY_OPERATION.get(word) if isinstance(word, str) else None
@@ -288,13 +288,14 @@ def encode_error(number: int, error: P2PError) -> bytes:
 
 
 def encode_new_pieces(content: bytes, runs: Sequence[Run]) -> bytes:
-    """An announcement of new pieces. The frame is no reply, so it has no id."""
+    """Encode an announcement of new pieces. The frame is not a reply, so it has no id."""
     pieces = [[run.first, run.count] for run in runs]
     return wire.encode({"news": pieces, "content": content}, FRAME_BYTES_MAX)
 
 
 def parse_new_pieces(message: Mapping[str, Any], content: bytes) -> list[Run] | None:
-    """The runs of an announcement; None for any other frame. Raises :class:`BadRequest`."""
+    """Return the runs of pieces that an announcement names, or None for any other frame. Raises
+    :class:`BadRequest`."""
     if "news" not in message:
         return None
     found = message["news"]
@@ -312,20 +313,22 @@ def parse_new_pieces(message: Mapping[str, Any], content: bytes) -> list[Run] | 
 
 
 def encode_turn(content: bytes, start: int | None) -> bytes:
-    """It is the turn of the other side. ``start`` proposes a piece. The frame is no reply."""
+    """Encode the notice that a queued peer may now request pieces. ``start`` proposes a piece. The
+    frame is not a reply."""
     proposed = {} if start is None else {"start": start}
     return wire.encode({"turn": content, **proposed}, FRAME_BYTES_MAX)
 
 
 class Turn(NamedTuple):
-    """The peer can send now."""
+    """A peer's notice that it can now send to this connection, which waited in its queue."""
 
     start: int | None
-    """Where it proposes to begin."""
+    """The piece that the peer proposes to request next, if any."""
 
 
 def parse_turn(message: Mapping[str, Any], content: bytes) -> Turn | None:
-    """None for any other frame. Raises :class:`BadRequest`."""
+    """Parse a peer's notice that it can send now. Return None for any other frame. Raises
+    :class:`BadRequest`."""
     if "turn" not in message:
         return None
     if message["turn"] != content:
@@ -335,12 +338,13 @@ def parse_turn(message: Mapping[str, Any], content: bytes) -> Turn | None:
 
 
 def encode_exchange(exchanged: Sequence[PeerRecord]) -> list[list[str]]:
-    """Peers that fetch the same content, for the reply to :class:`Have`."""
+    """Encode the other peers that fetch the same content, for the reply to :class:`Have`."""
     return [[one.peer, one.address, one.zone] for one in exchanged[-EXCHANGED_MAX:]]
 
 
 def parse_exchange(found: object) -> list[PeerRecord]:
-    """The reverse; None means no peers. Raises :class:`BadRequest`."""
+    """Parse the list of other peers in a reply to :class:`Have`. None stands for an empty list.
+    Raises :class:`BadRequest`."""
     if found is None:
         return []
     if not isinstance(found, list | tuple) or len(found) > EXCHANGED_MAX:
@@ -361,7 +365,7 @@ Result = Mapping[str, Any]
 
 
 def parse_hello(result: Result) -> frozenset[str]:
-    """The features in a peer's reply to :class:`Hello`. Raises :class:`BadRequest`."""
+    """Return the features in a peer's reply to :class:`Hello`. Raises :class:`BadRequest`."""
     check_int("protocol", result.get("protocol"), PEER_PROTOCOL_VERSION, PEER_PROTOCOL_VERSION)
     check_peer(result.get("peer"))
     features = result.get("features", ())
@@ -371,13 +375,13 @@ def parse_hello(result: Result) -> frozenset[str]:
 
 
 class HaveAnswer(NamedTuple):
-    """The reply to :class:`Have`."""
+    """The reply to :class:`Have`, which says which pieces a peer has."""
 
     complete: bool
     start: int | None
-    """Where a complete peer proposes to begin."""
+    """The piece at which a peer that has all pieces proposes to begin."""
     bitmap_bytes: int
-    """Size of the bitmap that follows, from a partial peer."""
+    """The size of the piece bitmap that follows the reply, if the peer lacks some pieces."""
     exchanged: list[PeerRecord]
 
 
@@ -386,7 +390,8 @@ def bitmap_bytes(pieces: int) -> int:
 
 
 def parse_have(result: Result, pieces_max: int) -> HaveAnswer:
-    """``pieces_max``: the most pieces that the content can have. Raises :class:`BadRequest`."""
+    """Parse the reply to :class:`Have`. ``pieces_max`` is the most pieces that the content can
+    have. Raises :class:`BadRequest`."""
     exchanged = parse_exchange(result.get("others"))
     if check_bool("complete", result.get("complete")):
         start = result.get("start")
@@ -398,19 +403,19 @@ def parse_have(result: Result, pieces_max: int) -> HaveAnswer:
 
 
 class Greeting(NamedTuple):
-    """What a peer reports when a connection begins."""
+    """The facts that a peer reports when a connection begins."""
 
     has: Ranges | None
-    """Its pieces; None: all."""
+    """The pieces that the peer has. None means all of them."""
     start_at: int | None
-    """Where it proposes to begin."""
+    """The piece at which the peer proposes to begin, if any."""
     exchanged: list[PeerRecord]
-    """Other peers that fetch from it."""
+    """The other peers that fetch the same content from this peer."""
 
 
 def manifest_bytes(announced: object, known: int | None) -> int:
-    """The size of a manifest as announced by a peer; ``known``: as the trackers know it, or None.
-    Raises :class:`BadRequest`."""
+    """Check and return the manifest size that a peer announces. ``known`` is the size according to
+    the trackers, or None. Raises :class:`BadRequest`."""
     size = check_int("bytes", announced, 1, INTEGER_MAX)
     if known not in (None, size):
         raise BadRequest(f"a manifest of {size} bytes announced, the trackers know {known}")
@@ -420,7 +425,8 @@ def manifest_bytes(announced: object, known: int | None) -> int:
 
 
 def pieces_within(manifest_bytes: int | None) -> int:
-    """The most pieces that a content with a manifest of this size can have. None: unknown size."""
+    """Return the most pieces that a content can have, given its manifest's size or None if that is
+    unknown."""
     if manifest_bytes is None:
         return PIECES_MAX
     return min(max(manifest_bytes, 0) // HASH_BYTES, PIECES_MAX)
@@ -430,13 +436,14 @@ class Answered(P2PError):
     """A peer replied to a request with an error: :attr:`error`. That is no protocol violation."""
 
     def __init__(self, error: P2PError, before: str = "") -> None:
-        """``before``: what the peer did until then, ending in "and "."""
+        """Wrap a peer's ``error``. ``before`` says what the peer did until then, and ends in "and
+        "."""
         super().__init__(f"{before}answered {error.code}: {str(error)[:ERROR_CHARS_MAX]}")
         self.error = error
 
 
 def parse_reply(number: int, message: Mapping[str, Any]) -> Result:
-    """The result in the reply to request ``number``.
+    """Return the result in the reply to request ``number``.
 
     Raises :class:`Answered` with the error in the reply, and :class:`BadRequest` if it is no reply
     to that request. An error with the id 0 ends the connection, whatever was requested.

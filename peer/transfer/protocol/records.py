@@ -16,14 +16,18 @@ from itertools import accumulate, islice, repeat, takewhile
 from typing import Any
 
 RECORD_BYTES = 16 * 1024
-"""The most content that one record holds."""
+"""The most plain bytes that one TLS record holds."""
 RECORDS_MAX = 256
-"""Of one call, so that the caller sees its clock even if a peer sends records of one byte."""
+"""The most TLS records that one call moves, so that the caller can check its time limit even if a
+peer sends records of one byte."""
 
 
 def read(secure: ssl.SSLSocket, view: memoryview) -> int | None:
-    """Decrypt what has arrived into ``view``, which is not empty, and return its size. 0: the other
-    side has closed the connection. None: no whole record is here. Raises :class:`OSError`."""
+    """Decrypt what has arrived into ``view``, which must not be empty, and return its size.
+
+    0 means that the other side has closed the connection, and None that no whole record is here.
+    Raises :class:`OSError`.
+    """
     ends = [0]
     sizes = map(_inner(secure).read, repeat(RECORD_BYTES), _rests(view, ends))
     try:
@@ -47,8 +51,8 @@ def write(secure: ssl.SSLSocket, view: memoryview) -> int:
 
 
 def _rests(view: memoryview, ends: list[int]) -> Iterator[memoryview]:
-    """What is left of ``view`` after each of ``ends``. The consumer appends the next end before it
-    takes the next rest."""
+    """Iterate over the rest of ``view`` after each offset in ``ends``. The consumer appends the
+    next offset before it takes the next rest."""
     starts = takewhile(len(view).__gt__, islice(ends, RECORDS_MAX))
     return map(view.__getitem__, map(slice, starts, repeat(None)))
 

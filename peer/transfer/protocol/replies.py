@@ -32,7 +32,8 @@ VERSIONS_MAX = 2**53
 
 
 def checked_record(record: FileRecord, asked: str) -> FileRecord:
-    """The record, if it can belong to ``asked``: a name, ``name@vN``, ``name@tag`` or content id.
+    """Return a tracker's ``record`` if it is valid and fits ``asked``, which is a name,
+    ``name@vN``, ``name@tag`` or a content id.
 
     Raises :class:`Unavailable`: another tracker may have a valid one.
     """
@@ -67,7 +68,7 @@ def _check_fields(record: FileRecord) -> None:
 
 
 def checked_peers(records: Iterable[PeerRecord]) -> list[PeerRecord]:
-    """The valid records; others are dropped."""
+    """Return the peer records whose fields are valid, and drop the others."""
     return [record for record in records if _is_peer(record)]
 
 
@@ -82,5 +83,6 @@ def _is_peer(record: PeerRecord) -> bool:
 
 
 def asked_text(name_or_id: str | bytes) -> str:
-    """The request as text. Raises :class:`BadRequest` for bytes that are no content id."""
+    """Return a name or a content id as text. Raises :class:`BadRequest` for bytes that are no
+    content id."""
     return str(ContentId(name_or_id)) if isinstance(name_or_id, bytes) else name_or_id

@@ -15,18 +15,20 @@ from collections.abc import Iterator
 from peer.content.ranges import Ranges
 
 FEW_RANGES = 16
-"""Up to this many ranges are moved one by one; more of them in one walk over both sets."""
+"""The most ranges that move between availability levels one by one. More of them move in one walk
+over both sets."""
 
 
 class Availability:
-    """Counts for pieces 0 to ``count - 1``."""
+    """Counts how many connected peers have each of the pieces 0 to ``count - 1``."""
 
     def __init__(self, count: int) -> None:
         self.complete_peers = 0
         self._levels = [Ranges((0, count))]
 
     def gained(self, pieces: Ranges) -> None:
-        """One more partial peer has ``pieces``, none of which was counted for it before."""
+        """Count one more partial peer for ``pieces``. None of them may have been counted for that
+        peer before."""
         if len(pieces) == 1:
             # Most announcements are a piece or two, which are found without a look at all levels.
             start, end = pieces.nth(0)
@@ -49,25 +51,27 @@ class Availability:
         return end
 
     def dropped(self, pieces: Ranges) -> None:
-        """One partial peer fewer has ``pieces``; all of them were counted for it."""
+        """Count one partial peer fewer for ``pieces``. All of them must have been counted for that
+        peer."""
         for level in range(1, len(self._levels)):
             self._move(pieces, level, level - 1)
         while len(self._levels) > 1 and not self._levels[-1]:
             self._levels.pop()
 
     def nowhere(self) -> Ranges:
-        """The pieces that no connected peer has."""
+        """Return the pieces that no connected peer has."""
         return Ranges() if self.complete_peers else self._levels[0]
 
     def of(self, piece: int) -> int:
-        """How many connected peers have ``piece``, including complete ones."""
+        """Return how many connected peers have ``piece``, including complete ones."""
         for level, pieces in enumerate(self._levels):
             if piece in pieces:
                 return level + self.complete_peers
         raise IndexError(f"piece {piece} is none of this content")
 
     def rarest_first(self) -> Iterator[Ranges]:
-        """The pieces of each level, rarest first. Do not change the counts while iterating."""
+        """Iterate over the sets of equally rare pieces, rarest first. Do not change the counts
+        meanwhile."""
         return (level for level in self._levels if level)
 
     def _move(self, pieces: Ranges, source: int, target: int) -> None:

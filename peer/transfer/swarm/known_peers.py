@@ -39,41 +39,44 @@ __all__ = ("EXCHANGED_PEERS_MAX", "FRUITLESS_MAX", "KNOWN_PEERS_MAX", "KnownPeer
 
 KNOWN_PEERS_MAX = 2048
 SILENT_TIMES = 4
-"""Back-off of peers that never answered, as a multiple, up to the same maximum."""
+"""The factor by which the back-off is longer for a peer that never answered, up to the usual
+maximum."""
 BUSY_REST_S = 1.0
 """A busy peer that made room for another one is tried again after this time or twice as long."""
 INVITE_S, INVITE_MAX_S = 3.0, 48.0
 EXCHANGED_PEERS_MAX = 256
-"""With this many known peers, only trackers can add more."""
+"""The number of known peers from which on only the trackers can add more, and other peers
+cannot."""
 
 Connection = TypeVar("Connection")
 
 
 @dataclass(slots=True)
 class KnownPeer(Generic[Connection]):
-    """One peer."""
+    """A peer that a download knows of, with its connections and its history of failures."""
 
     record: PeerRecord
     connections: set[Connection] = field(default_factory=set)
     failures: int = 0
-    """Broken connections in a row."""
+    """The number of connections to this peer in a row that broke."""
     fruitless: int = 0
-    """Established connections in a row that delivered nothing."""
+    """The number of established connections to this peer in a row that delivered nothing."""
     refuses_since_s: float | None = None
-    """When it first answered as if the ticket were invalid, since it last delivered."""
+    """The time at which the peer first seemed to reject the ticket, since it last delivered."""
     retry_at_s: float = 0.0
     trouble: str = ""
     bytes_received: int = 0
     rate_bytes_s: float | None = None
-    """When it last had requests."""
+    """The peer's delivery rate when it last had requests."""
     answered: bool = False
-    """It sent a valid hello from its present address."""
+    """Whether the peer has sent a valid hello from its present address."""
     named_locally: bool | None = None
-    """Whether the peer that named it is on this machine; None: the trackers named it."""
+    """Whether the peer that reported this one is on this machine. None means that the trackers
+    reported it."""
     invitations: int = 0
-    """How often it was invited to connect."""
+    """The number of times that the peer was invited to connect to this one."""
     invite_at_s: float = 0.0
-    """Earliest time of the next invitation."""
+    """The earliest time at which to invite the peer again."""
 
     @property
     def peer(self) -> str:
@@ -81,7 +84,7 @@ class KnownPeer(Generic[Connection]):
 
     @property
     def silent(self) -> bool:
-        """It was dialled and never answered."""
+        """Whether the peer was dialled and has never answered."""
         return self.failures > 0 and not self.answered
 
 
@@ -102,8 +105,8 @@ class KnownPeers(Generic[Connection]):
         self._peers: dict[str, KnownPeer[Connection]] = {}
 
     def learn(self, record: PeerRecord, *, named_locally: bool | None = None) -> bool:
-        """Store a record from the trackers. True: the peer has moved, and its history is cleared,
-        including that of others who used its name."""
+        """Store a peer's record from the trackers, and return whether the peer has moved. Its
+        history is then cleared, including that of others who used its name."""
         if record.peer == self._own_peer:
             return False
         known_peer = self._peers.get(record.peer)
@@ -122,7 +125,8 @@ class KnownPeers(Generic[Connection]):
         return moved
 
     def learn_from_peer(self, record: PeerRecord, *, named_locally: bool = True) -> None:
-        """Store a peer that another peer named; ``named_locally``: that peer is on this machine."""
+        """Store a peer that another peer reported. ``named_locally`` says that the reporter is on
+        this machine."""
         if record.peer not in self._peers and len(self._peers) < EXCHANGED_PEERS_MAX:
             self.learn(record, named_locally=named_locally)
 
@@ -137,7 +141,7 @@ class KnownPeers(Generic[Connection]):
         )
 
     def candidates(self, useless: Collection[str], now_s: float) -> list[Candidate]:
-        """The connected peers, and those that may be tried now."""
+        """Return the connected peers, and those that may be tried now."""
         return [
             self.candidate(known_peer)
             for peer, known_peer in self._peers.items()
@@ -147,7 +151,7 @@ class KnownPeers(Generic[Connection]):
     def broke(
         self, known_peer: KnownPeer[Connection], trouble: str, now_s: float, *, fruitless: bool
     ) -> None:
-        """A connection ended with an error."""
+        """Record that a connection ended with an error, and set the time of the next attempt."""
         known_peer.trouble = trouble
         known_peer.failures += 1
         known_peer.fruitless += fruitless
@@ -160,27 +164,28 @@ class KnownPeers(Generic[Connection]):
         known_peer.retry_at_s = max(known_peer.retry_at_s, retry_at_s)
 
     def delivered(self, known_peer: KnownPeer[Connection]) -> None:
-        """A connection delivered something: earlier failures are cleared."""
+        """Clear a peer's earlier failures, because a connection has delivered something."""
         known_peer.failures = known_peer.fruitless = 0
         known_peer.refuses_since_s = None
 
     def refuses_for_s(self, known_peer: KnownPeer[Connection], now_s: float) -> float:
-        """The peer may have refused the ticket. Returns for how long it has done so."""
+        """Record that the peer may have refused the ticket, and return for how long it has done
+        so."""
         if known_peer.refuses_since_s is None:
             known_peer.refuses_since_s = now_s
         return now_s - known_peer.refuses_since_s
 
     def rest(self, known_peer: KnownPeer[Connection], now_s: float) -> None:
-        """The peer had nothing to give; retry much later."""
+        """Put off the next attempt for long, because the peer had nothing to give."""
         rest_s = self._tuning.retry_max_s
         known_peer.retry_at_s = now_s + rest_s * self._random.uniform(1.0, 2.0)
 
     def leave_busy(self, known_peer: KnownPeer[Connection], now_s: float) -> None:
-        """The peer has others to serve, and makes room for one that was not tried; retry soon."""
+        """Schedule an early retry of a busy peer that is dropped in favour of an untried one."""
         known_peer.retry_at_s = now_s + BUSY_REST_S * self._random.uniform(1.0, 2.0)
 
     def invite(self, known_peer: KnownPeer[Connection], now_s: float) -> bool:
-        """Whether to invite the peer now. A True is counted."""
+        """Return whether to invite the peer now, and if so count the invitation."""
         if now_s < known_peer.invite_at_s:
             return False
         pause_s = backoff_s(known_peer.invitations, INVITE_S, INVITE_MAX_S)

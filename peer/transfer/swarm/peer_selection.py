@@ -21,12 +21,12 @@ from peer.limits import DEFAULT_TUNING
 from tracker_raft.support.structs import dataclass
 
 FADE = 0.8
-"""Weight of a measurement after one round. Rounds are ``rechoose_s`` apart, so half of it is gone
-after three of them."""
+"""The weight that a rate measurement keeps after one round. Rounds are ``rechoose_s`` apart, and
+half of the weight is gone after three."""
 CURIOSITY = 0.25
 """Bonus for rarely measured peers, as a fraction of the fastest peer's rate."""
 FORGOTTEN = 0.01
-"""A peer with less than this weight counts as never tried."""
+"""The weight of a peer's faded measurements below which it counts as never tried."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,27 +37,28 @@ class Candidate:
     connected: bool = False
     near: bool = True
     rate_bytes_s: float | None = None
-    """Its rate when it last had requests; None: it never had any."""
+    """The peer's delivery rate when it last had requests, or None if it never had any."""
     silent: bool = False
-    """It was dialled and never answered."""
+    """Whether the peer was dialled and has never answered."""
 
 
 class PeerSelection(Protocol):
-    """Assigns places."""
+    """A policy that chooses the peers to which a download connects."""
 
     def choose(self, candidates: Sequence[Candidate], places: int) -> list[str]:
-        """Up to ``places`` unconnected peers, in order of preference."""
+        """Return up to ``places`` unconnected peers to dial, in order of preference."""
 
     def release(self, connected: Sequence[Candidate], waiting: Sequence[Candidate]) -> str | None:
-        """The connected peer to replace by one of those ``waiting``; None: keep all.
+        """Return the connected peer to replace by a ``waiting`` one, or None to keep all.
 
         Called once per round, if all places are taken and a peer waits.
         """
 
 
 class UcbSelection:
-    """Discounted UCB (Garivier and Moulines, "On upper-confidence bound policies for switching
-    bandit problems", ALT 2011), with one arm played for each place.
+    """Prefers fast peers, and still tries others. It uses discounted UCB (Garivier and Moulines,
+    "On upper-confidence bound policies for switching bandit problems", ALT 2011), with one arm
+    played for each connected peer.
 
     The value of a peer is its mean rate, with older rounds discounted by :data:`FADE`, plus a bonus
     that grows as its measurements fade. The bonus of the paper is made for a regret bound and
@@ -87,7 +88,8 @@ class UcbSelection:
         return worst.peer if best > worth(worst.peer) else None
 
     def _see(self, connected: Sequence[Candidate]) -> None:
-        """Add one round: discount the older ones and drop peers that were forgotten."""
+        """Add one round of measured rates, discount the older ones, and forget those that have
+        faded."""
         for peer in list(self._rounds):
             self._rounds[peer] *= FADE
             self._rates[peer] *= FADE

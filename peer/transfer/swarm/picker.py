@@ -34,15 +34,16 @@ from peer.transfer.swarm.availability import Availability
 from tracker_raft.support.structs import dataclass
 
 BLOCKS_MIN = 64
-"""In a content of fewer pieces each block is one piece."""
+"""The fewest blocks into which a content's pieces are grouped. With fewer pieces, each is a
+block."""
 
 
 @dataclass(frozen=True, slots=True)
 class Priorities:
-    """What precedes rarity."""
+    """The priorities that come before "rarest first" when pieces are picked."""
 
     preferred: Sequence[Ranges] = ()
-    """Latest first."""
+    """The pieces that readers wait for, the latest wish first."""
     started: Ranges | None = None
     sequential: bool = False
 
@@ -52,16 +53,16 @@ NO_PRIORITIES = Priorities()
 
 @dataclass(frozen=True, slots=True)
 class PickerPeer:
-    """The peer to request from."""
+    """The facts that the picker needs about the peer that it requests from."""
 
     has: Ranges | None = None
-    """Its pieces, None for all."""
+    """The pieces that the peer has. None means all of them."""
     go_on_at: int | None = None
-    """The piece after its last run."""
+    """The piece that follows the last run requested from this peer."""
     start_at: int | None = None
-    """Where it proposed to start."""
+    """The piece at which the peer proposed to start."""
     bytes_max: int = DEFAULT_TUNING.run_bytes_target
-    """What it delivers in the time of one run."""
+    """The size limit of the next run: the bytes that the peer delivers in the time of one run."""
     pieces_max: int = RUN_PIECES_MAX
     in_crowd: bool = False
 
@@ -74,7 +75,7 @@ def pick(
     random_source: random.Random,
     priorities: Priorities = NO_PRIORITIES,
 ) -> Run | None:
-    """The next run to request, or None if the peer has no free piece."""
+    """Return the next run to request, or None if the peer has no free piece."""
     usable = [free] if peer.has is None else [free, peer.has]
     part, block = _prioritized(usable, pieces.count, priorities), 1
     if part is None:
@@ -96,7 +97,8 @@ def pick(
 
 
 def block_pieces(pieces: PieceMap) -> int:
-    """Pieces of one block. A content has many blocks, so that peers can start apart."""
+    """Return the number of pieces in a block, the unit to which runs are aligned. A content has
+    many blocks, so that peers can start apart."""
     whole = min(DEFAULT_TUNING.run_bytes_target // pieces.piece_bytes, RUN_PIECES_MAX)
     return max(min(whole, pieces.count // BLOCKS_MIN), 1)
 

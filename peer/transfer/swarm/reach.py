@@ -22,23 +22,24 @@ from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.structs import dataclass
 
 FRUITLESS_MAX = 5
-"""Connections in a row without a piece before an address, or a peer, is given up."""
+"""The number of connections in a row without a piece after which an address or a peer is given
+up."""
 ADDRESSES_MAX = 4096
 DIALS_BURST = 256
 DIALS_PER_S = 32.0
 
 
 def back_off_s(failures: int, tuning: Tuning = DEFAULT_TUNING) -> float:
-    """The longest pause after this many failures in a row; the caller adds jitter."""
+    """Return the longest pause after this many failures in a row; the caller adds jitter."""
     return backoff_s(failures - 1, tuning.retry_min_s, tuning.retry_max_s)
 
 
 def not_to_be_dialled(host: str, *, named_locally: bool) -> str:
-    """Why a numeric address must not be dialled, to follow the address in a sentence; empty: it may
-    be.
+    """Return why an IP address must not be dialled, or "" if it may be. The reason follows the
+    address in a sentence.
 
-    ``named_locally``: whoever reported it is on this machine. Names are accepted: they are checked
-    again after they are resolved.
+    ``named_locally`` says that whoever reported the address is on this machine. Host names are
+    accepted, because they are checked again after they are resolved.
     """
     try:
         address = ipaddress.ip_address(host.partition("%")[0])
@@ -59,10 +60,10 @@ def not_to_be_dialled(host: str, *, named_locally: bool) -> str:
 
 @dataclass(slots=True)
 class _Place:
-    """The history of one address."""
+    """The history of the connections to one address."""
 
     peer: str = ""
-    """The peer that is dialled or connected there."""
+    """The peer that is being dialled or is connected at this address."""
     connections: int = 0
     failures: int = 0
     fruitless: int = 0
@@ -79,7 +80,7 @@ class Dials:
         self._at_s: float | None = None
 
     def may(self, address: str, peer: str, now_s: float) -> bool:
-        """Whether ``peer`` may be dialled there now."""
+        """Return whether ``peer`` may be dialled at ``address`` now."""
         place = self._places.get(address)
         if place is None:
             return True
@@ -88,7 +89,7 @@ class Dials:
         return now_s >= place.retry_at_s and place.fruitless < FRUITLESS_MAX
 
     def take(self, now_s: float) -> bool:
-        """Whether one more peer may be dialled now. A True is counted."""
+        """Return whether the rate limit allows one more dial now, and if so count it."""
         if self._at_s is not None:
             self._left = min(self._left + (now_s - self._at_s) * DIALS_PER_S, DIALS_BURST)
         self._at_s = now_s
@@ -98,7 +99,7 @@ class Dials:
         return True
 
     def began(self, address: str, peer: str) -> None:
-        """``peer`` is being dialled there. :meth:`ended` must follow."""
+        """Record that ``peer`` is being dialled at ``address``. :meth:`ended` must follow."""
         place = self._places.setdefault(address, _Place())
         place.peer = peer
         place.connections += 1
@@ -107,8 +108,11 @@ class Dials:
             self._places.popitem(last=False)
 
     def ended(self, address: str, now_s: float, *, failed: bool, fruitless: bool) -> None:
-        """A connection there has ended. ``failed``: with an error. ``fruitless``: established,
-        without a piece. Otherwise earlier failures are cleared."""
+        """Record the end of a connection to ``address``.
+
+        ``failed`` says that it ended with an error, and otherwise earlier failures are cleared.
+        ``fruitless`` says that it was established but brought no piece.
+        """
         place = self._places.get(address)
         if place is None:
             return
@@ -123,7 +127,7 @@ class Dials:
         place.retry_at_s = now_s + back_off_s(place.failures, self._tuning) / 2
 
     def useless(self, address: str) -> str | None:
-        """Why the address was given up, or None."""
+        """Return why the address was given up, or None."""
         place = self._places.get(address)
         if place is None or place.fruitless < FRUITLESS_MAX:
             return None

@@ -26,7 +26,8 @@ from tracker_raft.support.structs import dataclass
 
 @dataclass(frozen=True, slots=True)
 class StealContext:
-    """What an idle peer, ``me``, sees."""
+    """The state from which to decide whether the idle peer ``me`` takes over or duplicates late
+    requests."""
 
     peers: Mapping[str, PeerState]
     me: str
@@ -39,7 +40,7 @@ class StealContext:
 
     @property
     def after_s(self) -> float:
-        """Nothing that arrives within this time is late."""
+        """The time that a piece must take before it can count as late."""
         return max(float(self.tuning.steal_after_s), self.tuning.steal_after_pieces * self.piece_s)
 
     @property
@@ -52,15 +53,15 @@ class StealContext:
         ]
 
     def lateness_s(self, owner: PeerState, ahead: int) -> float:
-        """Time until ``owner`` will have delivered the next ``ahead`` bytes."""
+        """Estimate the time until ``owner`` has delivered the next ``ahead`` bytes."""
         silent_s = owner.rate.silent_s(self.now_s)
         rate = owner.rate.bytes_s(self.now_s)
         return max(ahead / rate, silent_s) if rate else silent_s
 
 
 def steal(around: StealContext, run_bytes: int) -> OutstandingRequest | None:
-    """The request of the thief, with that of the owner shortened; None if nothing is worth
-    stealing."""
+    """Cut off the end of a slow peer's request, and return it as a request for the idle peer.
+    Return None if nothing is worth stealing."""
     mine, pieces = around.mine, around.pieces
     rate = mine.rate.bytes_s(around.now_s)
     if mine.outstanding or rate is None:
@@ -88,7 +89,7 @@ def steal(around: StealContext, run_bytes: int) -> OutstandingRequest | None:
 
 
 def _not_begun(request: OutstandingRequest, verified: Ranges, *, under_way: bool) -> int | None:
-    """The first piece of the untouched end of a request; None if there is none."""
+    """Return the piece from which on none of a request has arrived or is in transit, or None."""
     missing = [] if request.extra else missing_pieces(request, verified)
     if not missing or missing[-1][1] != request.end:
         return None
@@ -97,7 +98,8 @@ def _not_begun(request: OutstandingRequest, verified: Ranges, *, under_way: bool
 
 
 def duplicate(around: StealContext) -> OutstandingRequest | None:
-    """A second request for one late piece; None if no piece is late, or too many are duplicated."""
+    """Return a second request for one late piece, or None if no piece is late, or too many are
+    duplicated."""
     if around.mine.outstanding:
         return None
     doubled = Ranges()
@@ -122,7 +124,8 @@ def duplicate(around: StealContext) -> OutstandingRequest | None:
 
 
 def _one_of(request: OutstandingRequest, around: StealContext, doubled: Ranges) -> Run | None:
-    """One piece of a request that ``me`` has and that has no second request."""
+    """Return one missing piece of a request that the idle peer has, and that has no second request
+    yet."""
     missing = Ranges(*missing_pieces(request, around.verified)).minus(doubled)
     has = around.mine.has
     part = first_common([missing] if has is None else [missing, has], 0, around.pieces.count)

@@ -1,4 +1,4 @@
-"""How many connections a download holds to one peer. Pure; the clock is passed in.
+"""Decides how many connections a download holds to one peer. Pure; the clock is passed in.
 
 Clouds cap each TCP flow far below the link, and one thread decrypts less than a fast link carries.
 Neither limit can be asked for, so a download tries more connections and measures.
@@ -22,44 +22,50 @@ from tracker_raft.support.backoff import backoff_s
 
 CONNECTIONS_PER_CORE = 6
 CONNECTIONS_MAX = 32
-"""Of one download outside a crowd. Each holds a piece of up to 4 MiB."""
+"""The most connections that a download with few peers grows to. Each holds a piece of up to 4
+MiB."""
 PEER_CONNECTIONS_MAX = 16
-"""To one peer, which has 20 upload slots by default."""
+"""The most connections to one peer, which has 20 upload slots by default."""
 MEASURE_S = 0.3
 MEASURE_PIECES = 4
-"""A measurement also lasts for this many pieces on each connection: bytes count piece by piece."""
+"""The fewest pieces per connection that a rate measurement covers, since bytes count piece by
+piece."""
 GAIN_MIN = 0.25
 SETTLE_S = 3.0
 RETRY_S, RETRY_MAX_S = 5.0, 60.0
 LEFT_S_MIN = 1.5
-"""A download that ends sooner gains less than the handshakes and the measurement cost."""
+"""The least remaining download time at which more connections are tried. A download that ends
+sooner gains less than the handshakes and the measurement cost."""
 CONNECTION_BYTES_S_MIN = 256 * 1024
 
 
 def connections_max(cores: int, peers: int) -> int:
-    """The limit for each of ``peers``."""
+    """Return the most connections to each peer, for a download with ``peers`` peers on ``cores``
+    cores."""
     total = min(cores * CONNECTIONS_PER_CORE, CONNECTIONS_MAX)
     return min(total // max(peers, 1), PEER_CONNECTIONS_MAX)
 
 
 class Widening:
-    """The connections to one peer; never fewer than ``least``."""
+    """Finds the best number of connections to one peer, never below ``least``, by trying more and
+    measuring."""
 
     def __init__(self, least: int, piece_bytes: int) -> None:
         self.wanted = self._least = least
         self._piece_bytes = piece_bytes
         self._begun: tuple[float, int] | None = None
-        """The time and the bytes at which the measurement began."""
+        """The time and the count of received bytes at which the current rate measurement began."""
         self._before: tuple[int, float] | None = None
-        """The connections and their rate before the step that is being tried."""
+        """The number of connections and their rate before the increase that is being tried."""
         self._stepped_s = self._retry_at_s = 0.0
         self._failures = 0
 
     def update(self, now_s: float, *, received: int, delivering: int, left: int, most: int) -> int:
-        """Return the connections to hold now.
+        """Return the number of connections to hold now.
 
-        ``received``: bytes from the peer so far. ``delivering``: its connections that have brought
-        a piece. ``left``: bytes that the download lacks. ``most``: the limit.
+        ``received`` is the bytes from the peer so far, and ``delivering`` is the number of its
+        connections that have brought a piece. ``left`` is the bytes that the download lacks, and
+        ``most`` is the limit on connections.
         """
         if self.wanted > (most := max(most, self._least)):
             self.wanted, self._before, self._begun = most, None, None
@@ -77,7 +83,7 @@ class Widening:
         return self.wanted
 
     def step_back(self, now_s: float) -> None:
-        """Give up the last step, and try none for a while."""
+        """Undo the last increase in connections, and try no other for a while."""
         if self._before is None and now_s < self._stepped_s + MEASURE_S:
             return  # the connections of one step are refused together
         self.wanted = max(

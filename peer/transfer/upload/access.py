@@ -1,4 +1,4 @@
-"""Which contents one peer may get here. Pure; the clock is passed in.
+"""Decides which contents a connected peer may get. Pure; the clock is passed in.
 
 Rules
 -----
@@ -19,17 +19,18 @@ from tracker_raft.identity.tickets import Tickets
 from tracker_raft.support.system import real_time as time
 
 CONTENTS_MAX = 64
-"""Contents with a ticket at a time; the oldest is forgotten."""
+"""The most contents whose tickets one connection remembers. The oldest is forgotten."""
 INVALID_MAX = 16
-"""Invalid tickets in a row."""
+"""The most invalid tickets that a peer may show in a row."""
 SHOWN_MAX = 2 * CONTENTS_MAX
-"""Tickets that a peer may show at once."""
+"""The most tickets that a peer may show in one burst."""
 SHOWN_PERIOD_S = 1.0
-"""After that, one more in each of these periods."""
+"""The time in which a peer earns the right to show one more ticket, after a burst."""
 
 
 class Access:
-    """Of one connection. ``holder``: the key at the other end. ``tickets``: those of this peer."""
+    """Tracks the contents that the peer on one connection has shown valid tickets for. ``holder``
+    is that peer's key, and ``tickets`` checks what it shows."""
 
     def __init__(
         self, tickets: Tickets, holder: str, clock: Callable[[], float] = time.monotonic
@@ -37,14 +38,16 @@ class Access:
         self._tickets = tickets
         self._holder = holder
         self._ends: dict[bytes, int] = {}
-        """By content, the end of its ticket."""
+        """The expiry time of each content's ticket, in milliseconds."""
         self._invalid = 0
         self._clock = clock
         self._paid_s = clock() - SHOWN_MAX * SHOWN_PERIOD_S
-        """Each ticket moves this on by a period. It must not pass the present."""
+        """The clock of the rate limit on tickets. Each ticket advances it by one period, and it
+        must not pass the present."""
 
     def show(self, content: bytes, ticket: bytes) -> None:
-        """Take a ticket. Raises :class:`BadRequest` for a flood of them."""
+        """Check a ticket, and allow ``content`` if it is valid. Raises :class:`BadRequest` for a
+        flood of tickets."""
         now_s = self._clock()
         self._paid_s = max(self._paid_s, now_s - SHOWN_MAX * SHOWN_PERIOD_S) + SHOWN_PERIOD_S
         if self._paid_s > now_s:
@@ -62,7 +65,7 @@ class Access:
             del self._ends[next(iter(self._ends))]
 
     def allows(self, content: bytes) -> bool:
-        """Whether the peer may have ``content`` now."""
+        """Return whether the peer may have ``content`` now."""
         if self._holder == self._tickets.holder.key:
             return True
         until_ms = self._ends.get(content)

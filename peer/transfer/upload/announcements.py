@@ -1,4 +1,4 @@
-"""What a seeder announces: its contents, new pieces, and peers to each other.
+"""Tracks what a seeder announces: its contents, new pieces, and peers to each other.
 
 A peer that sends ``have`` with its address gets the other peers that did and are still connected.
 If the content is being fetched here, the download learns of the peer as well. So of any two peers
@@ -28,19 +28,21 @@ from tracker_raft.errors import NotFound
 from tracker_raft.protocol.commands import PeerRecord
 
 RUNS_PER_FRAME_MAX = 1000
-"""Two numbers each: far below the 64 KiB of a frame."""
+"""The most runs of pieces in one announcement. At two numbers each, they are far below a frame's 64
+KiB."""
 FIRST_COPIES_MAX = 64
-"""Contents for which a seeder remembers what it has sent; the one asked for last stays longest."""
+"""The most contents for which a seeder remembers the sent pieces. The least recently used is
+dropped."""
 
 Knows = Callable[[str], Ranges]
-"""The known pieces of a peer."""
+"""A function that returns the pieces that a peer is known to have."""
 OnPeer = Callable[[PeerRecord, bool], object]
-"""Called with a peer that fetches the same content, and whether it is on this machine. No lock is
-held."""
+"""A callback that gets a peer that fetches the same content, and whether it is on this machine. No
+lock is held during the call."""
 
 
 def not_served(content: bytes) -> NotFound:
-    """The answer for an unknown content, and for one that the peer may not have."""
+    """Return the answer for an unknown content, and for one that the peer may not have."""
     return NotFound(f"content {content.hex()} is not served here")
 
 
@@ -51,7 +53,7 @@ class Listener(Protocol):
     def peer(self) -> str: ...
 
     def announce(self) -> bool:
-        """Send pending pieces; False: not now, call again."""
+        """Announce the new pieces to the peer. Return False if that must be tried again later."""
 
     def abort(self) -> None: ...
 
@@ -59,16 +61,17 @@ class Listener(Protocol):
 class _Served:
     def __init__(self, on_peer: OnPeer | None = None) -> None:
         self.content: Content | None = None
-        """None until its manifest has arrived."""
+        """The served content, or None until its manifest has arrived."""
         self.here: Ranges | None = Ranges()
-        """None: all pieces."""
+        """The pieces that can be served. None means all of them."""
         self.knows: Knows | None = None
         self.on_peer = on_peer
         self.unsent: dict[Listener, Ranges] = {}
 
 
 class Announcements:
-    """The contents of one seeder. Any thread.
+    """Tracks the contents that one seeder serves, and the new pieces to announce. Any thread may
+    use it.
 
     ``shared`` has complete contents, owned by the caller; :meth:`add` adds others. A content in
     both is served from ``shared``. ``on_behind`` is called when :meth:`listeners_behind` has a new
@@ -94,7 +97,7 @@ class Announcements:
                 self._served[content] = _Served(on_peer)
 
     def add(self, content: Content, here: Ranges | None, knows: Knows | None) -> None:
-        """Serve the pieces ``here`` (None: all) of ``content``."""
+        """Serve the pieces ``here`` of ``content``. None means all pieces."""
         with self._lock:
             served = self._served.setdefault(content.id, _Served())
             served.content, served.knows = content, knows
@@ -125,7 +128,8 @@ class Announcements:
                 self._fell_behind()
 
     def follows(self) -> None:
-        """A listener can be notified from now on; it was skipped since :meth:`here`."""
+        """Trigger announcements, because a listener that was skipped since :meth:`here` is now
+        ready for them."""
         with self._lock:
             self._fell_behind()
 
@@ -141,7 +145,7 @@ class Announcements:
             return list(served.unsent) if served is not None else []
 
     def added(self, content: bytes) -> Content | None:
-        """The copy that :meth:`add` got last."""
+        """Return the object that was last passed to :meth:`add` for this content id, if any."""
         served = self._served.get(content)
         return None if served is None else served.content
 
@@ -163,7 +167,7 @@ class Announcements:
         return list(found.values())[-EXCHANGED_MAX:]
 
     def find(self, content: bytes) -> Content:
-        """Raises :class:`NotFound`."""
+        """Return the served content with this id, or raise :class:`NotFound`."""
         found = self._shared.get(content)
         if found is None:
             with self._lock:
@@ -174,7 +178,7 @@ class Announcements:
         return found
 
     def here(self, content: bytes, listener: Listener | None) -> Ranges | None:
-        """The present pieces, None for all; ``listener`` is notified of all others.
+        """Return the pieces that are here, or None for all. ``listener`` is notified of later ones.
 
         Raises :class:`NotFound`.
         """
@@ -194,7 +198,8 @@ class Announcements:
         return Ranges(*((piece, piece + 1) for piece in range(count) if shared.has(piece, 1)))
 
     def start(self, content: Content) -> int | None:
-        """Where the next peer should begin, apart from the others; None if not all is here."""
+        """Propose a piece at which a new peer should begin, apart from the others. Return None if
+        the content is incomplete."""
         if not content.complete:
             return None
         with self._lock:
@@ -209,19 +214,21 @@ class Announcements:
             return copies.propose()
 
     def next_start(self, content: bytes) -> int | None:
-        """Where a peer in a crowd should go on; None: anywhere."""
+        """Propose the piece at which one of many peers should continue, or return None if any will
+        do."""
         with self._lock:
             copies = self._first_copies.get(content)
             return None if copies is None else copies.propose_next()
 
     def sent(self, content: bytes, run: Run) -> None:
-        """Somebody is sent these pieces."""
+        """Record that these pieces are being sent to a peer, so that others are proposed next."""
         with self._lock:
             if (copies := self._first_copies.get(content)) is not None:
                 copies.sent(run.first, run.count)
 
     def unsent_runs(self, content: bytes, listener: Listener) -> list[Run]:
-        """The pending pieces that ``listener`` lacks, for one frame."""
+        """Remove and return the unannounced pieces that ``listener`` lacks, as many as fit one
+        frame."""
         with self._lock:
             served = self._served.get(content)
             unsent = served.unsent.get(listener) if served is not None else None
@@ -241,7 +248,7 @@ class Announcements:
             return runs
 
     def listeners_behind(self) -> list[Listener]:
-        """Listeners with pending pieces."""
+        """Return the listeners that have new pieces waiting to be announced."""
         with self._lock:
             self._is_behind = False
             return [
@@ -252,7 +259,7 @@ class Announcements:
             ]
 
     def forget(self, listener: Listener) -> None:
-        """The listener has disconnected."""
+        """Forget a listener that has disconnected."""
         with self._lock:
             for served in self._served.values():
                 served.unsent.pop(listener, None)

@@ -27,15 +27,16 @@ class _Source:
 
 
 class Bans:
-    """Of one seeder. ``source``: the address that connections are counted by."""
+    """The protocol violations and bans that one seeder has recorded. A ``source`` is the address by
+    which connections are counted."""
 
     def __init__(self) -> None:
         self.total = 0
-        """Bans since the start."""
+        """The number of bans since the seeder started."""
         self._sources: OrderedDict[str, _Source] = OrderedDict()
 
     def breach(self, source: str, reason: str, now_s: float) -> bool:
-        """Count a protocol violation; whether the address is banned now."""
+        """Count a protocol violation, and return whether the address is banned now."""
         found = self._sources.get(source)
         if found is None or now_s - found.since_s > WINDOW_S:
             found = self._sources[source] = _Source(0, now_s)
@@ -50,7 +51,7 @@ class Bans:
         return True
 
     def reason(self, source: str, now_s: float) -> str:
-        """Why the address is banned; empty: it is not."""
+        """Return why the address is banned, or "" if it is not."""
         found = self._sources.get(source)
         return found.reason if found is not None and now_s < found.until_s else ""
 

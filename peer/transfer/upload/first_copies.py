@@ -13,12 +13,16 @@ from __future__ import annotations
 from peer.content.ranges import Ranges
 
 STEP = 0.6180339887498949
-"""The golden ratio: any number of starts with this step is evenly spread."""
+"""The step between proposed starting pieces, as a fraction of the content. It is the golden ratio,
+which spreads any number of starts evenly."""
 
 
 class FirstCopies:
-    """The proposals of a seeder for one content. ``begin`` decides which pieces come first.
-    ``block``: :func:`peer.transfer.swarm.picker.block_pieces`."""
+    """Proposes pieces of one content that the seeder has not yet sent to any peer.
+
+    ``begin`` decides which pieces come first. ``block`` comes from
+    :func:`peer.transfer.swarm.picker.block_pieces`.
+    """
 
     def __init__(self, pieces: int, begin: float = 0.0, block: int = 1) -> None:
         self._pieces = pieces
@@ -28,15 +32,15 @@ class FirstCopies:
         self._unsent = Ranges((0, pieces))
 
     def propose(self) -> int:
-        """The piece for a newcomer to begin with, far from the others; evenly spread once all were
-        sent."""
+        """Return a piece for a new peer to begin with, far from those of others. Once all were
+        sent, the proposals are evenly spread."""
         self._at = (self._at + STEP) % 1.0
         start = int(self._at * self._pieces) // self._block * self._block
         found = self._unsent.after(start) or self._unsent.after(0)
         return start if found is None else found[0]
 
     def propose_next(self) -> int | None:
-        """The piece to go on with; None once all were sent."""
+        """Return the next unsent piece to propose, or None once all were sent."""
         found = self._unsent.after(self._next) or self._unsent.after(0)
         if found is None:
             return None
@@ -44,7 +48,7 @@ class FirstCopies:
         return found[0]
 
     def sent(self, first: int, count: int) -> None:
-        """Somebody is sent these pieces."""
+        """Record that these pieces are being sent to a peer."""
         self._unsent.remove(first, first + count)
 
     def __repr__(self) -> str:

@@ -1,4 +1,4 @@
-"""What a served connection needs of its seeder."""
+"""The interface that a served connection needs of its seeder."""
 
 from __future__ import annotations
 
@@ -14,20 +14,20 @@ from peer.transfer.protocol.tls import PeerTls
 from peer.transfer.upload.announcements import Announcements
 
 Connection = TypeVar("Connection", contravariant=True)
-"""The type of the connection."""
+"""The type of the connections that an :class:`UploadHost` serves."""
 
 TakeIn = Callable[[str, Channel], object]
-"""Takes ownership of a connection from the invited peer with this name."""
+"""A callback that gets the name of an invited peer, and takes ownership of its connection."""
 
 
 class UploadHost(Protocol[Connection]):
-    """Any thread."""
+    """The interface that a served connection needs of its seeder. Any thread may call it."""
 
     @property
     def peer(self) -> str: ...
     @property
     def tls(self) -> PeerTls | None:
-        """The identity that it shows, and asks for; None: without."""
+        """The seeder's TLS identity. None means that it neither shows nor demands certificates."""
 
     @property
     def limits(self) -> PeerLimits: ...
@@ -38,35 +38,38 @@ class UploadHost(Protocol[Connection]):
     @property
     def up(self) -> Throttle: ...
     def slot(self, upload: Connection) -> None:
-        """Raises :class:`Busy` if the connection has to wait for a slot."""
+        """Take an upload slot for the connection, or raise :class:`Busy` if it has to wait."""
 
     def turn(self, upload: Connection, size: int) -> AbstractContextManager[None]:
-        """Inside the ``with`` the connection may send ``size`` bytes; waits for that."""
+        """Wait until the connection may send ``size`` bytes, and hold that turn for the ``with``
+        block."""
 
     def is_contended(self, upload: Connection) -> bool:
-        """Whether the connection takes turns with others. Within its :meth:`turn`."""
+        """Return whether the connection takes turns with others. Call it inside :meth:`turn`."""
 
     def run_sent(self, upload: Connection, size: int) -> None:
-        """Within its :meth:`turn`, ``size`` bytes have left this host."""
+        """Record that ``size`` bytes have left this host, to measure the uplink. Call it inside
+        :meth:`turn`."""
 
     def may_send(self, upload: Connection, size: int) -> bool:
-        """Whether it is the turn of the connection now; otherwise it is in the queue."""
+        """Return whether the connection may send now. If not, it joins the send queue."""
 
     def wait_turn(self, upload: Connection) -> None:
         """Wait until the connection in the queue may send; its next :meth:`turn` does not wait."""
 
     def end_turn(self, upload: Connection) -> None:
-        """It sends no run now."""
+        """End the connection's turn to send, so that the next one in the queue can go."""
 
     def pause(self, seconds: float) -> None:
-        """Wait. Raises ``OSError`` once the seeder closes."""
+        """Sleep for ``seconds``. Raises ``OSError`` once the seeder closes."""
 
     def breach(self, remote: str, reason: str) -> None:
         """Count a protocol violation of this address or key."""
 
     def greeted(self, upload: Connection) -> None:
-        """It sent its hello. Raises :class:`Busy` if there is no place for it, and
-        :class:`Forbidden` if it is banned."""
+        """Admit a connection that has sent its hello. Raises :class:`Busy` if there is no room for
+        it, and :class:`Forbidden` if it is banned."""
 
     def invited(self, peer: str, token: bytes) -> TakeIn:
-        """Who takes a connection of ``peer`` with this token. Raises :class:`NotFound`."""
+        """Return the callback that takes over the connection of a peer that was invited with
+        ``token``. Raises :class:`NotFound`."""

@@ -28,7 +28,8 @@ from peer.limits import DEFAULT_TUNING, Tuning
 from peer.transfer.upload.uplink import SENDING_MIN, Uplink
 
 FORGET_S = 10.0
-"""After this time without a run the seeder measures anew, because the next receivers may differ."""
+"""The idle time after which the seeder measures its uplink anew, because the next receivers may
+differ."""
 
 Holder = TypeVar("Holder")
 
@@ -41,14 +42,16 @@ class _Request(NamedTuple):
 
 
 class _Clocks(NamedTuple):
-    """A moment, by the real clock and by one that advances by the share of each run."""
+    """A moment on two clocks: the real one, and one that is slowed by the number of runs being
+    sent."""
 
     real_s: float
     share_s: float
 
 
 class SendQueue(Generic[Holder]):
-    """The queue of one seeder. A ``Holder`` stands for a connection."""
+    """The queue in which a seeder's connections wait to send. A ``Holder`` stands for a
+    connection."""
 
     def __init__(self, tuning: Tuning = DEFAULT_TUNING) -> None:
         self._is_fixed = not tuning.measures_uplink
@@ -57,11 +60,12 @@ class SendQueue(Generic[Holder]):
         self._uplink = Uplink()
         self._now = _Clocks(real_s=0.0, share_s=0.0)
         self._requests: dict[Holder, _Request] = {}
-        """What each holder that sends or waits has asked for."""
+        """The request of each connection that is sending or waiting."""
         self._sending: dict[Holder, _Clocks] = {}
-        """When each holder that sends began."""
+        """The time at which each sending connection began its run."""
         self.waiting: dict[Holder, str] = {}
-        """The owner of each holder that waits, in their order of arrival."""
+        """The waiting connections in their order of arrival, each with the party at its other
+        end."""
 
     def ask(
         self,
@@ -73,9 +77,11 @@ class SendQueue(Generic[Holder]):
         size: int = 0,
         patience_s: float = math.inf,
     ) -> bool:
-        """Whether ``holder`` may send ``size`` bytes now; otherwise it waits for :meth:`next`.
-        ``owner``: who is at the other end. ``peer``: its name; empty: it takes turns even if it is
-        alone. ``patience_s``: it waits no longer than this."""
+        """Return whether ``holder`` may send ``size`` bytes now. If not, it waits for :meth:`next`.
+
+        ``owner`` is the party at the other end, and ``peer`` is its name. With an empty name it
+        takes turns even if it is alone. It waits no longer than ``patience_s``.
+        """
         if not self._sending and now_s - self._now.real_s > FORGET_S:
             self._uplink = Uplink()
         self._advance(now_s)
@@ -89,7 +95,8 @@ class SendQueue(Generic[Holder]):
         return False
 
     def next(self, now_s: float) -> Holder | None:
-        """The next holder that may send, if any."""
+        """Give the turn to the next waiting connection that may send, and return it, if there is
+        one."""
         if not self.waiting:
             return None
         self._advance(now_s)
@@ -104,7 +111,8 @@ class SendQueue(Generic[Holder]):
         return holder
 
     def sent(self, holder: Holder, size: int, now_s: float) -> None:
-        """The holder's run of ``size`` bytes has left this host. :meth:`leave` follows."""
+        """Measure the uplink by a run of ``size`` bytes that has left this host. :meth:`leave`
+        follows."""
         self._advance(now_s)
         if (began := self._sending.get(holder)) is not None:
             self._uplink.measured(
@@ -112,13 +120,13 @@ class SendQueue(Generic[Holder]):
             )
 
     def leave(self, holder: Holder) -> None:
-        """The holder has sent its run, or disconnected."""
+        """Remove a connection that has sent its run or has disconnected."""
         self._sending.pop(holder, None)
         self.waiting.pop(holder, None)
         self._requests.pop(holder, None)
 
     def wait_s(self, now_s: float) -> float:
-        """Time until another holder may send without any run ending."""
+        """Return the time until another connection may send, if no run ends before."""
         self._advance(now_s)
         left_s = map(self._late_in_s, self._sending)
         free_s = min((one for one in left_s if one > 0.0), default=0.0)
@@ -126,7 +134,8 @@ class SendQueue(Generic[Holder]):
         return min(free_s, max(until_s - now_s, 0.0)) + 0.001
 
     def is_alone(self, holder: Holder) -> bool:
-        """Whether all that send or wait are connections of the holder's peer."""
+        """Return whether all sending and waiting connections lead to the same peer as
+        ``holder``."""
         own = self._requests[holder]
         return bool(own.peer) and all(
             other.peer == own.peer and other.owner == own.owner for other in self._requests.values()
@@ -137,7 +146,8 @@ class SendQueue(Generic[Holder]):
         self._now = _Clocks(real_s=now_s, share_s=self._now.share_s + share_s)
 
     def _room(self, owner: str, busy: Counter[str]) -> bool:
-        """Whether ``owner`` may start a run. ``busy``: the runs of each owner that count."""
+        """Return whether ``owner`` may start a run. ``busy`` counts each owner's runs that are not
+        late."""
         places = self._uplink.runs_at_once
         if self._is_fixed:
             places = self._sending_max
@@ -148,12 +158,12 @@ class SendQueue(Generic[Holder]):
         return busy[owner] + others < places
 
     def _counted(self) -> Counter[str]:
-        """For each owner, its runs that are not late."""
+        """Count, for each owner, the runs that are being sent and are not late."""
         timely = (holder for holder in self._sending if self._late_in_s(holder) > 0.0)
         return Counter(self._requests[holder].owner for holder in timely)
 
     def _late_in_s(self, holder: Holder) -> float:
-        """Time until the holder's run is late, if no other run starts or ends."""
+        """Return the time until the run of ``holder`` is late, if no other run starts or ends."""
         began = self._sending[holder]
         left_s = began.real_s + self._sending_s - self._now.real_s
         if self._is_fixed:

@@ -22,7 +22,7 @@ from tracker_raft.support.structs import dataclass
 
 RETRY_S_MIN = 0.05
 WAITING_S = 2.0
-"""A refused connection that does not ask again within this time waits no longer."""
+"""The time within which a refused connection must ask again to keep its place in the queue."""
 
 
 class _Refused(NamedTuple):
@@ -38,7 +38,8 @@ class _Slot:
 
 
 class Slots:
-    """The slots of one seeder. ``holder``: any hashable."""
+    """Limits how many connections one seeder serves at a time. A ``holder`` is any hashable value
+    that stands for a connection."""
 
     def __init__(self, slots_max: int, tuning: Tuning = DEFAULT_TUNING) -> None:
         self._idle_s = tuning.slot_idle_s
@@ -48,8 +49,8 @@ class Slots:
         self._refused: dict[Hashable, _Refused] = {}
 
     def take(self, holder: Hashable, now_s: float, owner: str = "") -> float:
-        """0.0 if ``holder`` may be served now, otherwise the seconds until it should ask again.
-        ``owner``: who is at the other end."""
+        """Ask for a slot. Return 0.0 if ``holder`` may be served now, or else the seconds until it
+        should ask again. ``owner`` is the party at the other end."""
         self._sweep(now_s)
         slot = self._held.get(holder)
         full = len(self._held) >= self._max
@@ -71,8 +72,8 @@ class Slots:
         return 0.0
 
     def _yielding(self, owner: str) -> Hashable | None:
-        """The holder of the oldest slot of the owner with most, if ``owner`` has at least two
-        fewer."""
+        """Return the connection that must give its slot to ``owner``, if any. It has the oldest
+        slot of the owner with most slots, provided that ``owner`` has at least two fewer."""
         held = Counter(slot.owner for slot in self._held.values())
         heaviest, most = max(held.items(), key=lambda one: one[1], default=("", 0))
         if most < held[owner] + 2:
@@ -80,13 +81,16 @@ class Slots:
         return next(one for one, slot in self._held.items() if slot.owner == heaviest)
 
     def leave(self, holder: Hashable) -> None:
-        """``holder`` has disconnected."""
+        """Free the slot, or the place in the queue, of a connection that has ended."""
         self._held.pop(holder, None)
         self._refused.pop(holder, None)
 
     def _ahead(self, holder: Hashable, owner: str) -> int:
-        """How many refused connections get a free slot before ``holder``: those of its owner that
-        wait longer, and of others as many as give them one more than its owner has."""
+        """Return how many refused connections get a free slot before ``holder``.
+
+        Only those that have waited longer count. Those of another owner count until that owner
+        would have one slot more than ``owner``.
+        """
         held = Counter(slot.owner for slot in self._held.values())
         longer = takewhile(lambda one: one[0] != holder, self._refused.items())
         waiting = Counter(refused.owner for _, refused in longer)

@@ -1,4 +1,4 @@
-"""What a seeder has measured of its uplink, and how many runs it should send at a time. Pure.
+"""Measures a seeder's uplink, and decides how many runs of pieces it sends at a time. Pure.
 
 A peer can pass on only complete pieces. If many runs share a slow uplink, they all arrive late, so
 a seeder should send few at a time. But if the receivers are slower than the uplink, it must send
@@ -26,16 +26,18 @@ from __future__ import annotations
 from peer.limits import DEFAULT_TUNING
 
 SENDING_MIN, SENDING_MAX = 2, DEFAULT_TUNING.turns_max
-"""Runs that are sent at a time on a full uplink: a slow one, and a fast one."""
+"""The number of runs that are sent at a time on a saturated uplink, if it is slow and if it is
+fast."""
 SENDING_S = DEFAULT_TUNING.turn_s
 GROWTH = 1.5
 LATE_FACTOR = 2.0
 MEASURED_BYTES_MIN = 256 * 1024
-"""A shorter run fits into the socket's buffer, so its time says nothing about the uplink."""
+"""The smallest run that is used to measure the uplink. A shorter run fits into the socket's buffer,
+so its time says nothing about the uplink."""
 
 
 class Uplink:
-    """The measurements of one seeder since it was last idle."""
+    """Decides how many runs a seeder sends at a time, from their speed since it was last idle."""
 
     def __init__(self) -> None:
         self.runs_at_once = 1
@@ -43,7 +45,8 @@ class Uplink:
         """The rate of the fastest run. The uplink carries at least that."""
 
     def measured(self, size: int, seconds: float, share_s: float) -> None:
-        """A run of ``size`` bytes took ``seconds``, of which ``share_s`` were its share."""
+        """Adjust the number of runs at a time after one of ``size`` bytes took ``seconds``.
+        ``share_s`` is that time divided among the runs that were sent meanwhile."""
         if size < MEASURED_BYTES_MIN or share_s <= 0:
             if self._best_bytes_s is None:
                 self.runs_at_once = min(self.runs_at_once + 1, SENDING_MAX)
@@ -57,7 +60,8 @@ class Uplink:
         self.runs_at_once = max(wanted, SENDING_MIN)
 
     def late_share_s(self, size: int) -> float:
-        """The share after which a run of ``size`` bytes is late."""
+        """Return the seconds of the uplink that a run of ``size`` bytes may use before it counts as
+        late."""
         if self._best_bytes_s is None:
             return SENDING_S
         return LATE_FACTOR * size / self._best_bytes_s

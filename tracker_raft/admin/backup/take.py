@@ -51,7 +51,7 @@ SNAPSHOT_S = 110.0
 SILENCE_S = 2.0
 RETRY_S = 0.2
 NOTE_S = 5.0
-"""Time to record a backup in the cluster."""
+"""The time limit for recording a finished backup in the cluster."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +61,7 @@ class Backup:
     path: Path
     head: BackupHead
     sha256: bytes
-    """The last 32 bytes of the file."""
+    """The SHA-256 of the backup, which is stored as the last 32 bytes of the file."""
 
 
 def take_backup(
@@ -180,7 +180,8 @@ def _remove_leftover(part: Path) -> None:
 
 
 def _lock(part: Path, handle: int) -> None:
-    """Only the holder of this lock may rename or remove ``part``."""
+    """Lock the unfinished backup ``part``, or raise :class:`LocalError` if it is in use. Only the
+    holder of this lock may rename or remove it."""
     try:
         fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:

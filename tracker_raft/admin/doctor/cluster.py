@@ -21,9 +21,12 @@ _Result = TypeVar("_Result")
 def cluster_facts(
     client: TrackerClient, reports: Sequence[NodeReport], silent: Mapping[str, str], *, inside: bool
 ) -> ClusterFacts:
-    """``reports``, ``silent``: the status of each tracker, and the addresses that do not answer.
-    ``inside``: a tracker runs on this machine, so the addresses between trackers must be reachable
-    from here too."""
+    """Collect the facts that ``doctor`` checks about a cluster.
+
+    ``reports`` has the status of each tracker, and ``silent`` the addresses that do not answer.
+    ``inside`` says that a tracker runs on this machine, so the addresses between trackers must be
+    reachable from here too.
+    """
     answering = [report for report in reports if report.reachable]
     clocks = _together(lambda report: _clock_ahead_s(client, report), answering)
     raft = [(report.node, report.place.raft) for report in answering] if inside else []
@@ -63,7 +66,8 @@ def _clock_ahead_s(client: TrackerClient, report: NodeReport) -> float | None:
 
 
 def _refusal(place: tuple[str, Address]) -> tuple[str, str]:
-    """A node, and why no connection to its address can be made; empty: it can."""
+    """Try to connect to a node's address. Return the node, and the error as text, which is empty on
+    success."""
     node, address = place
     try:
         socket.create_connection((address.host, address.port), ASK_TIMEOUT_S).close()

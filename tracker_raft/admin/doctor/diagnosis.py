@@ -8,7 +8,8 @@ from tracker_raft.support.structs import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Diagnosis:
-    """What a check found. A finding that is not ok says what was expected, and what to do."""
+    """The finding of one check of ``doctor``. One that is not ok says what was expected, and what
+    to do."""
 
     check: str
     severity: Severity

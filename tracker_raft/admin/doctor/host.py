@@ -16,13 +16,14 @@ from tracker_raft.support.system import syscalls
 from tracker_raft.support.system.descriptors import WANTED
 
 SYNCS = 8
-"""Enough to tell a solid-state disk from others, and few enough for a busy disk."""
+"""The number of syncs that measure a disk. It is enough to tell a solid-state disk from others, and
+few enough for a busy disk."""
 BLOCK = bytes(4096)
 
 
 def host_facts(directory: Path) -> HostFacts:
-    """``directory``: where a tracker has its data, or would have. If it does not exist yet, its
-    nearest parent is examined. Nothing stays there."""
+    """Measure this machine's limit of open files, and the disk of the data directory ``directory``.
+    If that does not exist yet, its nearest parent is examined. No file is left behind."""
     place = next(one for one in (directory, *directory.parents) if one.exists())
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     space = os.statvfs(place)
@@ -40,7 +41,8 @@ def host_facts(directory: Path) -> HostFacts:
 
 
 def _syncs(place: Path) -> tuple[list[float], str]:
-    """How long a few small writes took to reach the disk; or why there can be none."""
+    """Time a few small synced writes in ``place``. Return their durations, or no durations and the
+    reason why writing failed."""
     found = list[float]()
     try:
         with tempfile.TemporaryFile(dir=place, buffering=0) as file:

@@ -14,16 +14,20 @@ from tracker_raft.support.structs import dataclass
 
 OPEN_FILES: Final = 16_384
 OPEN_FILES_MIN: Final = 256
-"""Below this, a tracker has room for few clients beside its own files."""
+"""The limit of open files below which ``doctor`` reports a problem. A tracker then has room for few
+clients beside its own files."""
 FREE_BYTES: Final = 1_000_000_000
-"""For three log segments and three snapshots of a million names."""
+"""The free disk space below which ``doctor`` warns. It holds three log segments and three snapshots
+of a million names."""
 FREE_BYTES_MIN: Final = 64 * 1024 * 1024
-"""A few log segments."""
+"""The free disk space below which ``doctor`` reports a problem. It holds a few log segments."""
 FREE_FILES: Final = 1000
 SYNC_S: Final = 0.02
-"""Solid-state disks need 0.1 to 5 ms, hard disks 10 to 30 ms."""
+"""The typical time of a sync above which ``doctor`` warns. Solid-state disks need 0.1 to 5 ms, hard
+disks 10 to 30 ms."""
 SYNC_MAX_S: Final = 0.5
-"""Longer ones make the other trackers wait for this one, or replace it as leader."""
+"""The longest single sync that ``doctor`` accepts. Longer ones make the other trackers wait for
+this one, or replace it as leader."""
 TEMPORARY: Final = {
     "tmpfs": "it is in memory, and lost when the machine restarts",
     "ramfs": "it is in memory, and lost when the machine restarts",
@@ -34,19 +38,19 @@ TEMPORARY: Final = {
 @dataclass(frozen=True, slots=True)
 class HostFacts:
     directory: str
-    """Where the data is, or would be."""
+    """The tracker's data directory, which may not exist yet."""
     open_files: int
-    """The hard limit, up to which a tracker raises its own."""
+    """The hard limit of open files, up to which a tracker raises its soft limit."""
     bytes_free: int
     files_free: int | None
-    """None: the file system has no limit."""
+    """The number of free inodes, or None if the file system has no limit."""
     filesystem: str
-    """Its type; empty if unknown."""
+    """The type of the data directory's file system, or empty if it is unknown."""
     sync_s: float | None
     """How long a small write typically takes to reach the disk; None: none could be written."""
     sync_max_s: float | None
     refusal: str
-    """Why nothing could be written; empty if it could."""
+    """The reason why nothing could be written to the data directory, or empty if writing worked."""
 
 
 def check_host(facts: HostFacts) -> list[Diagnosis]:

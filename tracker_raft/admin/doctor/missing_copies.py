@@ -13,7 +13,8 @@ from tracker_raft.support.output.units import first_few
 
 
 def check_copies(client: TrackerClient) -> list[Diagnosis]:
-    """Of all pushed and placed versions, and of the first names."""
+    """Check that all pushed and placed versions have their copies, and that peers serve the first
+    names in the list of files."""
     try:
         short = shortfalls(client)
         records = [*islice(client.files(), CONTENTS_MAX)]
@@ -33,8 +34,9 @@ def check_copies(client: TrackerClient) -> list[Diagnosis]:
 def judge_copies(
     short: Sequence[Shortfall], without: Sequence[str], *, is_partial: bool = False
 ) -> Iterator[Diagnosis]:
-    """``without``: versions, as ``a@v3``, that no peer has. ``is_partial``: only the first names
-    were looked at for that. Pure."""
+    """Yield the findings about the versions in ``short``, which lack copies, and in ``without``,
+    which no peer has. The latter are written as ``a@v3``. ``is_partial`` says that only the first
+    names were searched for them. Pure."""
     by_version = {f"{one.name}@v{one.version}": one for one in short}
     if lost := [one for one in without if one in by_version]:
         advice = (

@@ -18,11 +18,12 @@ from tracker_raft.support.output.severity import Severity
 from tracker_raft.support.output.units import first_few
 
 HOSTS_MAX: Final = 20_000
-"""How many rows of hosts are read for references in which the trackers list no trouble."""
+"""The most hosts that ``doctor`` reads, over all rollouts in which the trackers list no trouble."""
 
 
 def check_rollouts(client: TrackerClient) -> list[Diagnosis]:
-    """Check the names that the caller may see. Trackers too old to know switches give nothing."""
+    """Check the rollouts of the names that the caller may see. Trackers too old to know switches
+    give no findings."""
     try:
         urgent = [one.name for one in client.switches() if one.failure or one.down or one.unproven]
         sizes = Counter[str]()
@@ -45,7 +46,8 @@ def check_rollouts(client: TrackerClient) -> list[Diagnosis]:
 
 
 def choose_references(urgent: Sequence[str], sizes: Counter[str]) -> tuple[list[str], list[str]]:
-    """Return the references to read, and the others. ``sizes`` counts the hosts of each. Pure."""
+    """Return the references whose rollouts ``doctor`` reads, and those that it skips for having too
+    many hosts. The ``urgent`` ones are always read. ``sizes`` counts the hosts of each. Pure."""
     names, unread, room = [*urgent], list[str](), HOSTS_MAX
     for name in sorted(sizes.keys() - {*urgent}):
         if sizes[name] <= room:

@@ -1,4 +1,4 @@
-"""What a tracker shows of itself and its cluster over HTTP: health, metrics, and the live page.
+"""Shows a tracker and its cluster over HTTP: health, metrics, and the live page.
 
 In the order to read it:
 

@@ -13,7 +13,7 @@ OTHER: Final = "{action} {name} {detail}"
 
 
 def described(rows: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
-    """``rows``, the newest first, each with its ``text``.
+    """Return the audit ``rows``, which come newest first, each with a sentence added as ``text``.
 
     A push has a row for its start, one for its version and one for each tag. The newest of them
     gets a text for the whole push, and the others are marked as ``repeated``.
@@ -39,6 +39,7 @@ def described(rows: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
 
 
 def sentence(row: Mapping[str, Any]) -> str:
-    """``row``: of the reply to ``audit``."""
+    """Return a row of the reply to ``audit`` as a sentence, such as ``ann published models/a
+    v3``."""
     phrase = PHRASES.get(row["action"], OTHER).format_map(row)
     return " ".join(f"{row['user']} {phrase}".split())

@@ -1,4 +1,5 @@
-"""What happened lately in the cluster, as this tracker saw it. Pure."""
+"""Records recent changes of the leader, the members and the links, as this tracker saw them.
+Pure."""
 
 from __future__ import annotations
 
@@ -14,7 +15,8 @@ KEPT: Final = 50
 
 @dataclass(frozen=True, slots=True)
 class ClusterView:
-    """What is compared to find out what happened."""
+    """The leader, members and links as this tracker sees them at one moment. Comparing two views
+    shows what has happened."""
 
     term: int
     leader: str | None
@@ -26,7 +28,8 @@ class ClusterView:
 
 @dataclass(frozen=True, slots=True)
 class ClusterEvent:
-    """``number`` counts them since the start of this tracker."""
+    """A change of the leader, a member or a link. ``number`` counts the events since this tracker
+    started."""
 
     number: int
     time_ms: int
@@ -57,13 +60,13 @@ def changes(before: ClusterView, after: ClusterView) -> Sequence[tuple[str, str,
 
 
 class ClusterEvents:
-    """The newest events."""
+    """Records the latest changes of the leader, the members and the links."""
 
     def __init__(self, view: ClusterView) -> None:
         self._view = view
         self._count = 0
         self.kept: deque[ClusterEvent] = deque(maxlen=KEPT)
-        """Newest first."""
+        """The latest events of the cluster, newest first."""
 
     def look(self, view: ClusterView, time_ms: int) -> bool:
         """Compare ``view`` with the last one; returns whether something happened."""

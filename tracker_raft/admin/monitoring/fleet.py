@@ -21,7 +21,8 @@ Row = Mapping[str, Any]
 
 
 class Headline(NamedTuple):
-    """``advice``: what follows from it, in complete sentences."""
+    """A one-line summary of the cluster's state. ``advice`` says what follows from it, in complete
+    sentences."""
 
     severity: Severity
     text: str
@@ -29,18 +30,21 @@ class Headline(NamedTuple):
 
 
 class Fleet(NamedTuple):
-    """What there is to say about the fleet. The default is a cluster without one."""
+    """The headlines and warnings about rollouts and hosts. The defaults describe a cluster without
+    any."""
 
     rollout: Headline | None = None
     """The most urgent rollout that is halted, is blocked, has failed or runs."""
     failures: Sequence[ClusterWarning] = ()
-    """The host and its message, for the first rollouts that have stopped or failed."""
+    """A warning with the host and its message, for each of the first rollouts that have stopped or
+    failed."""
     hosts: Headline | None = None
-    """The fleet apart from these rollouts."""
+    """The headline about the hosts, apart from rollouts that run or have stopped."""
 
 
 def describe(counts: Row | None, placements: Sequence[Row], agents: Sequence[Row]) -> Fleet:
-    """The arguments are ``hosts``, ``placements`` and ``agents`` of ``/stats``."""
+    """Return the headlines and warnings about rollouts and hosts. The arguments are the fields
+    ``hosts``, ``placements`` and ``agents`` of ``/stats``."""
     if counts is None or not (placements or counts["live"] or counts["gone"]):
         return Fleet()
     failures = [*dict.fromkeys(_failures(placements))][:FAILURES_MAX]
@@ -49,7 +53,7 @@ def describe(counts: Row | None, placements: Sequence[Row], agents: Sequence[Row
 
 
 def title(placement: Row) -> str:
-    """``models/a@stable v3``."""
+    """Return a placement's reference with its version, such as ``models/a@stable v3``."""
     name, version = repo_url(placement["name"]), placement["version"]
     return name if version is None or name.endswith(f"@v{version}") else f"{name} v{version}"
 
@@ -111,7 +115,8 @@ def _cure(placement: Row) -> str:
 
 
 def _progress(placements: Sequence[Row]) -> str:
-    """Empty for several placements, which the table lists."""
+    """Return sentences on the progress of the running rollout. The text is empty if several run,
+    because the table lists them."""
     first, *others = (one for one in placements if one["status"] == Status.RUNNING)
     if others:
         return ""
@@ -132,7 +137,8 @@ def _progress(placements: Sequence[Row]) -> str:
 
 
 def is_switching(host: Row) -> str:
-    """``has been switching for 12 s``. Before cluster version 6 the time is not known."""
+    """Return the words for a host that switches, such as ``has been switching for 12 s``. Before
+    cluster version 6 the time is not known."""
     if (time_ms := host.get("switching_ms")) is None:
         return "is switching"
     return f"has been switching for {duration(time_ms / 1000)}"

@@ -20,7 +20,7 @@ from tracker_raft.protocol.access import Actor
 from tracker_raft.support.http.documents import Document
 
 DOCUMENTS_MAX: Final = 64
-"""Of the keys that asked last."""
+"""The most users' keys whose ``/stats`` is cached. Those that asked last are kept."""
 WITHHELD: Final[dict[str, Any]] = {
     "commit": 0,
     "members": [],
@@ -28,11 +28,12 @@ WITHHELD: Final[dict[str, Any]] = {
     "counts": {"files": 0},
     "unseeded": {"count": None, "names": []},
 }
-"""``top`` of release 0.4.0 and earlier fails without these fields."""
+"""Empty values for the fields of ``/stats`` that only operators may see. ``top`` of release 0.4.0
+and earlier fails without these fields."""
 
 
 class FleetStats:
-    """Makes the document of each key, at most once a second."""
+    """Makes ``/stats`` for each reader's or publisher's key, at most once a second."""
 
     def __init__(self, source: Source, measured: Measured) -> None:
         self._source = source
@@ -48,7 +49,7 @@ class FleetStats:
         return await document.get()
 
     async def _scan(self) -> bool:
-        """All keys share one scan of the hosts."""
+        """Update the scan of the hosts, which the documents of all users share."""
         self._measured.read_s = time.monotonic()
         await self._measured.hosts.update()
         return True
@@ -76,7 +77,8 @@ class FleetStats:
         return json.dumps(document, separators=(",", ":")).encode()
 
     def _pages(self) -> list[str]:
-        """The HTTP addresses at which ``page`` can ask for a link."""
+        """Return the trackers' HTTP addresses, at which the command ``page`` can ask for a link to
+        the live page."""
         reports = map(self._measured.reports.of, self._source.view().members)
         found = [self._source.http, *(one.http for one in reports if one is not None)]
         return [address for address in found if address]

@@ -8,11 +8,13 @@ from typing import Final
 from tracker_raft.support.http.messages import Response, said
 
 Checks = Mapping[str, str]
-"""By name, why the check failed; empty: it passed."""
+"""The results of health checks by name. Each is the reason for the failure, or empty if the check
+passed."""
 WITHHELD: Final = "reason withheld"
-"""What strangers are told."""
+"""The text that unauthenticated callers get in place of the reason why a health check failed."""
 STALE_NAME_S: Final = 40.0
-"""For so long a name may lead to an old address: the 30 s of Kubernetes' DNS cache, and a dial."""
+"""The time for which a host name may still lead to an old address: the 30 s of Kubernetes' DNS
+cache, and one attempt to connect."""
 
 
 def missing_links(

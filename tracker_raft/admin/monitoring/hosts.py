@@ -26,23 +26,24 @@ from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.tasks import Slices
 
 SLICES: Final = 50
-"""Of one update."""
+"""The most slices of the scan of all hosts that one update runs."""
 SLICE_S: Final = 0.001
-"""Time on the event loop without a pause."""
+"""The longest time that the scan runs on the event loop without a pause."""
 PLACEMENTS_SHOWN: Final = 20
-"""References, each once with all its placements."""
+"""The most placed references that ``/stats`` lists. Each appears once, with all its placements."""
 AGENTS_SHOWN: Final = 50
 AGENTS_CHARS_MAX: Final = 20_000
-"""Hosts choose their names and labels. Fewer long ones are shown, so that the document stays
-small."""
+"""The largest size of the list of agents in ``/stats``. Hosts choose their names and labels, so
+fewer agents are shown if those are long."""
 ROLLOUTS: Final = (Status.HALTED, Status.BLOCKED, Status.FAILED, Status.RUNNING)
-"""The most urgent comes first. Only a host that is down makes a rollout count as blocked."""
+"""The statuses of an unfinished rollout, the most urgent first. Only a host that is down makes a
+rollout count as blocked."""
 SWITCHES: Final = ("queued", "switching", "failed", "retrying")
 
 
 @dataclass(frozen=True, slots=True)
 class HostCounts:
-    """The result of a pass in numbers."""
+    """The numbers of agents, rollouts and switches that one scan of all placements has found."""
 
     live: int = 0
     gone: int = 0
@@ -53,43 +54,46 @@ class HostCounts:
     """Agents with a server that is out of service after a failure, unless they are skipped."""
     skipped: int = 0
     failing: int = 0
-    """Live agents that cannot get something."""
+    """The number of live agents that have failed to fetch a version or to switch to it."""
     complete: int = 0
     """Placed references that all their hosts have."""
     incomplete: int = 0
     incomplete_ms: int = 0
-    """For how long a reference has not been complete, the longest; 0: all are."""
+    """The longest time for which a placed reference has been missing on some of its hosts, or 0 if
+    all are complete."""
     rollouts: dict[str, int] = field(default_factory=lambda: dict.fromkeys(ROLLOUTS, 0))
     """Placed references, by their status."""
     switches: dict[str, int] = field(default_factory=lambda: dict.fromkeys(SWITCHES, 0))
-    """Pairs of a host and a reference. A host that returns is both switching and failed."""
+    """The number of switches in each state, counted as pairs of a host and a reference. A host that
+    returns to its previous version is both switching and failed."""
 
 
 class Seen(NamedTuple):
-    """What somebody sees of a pass."""
+    """The part of a scan of all placements and agents that one user may see."""
 
     counts: HostCounts | None
-    """None: the first pass goes on."""
+    """The totals of the scan, or None until the first scan has ended."""
     placements: list[Row]
-    """The first ones, the most urgent status first."""
+    """The placed references to show, the most urgent status first."""
     agents: list[Row]
-    """The first ones, those that are gone or fail before the others."""
+    """The agents to show. Those that are gone or fail come first."""
 
 
 @dataclass(slots=True)
 class _Pass:
-    """What a pass has found. It is kept by name, so that closed namespaces can be left out."""
+    """The findings of one scan of all placements and agents. They are kept by name, so that closed
+    namespaces can be left out."""
 
     rows: list[Row] = field(default_factory=list)
     """All placed references, the most urgent first."""
     incomplete_ms: dict[str, int] = field(default_factory=dict)
     switches: dict[str, Counter[str]] = field(default_factory=dict)
-    """By reference."""
+    """The number of switches in each state, by placed reference."""
     troubled: defaultdict[str, Troubled] = field(default_factory=lambda: defaultdict(Troubled))
-    """By namespace."""
+    """The agents that fail, are down or are skipped, by namespace."""
     agents: list[Row] = field(default_factory=list)
     states: Counter[str] = field(default_factory=Counter)
-    """Of all agents."""
+    """The numbers of all agents that are ``live``, are ``gone`` or have ``left``."""
 
     def seen_by(self, sees: View | None) -> Seen:
         rows = [row for row in self.rows if sees is None or sees(row["name"])]
@@ -118,8 +122,11 @@ class _Pass:
 
 
 class PlacedHosts:
-    """``machine``: the present state machine. ``now_ms``: the logical time. ``is_busy``: as for
-    :class:`Slices`."""
+    """Scans all placements and agents, a slice at a time, for ``/stats`` and the metrics.
+
+    ``machine`` returns the present state machine, and ``now_ms`` the logical time. An update pauses
+    while ``is_busy()``.
+    """
 
     def __init__(
         self,
@@ -129,11 +136,11 @@ class PlacedHosts:
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self.counts: HostCounts | None = None
-        """None: the first pass goes on."""
+        """The totals of the last complete scan, or None until the first one has ended."""
         self.placements: list[Row] = []
-        """The first ones, the most urgent status first."""
+        """The placed references to show, the most urgent status first."""
         self.agents: list[Row] = []
-        """The first ones, those that are gone or fail before the others."""
+        """The agents to show. Those that are gone or fail come first."""
         self._machine = machine
         self._now_ms = now_ms
         self._is_busy = is_busy
@@ -141,10 +148,11 @@ class PlacedHosts:
         self._pass: Generator[None] | None = None
         self._found: _Pass | None = None
         self._since_s: dict[str, float] = {}
-        """When each reference that is not complete was first seen so."""
+        """The time at which each incomplete reference was first seen to be incomplete."""
 
     async def update(self) -> None:
-        """Called before the result is shown."""
+        """Begin or continue a scan of the hosts, for up to :data:`SLICES` slices. Call it before
+        the result is shown."""
         if self._pass is None:
             self._pass = self._examine()
         slices = Slices(SLICE_S, self._is_busy)
@@ -154,13 +162,14 @@ class PlacedHosts:
             await slices.pause()
 
     def seen_by(self, sees: View | None) -> Seen:
-        """The last complete pass, without the names that ``sees`` hides."""
+        """Return the result of the last complete scan, without the names that ``sees`` hides."""
         if sees is None or self._found is None:
             return Seen(self.counts, self.placements, self.agents)
         return self._found.seen_by(sees)
 
     def look(self) -> bool:
-        """Go on with an unfinished pass, ten times a second; returns whether none is left."""
+        """Run one slice of an unfinished scan, and return whether the scan is over. The monitor
+        calls it ten times a second."""
         if self._pass is not None and next(self._pass, self) is self:
             self._pass = None
         return self._pass is None
@@ -222,7 +231,8 @@ def _placement_order(row: Row) -> tuple[int, bool, bool, str]:
 
 
 def _switches(turns: Row, failed: Counter[str]) -> Counter[str]:
-    """The switches of a reference. The failure of a host that has left counts only in a halt."""
+    """Count the switches of one reference by their state. The failure of a host that has left
+    counts only while the rollout is halted."""
     found = Counter(failed)
     found["queued"], found["switching"] = turns["queued"], turns["switching"]
     if turns["halted"]:

@@ -37,12 +37,14 @@ from tracker_raft.support.net.tls import FallbackContext
 log = logging.getLogger(__name__)
 
 LOOK_S: Final = 5.0
-"""Time between two looks at the operator's files, which another program may renew."""
+"""The interval between checks of the operator's certificate files, which another program may
+renew."""
 RETRY_S: Final = 60.0
 
 
 class _Shown(NamedTuple):
-    """A context of this port, and the tracker's own one that it stands for."""
+    """The TLS context that the HTTP port uses, with the tracker's own context that it stands for
+    and the fingerprint that browsers see."""
 
     context: FallbackContext
     base: ssl.SSLContext | None
@@ -90,17 +92,20 @@ class Https:
         self._look_s = self._retry_s = 0.0
 
     def context(self) -> ssl.SSLContext | None:
-        """To accept a connection now; None: there is no TLS."""
+        """Return the TLS context with which to accept a connection now, or None if there is no
+        TLS."""
         base, shown = self._base(), self._shown
         return shown.context if shown is not None and shown.base is base else base
 
     def base_of(self, context: ssl.SSLContext) -> ssl.SSLContext | None:
-        """The tracker's own context that accepts the same authorities; None: it had no identity."""
+        """Return the tracker's own TLS context that accepts the same authorities as ``context``.
+        None means that the tracker had no identity when ``context`` was made."""
         return self._bases.get(context, context)
 
     @property
     def fingerprint(self) -> str:
-        """Of the certificate that browsers get; empty: there is none."""
+        """The SHA-256 fingerprint of the certificate that browsers get, or empty if there is
+        none."""
         return "" if self._shown is None else self._shown.fingerprint
 
     def _base(self) -> ssl.SSLContext | None:
@@ -150,7 +155,8 @@ class Https:
 
 
 def _new_context(own: Credentials | None) -> FallbackContext:
-    """Without a certificate to show. It accepts those of the cluster of ``own``, and none."""
+    """Return a server context that has no certificate loaded yet. It accepts clients with a
+    certificate of the cluster of ``own``, and clients without any."""
     context = FallbackContext(ssl.PROTOCOL_TLS_SERVER)
     for_server(context, ssl.CERT_NONE if own is None else ssl.CERT_OPTIONAL)
     if own is not None:
@@ -160,7 +166,8 @@ def _new_context(own: Credentials | None) -> FallbackContext:
 
 
 def _load(context: ssl.SSLContext, pem: bytes, place: Path) -> None:
-    """:mod:`ssl` reads keys only from files, so one is in ``place`` for a moment."""
+    """Load a certificate and its key into ``context``. :mod:`ssl` reads keys only from files, so a
+    temporary file is in ``place`` for a moment."""
     with tempfile.NamedTemporaryFile(dir=place, prefix=".https-") as file:
         file.write(pem)
         file.flush()
@@ -168,7 +175,7 @@ def _load(context: ssl.SSLContext, pem: bytes, place: Path) -> None:
 
 
 def _stamps(*files: Path) -> object:
-    """Changes when one of the files does."""
+    """Return a value that changes whenever one of the files does."""
     try:
         return [(one.st_ino, one.st_mtime_ns, one.st_size) for one in map(Path.stat, files)]
     except OSError as error:

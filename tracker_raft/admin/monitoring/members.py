@@ -1,4 +1,5 @@
-"""What trackers report to each other once a second, so that each can show the whole cluster. Pure.
+"""The reports that trackers send each other once a second, so that each can show the whole cluster.
+Pure.
 
 A report travels with the ping of a link. Releases before 0.2.0 neither send nor read one. The ping
 also measures the round trip: it has the sender's time, and the other side's next ping returns it
@@ -20,30 +21,31 @@ from tracker_raft.support.structs import dataclass
 
 TEXT_BYTES_MAX: Final = 300
 HTTP_ADDRESS: Final = re.compile(r"((\[[\w:.%-]+\]|[\w.-]+):\d{1,5})?", re.ASCII)
-"""Without characters that mean something in a header: the page of each tracker names those that it
-may ask."""
+"""The pattern of the HTTP address that a tracker reports. It allows no characters that mean
+something in a header, because the page's Content-Security-Policy names these addresses."""
 MICROSECONDS: Final = 1_000_000
 
 
 @dataclass(frozen=True, slots=True)
 class MemberReport:
-    """One tracker in its own words. Raises :class:`BadRequest` for values that none would have."""
+    """The state that one tracker reports of itself to the others. Raises :class:`BadRequest` for
+    impossible values."""
 
     role: str = ""
-    """``leader``, ``follower`` or ``candidate``."""
+    """The tracker's Raft role: ``leader``, ``follower`` or ``candidate``."""
     software: str = ""
     http: str = ""
-    """The address of its HTTP port; empty: it has none."""
+    """The address of the tracker's HTTP port, or empty if it has none."""
     term: int = 0
     commit: int = 0
     applied: int = 0
     log_bytes: int = 0
     free_bytes: int = 0
-    """On the disk of its data directory."""
+    """The free space on the disk of the tracker's data directory."""
     late_ms: int = 0
-    """How late its event loop or expected messages are."""
+    """The delay of the tracker's event loop, or of the messages that it expects."""
     sync_ms: int = 0
-    """How long a sync of its disk may take now."""
+    """The time that a sync of the tracker's disk may take now."""
     uptime_ms: int = 0
     clients: int = 0
     disk_full: bool = False
@@ -60,8 +62,8 @@ class MemberReport:
 
     @classmethod
     def from_wire(cls, message: object) -> MemberReport:
-        """Unknown fields are ignored, missing ones have their defaults. Raises
-        :class:`BadRequest`."""
+        """Decode a tracker's report. Unknown fields are ignored, and missing ones get their
+        defaults. Raises :class:`BadRequest`."""
         if not isinstance(message, Mapping):
             raise BadRequest(f"a report is {type(message).__name__}, expected a map")
         report = cls(**{one.name: message[one.name] for one in fields(cls) if one.name in message})
@@ -78,7 +80,7 @@ class _LastPing:
     lag: int | None = None
     at_s: float = 0.0
     sent_us: int = 0
-    """Its time when it sent it."""
+    """The time at which the ping was sent, by the sender's clock."""
     round_trip_s: float | None = None
     links: tuple[str, ...] | None = None
 
@@ -102,7 +104,8 @@ class MemberReports:
         self._packed: tuple[int, Message] = -1, {}
 
     def ping(self, node: str) -> Message:
-        """What the ping to ``node`` has beside its type."""
+        """Return the fields to add to a ping to ``node``: this tracker's report, and the times that
+        measure the round trip."""
         now_us = round(self._clock() * MICROSECONDS)
         second, report = self._packed
         if second != now_us // MICROSECONDS:
@@ -115,7 +118,8 @@ class MemberReports:
         return said
 
     def received(self, node: str, message: Message) -> None:
-        """A ping of ``node``. Raises :class:`BadRequest` for a malformed one."""
+        """Record the report and the round trip in a ping from ``node``. Raises :class:`BadRequest`
+        for a malformed one."""
         if "report" not in message:
             return
         now_s = self._clock()
@@ -147,7 +151,7 @@ class MemberReports:
         return None if last is None else last.lag
 
     def silent_s(self, node: str) -> float | None:
-        """For how long ``node`` has sent no report; None: it never did."""
+        """Return the time since the last report of ``node``, or None if it never sent one."""
         last = self._pings.get(node)
         return None if last is None else self._clock() - last.at_s
 
@@ -156,6 +160,6 @@ class MemberReports:
         return None if last is None else last.round_trip_s
 
     def keep(self, nodes: set[str]) -> None:
-        """Forget all others: they were removed."""
+        """Forget the reports of all trackers but ``nodes``, because the others were removed."""
         for node in self._pings.keys() - nodes:
             del self._pings[node]

@@ -30,7 +30,8 @@ class TrackerReadings:
     status: ReplicaStatus
     own: MemberReport
     lags: Mapping[str, int]
-    """Of the other members, as far as they sent a report."""
+    """The number of committed entries that each other member has not applied, for those that sent a
+    report."""
     round_trips_s: Mapping[str, float]
     counts: Mapping[str, int]
     budgets: tuple[BudgetUse, ...]
@@ -47,7 +48,8 @@ def read(
     loop_delays: Histogram,
     hosts: HostCounts | None,
 ) -> TrackerReadings:
-    """Constant work for any number of names and clients."""
+    """Read the tracker's state for all metrics. The work does not grow with the number of names and
+    clients."""
     own = source.config.node
     members = [one for one in source.view().members if one != own]
     lags = {node: lag for node in members if (lag := reports.lag(node)) is not None}
@@ -80,7 +82,8 @@ def _count(name: str) -> Callable[[TrackerReadings], Reading]:
 
 
 def _hosts(read: Callable[[HostCounts], Reading]) -> Callable[[TrackerReadings], Reading]:
-    """Nothing before the first pass over all hosts."""
+    """Return a metric's reader that applies ``read`` to the counts of hosts. It gives None until
+    the first scan of all hosts has ended."""
     return lambda now: None if now.hosts is None else read(now.hosts)
 
 

@@ -35,7 +35,8 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 LOOK_S, REST_S = 0.1, 0.5
-"""How soon a new leader or a broken link is noticed: while somebody watches, and otherwise."""
+"""The intervals between checks for a new leader or a broken link: while somebody watches, and
+otherwise."""
 
 
 async def listen(config: HttpConfig | None) -> list[socket.socket]:
@@ -73,7 +74,7 @@ def address_of(listening: list[socket.socket], everywhere: str) -> str:
 
 
 class Monitor:
-    """Watches ``source``."""
+    """Watches one tracker, exchanges reports with the others, and serves its HTTP port."""
 
     def __init__(self, source: Source) -> None:
         self.source = source
@@ -112,7 +113,8 @@ class Monitor:
         return source.has_caught_up(self.reports) and not source.missing_links(self.reports)
 
     def start(self) -> None:
-        """Watch from now on, and serve HTTP soon."""
+        """Start the task that watches the tracker. It serves HTTP once the libraries for that are
+        loaded."""
         loop = asyncio.get_running_loop()
         self._task = tasks.lasting(loop, self._boundary, "monitoring", self._watch)
 
@@ -125,7 +127,8 @@ class Monitor:
             one.close()
 
     def _report_to(self, node: str) -> Message:
-        """What a ping to ``node`` has. An error here must not cost the link."""
+        """Return the report to add to a ping to ``node``. An error is only logged, so that it does
+        not break the link."""
         try:
             return {**self.reports.ping(node), "links": self.source.links.connected}
         except Exception as error:  # noqa: BLE001 the boundary
@@ -133,7 +136,7 @@ class Monitor:
             return {}
 
     def _received(self, node: str, message: Message) -> None:
-        """A ping of a linked tracker."""
+        """Record the report in a ping from the tracker ``node``. An error is only logged."""
         try:
             self.reports.received(node, message)
         except Exception as error:  # noqa: BLE001 the boundary

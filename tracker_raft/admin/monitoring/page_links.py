@@ -17,15 +17,17 @@ from tracker_raft.identity.principal import Principal
 from tracker_raft.support.structs import dataclass
 
 TOP: Final = "link"
-"""``/link`` makes one, and ``/link/SECRET/PATH`` shows ``/PATH``."""
+"""The first path segment of secret links to the live page. ``/link`` makes a link, and
+``/link/SECRET/PATH`` shows ``/PATH``."""
 VALID_S: Final = 12 * 3600
 LINKS_MAX: Final = 256
-"""Above it, the key with the most links loses its oldest one. So nobody displaces another's."""
+"""The most secret links to the live page. Above it, the key with the most links loses its oldest
+one, so nobody displaces another's."""
 
 
 @dataclass(slots=True)
 class Caller:
-    """Who asks, by what the certificate says."""
+    """The sender of an HTTP request, as its certificate identifies it."""
 
     principal: Principal | None
     certificate_ends_s: float
@@ -37,14 +39,15 @@ class Caller:
 
 
 class PageLinks:
-    """The links of one tracker."""
+    """The secret links to the live page that one tracker has issued."""
 
     def __init__(self) -> None:
         self._makers: dict[bytes, tuple[Caller, float]] = {}
-        """With their ends. By the hash of the secret, so the time of a look-up reveals nothing."""
+        """The maker and the expiry time of each link. The key is the hash of the secret, so the
+        time of a look-up reveals nothing."""
 
     def make(self, maker: Caller, now_s: float) -> str:
-        """The path of a new link."""
+        """Make a secret link that has the rights of ``maker``, and return its path."""
         secret = secrets.token_urlsafe(24)
         self._makers[_hash(secret)] = maker, now_s + VALID_S
         if len(self._makers) > LINKS_MAX:
@@ -54,7 +57,8 @@ class PageLinks:
         return f"/{TOP}/{secret}/"
 
     def maker_of(self, secret: str, now_s: float) -> Caller | None:
-        """None: there is no such link, or it has ended. The caller checks the certificate."""
+        """Return who made the link with ``secret``, or None if it is unknown or has expired. The
+        caller must check the maker's certificate."""
         maker, ends_s = self._makers.get(_hash(secret), (None, 0.0))
         return maker if now_s < ends_s else None
 

@@ -17,7 +17,8 @@ from tracker_raft.protocol.placed_repos import repo_url
 
 KEPT: Final = 100
 SHOWN: Final = 10
-"""Both count the events of one kind. More are kept, because some readers may not see all names."""
+"""The number of rollout events of one kind that are shown. More are kept (:data:`KEPT`), because
+some readers may not see all names."""
 PHRASES: Final = {
     Happened.BEGAN: "{host} began to switch to {title}",
     Happened.SWITCHED: "{host} switched to {title}",
@@ -28,11 +29,11 @@ PHRASES: Final = {
 
 
 class RolloutEvents:
-    """The newest events of each kind."""
+    """Keeps the newest rollout events of each kind, such as switches and halts."""
 
     def __init__(self) -> None:
         self._kept = {kind: deque[tuple[int, RolloutEvent]](maxlen=KEPT) for kind in Happened}
-        """With their numbers, the newest first."""
+        """The events of each kind with their sequence numbers, the newest first."""
         self._last: RolloutEvent | None = None
         self._count = 0
 
@@ -45,7 +46,8 @@ class RolloutEvents:
             self._last = event
 
     def rows(self, now_ms: int, sees: View | None = None) -> list[dict[str, Any]]:
-        """For ``/stats``, the newest first. ``now_ms`` is the logical time."""
+        """Return the rollout events for ``/stats``, the newest first, without the names that
+        ``sees`` hides. ``now_ms`` is the logical time."""
         found = list[tuple[int, RolloutEvent]]()
         for kept in self._kept.values():
             found += islice((one for one in kept if sees is None or sees(one[1].name)), SHOWN)

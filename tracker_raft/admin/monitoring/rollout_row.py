@@ -37,8 +37,8 @@ SELECTORS_SHOWN: Final = 2
 HOSTS_CHARS_MAX: Final = 5_000
 RELEASES_CHARS_MAX: Final = 2_000
 CURE_CHARS_MAX: Final = 1_500
-"""Hosts and users choose their names and messages. Fewer long ones are shown, so that the document
-stays small."""
+"""The largest size of a rollout's advice in ``/stats``. Hosts and users choose their names and
+messages, so this limit and those on hosts and releases keep the document small."""
 ORDER: Final = (
     RolloutState.FAILED,
     RolloutState.GONE,
@@ -46,7 +46,8 @@ ORDER: Final = (
     RolloutState.FETCHING,
     RolloutState.HAS,
 )
-"""What needs attention comes first."""
+"""The order in which a rollout's hosts are listed by state. Those that need attention come
+first."""
 
 Row = dict[str, Any]
 
@@ -75,7 +76,8 @@ class Troubled:
 
 
 class RolloutRow:
-    """Makes the row of one reference, and adds its hosts to ``troubled``."""
+    """Makes the row of one placed reference in ``/stats``, and adds its failing, down and skipped
+    hosts to ``troubled``."""
 
     def __init__(
         self, machine: Callable[[], TrackerMachine], now_ms: int, troubled: Troubled
@@ -83,12 +85,12 @@ class RolloutRow:
         self._machine, self._now_ms, self._troubled = machine, now_ms, troubled
         self._tally = Tally()
         self._counts = Counter[str]()
-        """The numbers of the row, by their keys."""
+        """The totals over the rollout's hosts, by their keys in ``/stats``."""
         self._runs = Counter[int]()
         self._behind: dict[int, int] = {}
-        """For each version that hosts run, the releases since."""
+        """The number of releases by which each version that hosts run is behind."""
         self._shown: list[tuple[Any, Row]] = []
-        """The first hosts, each after its place in the order."""
+        """The hosts to show, as pairs of a sort key and a row."""
 
     @property
     def failed_switches(self) -> Counter[str]:
@@ -140,7 +142,8 @@ class RolloutRow:
         }
 
     def _releases(self, name: str) -> list[Row]:
-        """The history of a reference, which sorts first among those that begin with it."""
+        """Return the releases of the reference ``name``. One result is enough, because it sorts
+        first among the references that begin with it."""
         read = ReadReleases(split_reference(name)[0], prefix=name, limit=1)
         found = self._machine().placements.rollouts.current_replies.histories(read, None)
         return [
@@ -243,7 +246,8 @@ def _failure(verdict: Verdict) -> Row | None:
 
 
 def _order(host: RolloutHost) -> tuple[bool, bool, bool, int, str, str]:
-    """Hosts that have failed, are down or switch are few among many that wait, and come first."""
+    """Return the sort key of a host in a rollout. Hosts that have failed, are down or switch are
+    few among many that wait, and come first."""
     standing = standing_of(host)
     has_failed = host.state is RolloutState.FAILED and not host.skipped
     is_special = host.down or host.skipped or standing in (Standing.SWITCHING, Standing.RESTARTING)
@@ -259,6 +263,6 @@ def _order(host: RolloutHost) -> tuple[bool, bool, bool, int, str, str]:
 
 
 def fitting(rows: Sequence[Row], chars_max: int) -> list[Row]:
-    """The first ``rows``, as many as there is room for."""
+    """Return as many of the first ``rows`` as fit into ``chars_max`` characters of JSON."""
     sizes = accumulate(len(json.dumps(row)) for row in rows)
     return [*rows[: sum(size <= chars_max for size in sizes)]]

@@ -1,4 +1,5 @@
-"""The parts of a tracker that are shown, and what is asked of them in several places."""
+"""Gives the monitoring access to the parts of a tracker, and answers its common questions about
+them."""
 
 from __future__ import annotations
 
@@ -24,7 +25,7 @@ from tracker_raft.versions import SOFTWARE
 
 @dataclass(frozen=True, slots=True)
 class DiskFacts:
-    """The disk of a data directory."""
+    """The free space of a data directory, and the time of its newest snapshot."""
 
     free_bytes: int = 0
     snapshot_s: float = 0.0
@@ -32,7 +33,8 @@ class DiskFacts:
 
     @classmethod
     def of(cls, directory: Path) -> DiskFacts:
-        """May wait for the disk. Raises ``OSError``."""
+        """Read the free space and the snapshot's time in ``directory``. This may wait for the disk.
+        Raises ``OSError``."""
         free_bytes = shutil.disk_usage(directory).free
         try:
             return cls(free_bytes, (directory / snapshots.NAME).stat().st_mtime)
@@ -41,14 +43,15 @@ class DiskFacts:
 
 
 ELECTION_S = 0.5
-"""A longer time without a leader is an outage, and has to be shown."""
+"""The longest time that monitoring pauses for an election. A longer time without a leader is an
+outage, and has to be shown."""
 SETTLES_S = 0.1
-"""After an election clients repeat their requests."""
+"""The time that monitoring pauses after an election, while clients repeat their requests."""
 
 
 @dataclass(slots=True)
 class Source:
-    """One tracker."""
+    """The parts of one tracker that the monitoring reads."""
 
     config: NodeConfig
     replica: Replica
@@ -57,12 +60,12 @@ class Source:
     identity: OwnIdentity
     disk: Callable[[], DiskFacts]
     syncs: Histogram
-    """Durations of the syncs of its log."""
+    """The durations of the syncs of the tracker's log."""
     http: str = ""
     """The address of the HTTP port; empty: there is none."""
     started_s: float = field(default_factory=time.monotonic)
     _leader: tuple[str | None, float] = None, 0.0
-    """The last one seen, and since when."""
+    """The leader that was last seen, and the time since when."""
     events: ClusterEvents = field(init=False)
 
     def __post_init__(self) -> None:
@@ -106,7 +109,7 @@ class Source:
         )
 
     def has_caught_up(self, reports: MemberReports) -> bool:
-        """Whether it has applied what the leader last reported as committed."""
+        """Return whether this tracker has applied what the leader last reported as committed."""
         leader = self.replica.leader
         if leader is None:
             return False
@@ -114,7 +117,7 @@ class Source:
         return report is None or report.commit <= self.replica.status().applied
 
     def report(self) -> MemberReport:
-        """What this tracker reports to the others."""
+        """Return the state that this tracker reports to the others."""
         status = self.replica.status()
         elections = status.elections
         return MemberReport(

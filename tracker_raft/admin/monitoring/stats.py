@@ -35,16 +35,19 @@ from tracker_raft.versions import SOFTWARE
 CHANGES_SHOWN: Final = 20
 MISSING_SHOWN: Final = 5
 FORMAT: Final = 1
-"""Grows when a field changes its meaning or is removed; new fields do not change it."""
+"""The format version of ``/stats``. It grows when a field changes its meaning or is removed; new
+fields do not change it."""
 
 
 WATCHED_S: Final = 300.0
-"""For so long after somebody looked, names without a seeder are searched."""
+"""The time after the last read of ``/stats`` or ``/metrics`` for which the tracker keeps searching
+for names without a seeder."""
 
 
 @dataclass(slots=True)
 class Measured:
-    """What the monitoring of a tracker has found out by itself."""
+    """The data that a tracker's monitoring collects itself: the others' reports, delays, scans and
+    events."""
 
     reports: MemberReports
     loop_delays: Histogram
@@ -53,7 +56,7 @@ class Measured:
     unseeded: UnseededNames = field(default_factory=UnseededNames)
     rollouts: RolloutEvents = field(default_factory=RolloutEvents)
     read_s: float = -math.inf
-    """When a document was last made, because somebody reads it."""
+    """The monotonic time at which ``/stats`` or ``/metrics`` was last made for a reader."""
 
     def is_watched(self) -> bool:
         return time.monotonic() < self.read_s + WATCHED_S
@@ -68,7 +71,7 @@ class Measured:
 
 
 class Stats:
-    """Makes the document."""
+    """Makes the JSON document of ``/stats`` for operators."""
 
     def __init__(self, source: Source, measured: Measured) -> None:
         self._source = source
@@ -94,7 +97,7 @@ class Stats:
         return f"{stats[:-1]},{','.join(tables)}}}".encode()
 
     async def _packed(self, name: str, rows: Sequence[dict[str, Any]]) -> str:
-        """A field of the document, made in slices."""
+        """Encode ``rows`` as the JSON field ``name``, with pauses for the event loop."""
         slices, packed = Slices(SLICE_S, self._source.is_electing), []
         for row in rows:
             packed.append(_json(row))
@@ -102,7 +105,8 @@ class Stats:
         return f'"{name}":[{",".join(packed)}]'
 
     def head(self) -> dict[str, Any]:
-        """All but swarms and hosts: constant work."""
+        """Return the fields of ``/stats`` except those on swarms and hosts. The work is
+        constant."""
         source, replica = self._source, self._source.replica
         status, machine = replica.status(), replica.machine
         elections = status.elections
@@ -182,7 +186,8 @@ def _election(last: dict[str, Any] | None) -> dict[str, Any] | None:
 def _judged(
     head: dict[str, Any], placements: Sequence[dict[str, Any]], agents: Sequence[dict[str, Any]]
 ) -> dict[str, Any]:
-    """What it means, for people."""
+    """Return the fields ``verdict`` and ``warnings`` of ``/stats``, which tell people what the
+    others mean."""
     lacking, short = warnings.missing_copies(head["copies"], placements)
     found = [*short, *warnings.find(head)]
     voters = [member for member in head["members"] if member["role"] != "learner"]

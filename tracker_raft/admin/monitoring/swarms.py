@@ -20,18 +20,19 @@ from tracker_raft.support.system.tasks import Slices
 
 SLICE: Final = 50
 SLICES: Final = 10
-"""Swarms that one call examines: slices of so many, each of which takes about 0.5 ms."""
+"""The most slices of :data:`SLICE` swarms that one search for busy swarms examines. Each takes
+about 0.5 ms."""
 SHOWN: Final = 40
 KEPT: Final = 2 * SHOWN
 CHANGES: Final = 20
-"""Latest changes whose names are shown first."""
+"""The number of latest changes whose names are considered first for the list of swarms."""
 PEERS_SHOWN: Final = 20
-"""Of those that have a version, and of those that lack it."""
+"""The most peers listed that have a version, and the most listed that lack it."""
 PEERS_CHARS_MAX: Final = 2_500
-"""Names, addresses and zones of these, in JSON. Peers choose them, and fewer long ones are shown:
-otherwise a few peers could make the document too large for any reader."""
+"""The largest size of the names, addresses and zones in one list of peers, in JSON. Peers choose
+them, so a few peers could otherwise make the document too large for any reader."""
 SLICE_S: Final = 0.001
-"""Time on the event loop without a pause."""
+"""The longest time that the search runs on the event loop without a pause."""
 
 
 def _busy(size: SwarmSize) -> tuple[int, int, bytes]:
@@ -39,7 +40,8 @@ def _busy(size: SwarmSize) -> tuple[int, int, bytes]:
 
 
 class BusySwarms:
-    """``machine``: the present state machine. ``is_busy``: as for :class:`Slices`."""
+    """Finds the busiest swarms, a slice at a time. ``machine`` returns the present state machine.
+    The search pauses while ``is_busy()``."""
 
     def __init__(
         self, machine: Callable[[], TrackerMachine], is_busy: Callable[[], bool] = lambda: False
@@ -75,7 +77,7 @@ class BusySwarms:
         return rows
 
     def _look(self, overview: Overview) -> bool:
-        """Examine the next slice; returns whether it was the last one."""
+        """Examine the next slice of swarms, and return whether it was the last one."""
         sizes = overview.sizes_after(self._after, SLICE)
         is_last = len(sizes) < SLICE
         self._after = b"" if is_last else sizes[-1].content
@@ -105,7 +107,7 @@ def _row(swarm: NamedSwarm) -> dict[str, Any]:
 
 
 def _shown(holders: Sequence[VersionHolder]) -> Sequence[VersionHolder]:
-    """The first ones, as many as there is room for."""
+    """Return as many of the first ``holders`` as fit into a swarm's row in ``/stats``."""
     first = holders[:PEERS_SHOWN]
     sizes = accumulate(len(json.dumps(one.peer + one.address + one.zone)) for one in first)
     return first[: sum(size <= PEERS_CHARS_MAX for size in sizes)]

@@ -10,20 +10,21 @@ from typing import Final
 from tracker_raft.machine.swarm.overview import Overview
 
 SLICE: Final = 50
-"""Names examined by one call, which takes about 0.2 ms."""
+"""The number of names that one step of the scan examines, which takes about 0.2 ms."""
 RESTS: Final = 50
-"""Calls that do nothing after a pass."""
+"""The number of steps that are skipped between two scans of all names."""
 SHOWN: Final = 20
 
 
 class UnseededNames:
-    """The result of the last complete pass."""
+    """Scans for names whose newest version has no seeder, and holds the result of the last complete
+    scan."""
 
     def __init__(self) -> None:
         self.count: int | None = None
-        """None: the first pass goes on."""
+        """The number of names without a seeder, or None until the first scan has ended."""
         self.names: list[str] = []
-        """The first ones."""
+        """The first few names that have no seeder."""
         self._rests = 0
         self._after = ""
         self._found = 0

@@ -55,7 +55,8 @@ def judge(
 
 
 def judge_fleet(fleet: Fleet, *, has_leader: bool) -> tuple[Headline, list[ClusterWarning]]:
-    """As :func:`judge`, for readers and publishers, who do not see the trackers."""
+    """Return the headline and the warnings for readers and publishers, who do not see the
+    trackers."""
     if not has_leader:
         return NO_LEADER, [*fleet.failures]
     return _ranked(fleet.rollout or fleet.hosts or NO_HOSTS, (fleet.hosts,), fleet, ())

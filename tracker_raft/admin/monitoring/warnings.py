@@ -1,4 +1,4 @@
-"""What an operator should know before it becomes a failure. Pure: judges ``/stats``."""
+"""Finds in ``/stats`` what an operator should know before it becomes a failure. Pure."""
 
 from __future__ import annotations
 
@@ -11,23 +11,26 @@ from tracker_raft.support.output.severity import Severity
 from tracker_raft.support.output.units import size
 
 FREE_BYTES_MIN: Final = 2_000_000_000
-"""A log grows by gigabytes before snapshots shorten it."""
+"""The free disk space below which a tracker gets a warning. A log grows by gigabytes before
+snapshots shorten it."""
 SYNC_MS_MAX: Final = 500
 LATE_MS_MAX: Final = 1000
 MISSING_MAX: Final = 5
 CERTIFICATE_DAYS_MIN: Final = 7
-"""Trackers renew theirs long before."""
+"""The remaining days of a tracker's certificate below which it gets a warning. Trackers renew
+theirs long before."""
 
 
 class ClusterWarning(NamedTuple):
     severity: Severity
     node: str
-    """Empty: it concerns the cluster."""
+    """The tracker that the warning is about, or empty if it concerns the cluster."""
     text: str
 
 
 def find(stats: Mapping[str, Any]) -> Iterator[ClusterWarning]:
-    """The warnings for this document; one that does not answer is for the verdict."""
+    """Yield the warnings about the trackers in ``/stats``. A tracker that does not answer is left
+    to the headline."""
     changes = stats["leader_changes"]
     if changes["flapping"]:
         text = f"The leader changed {changes['recent']} times in 15 minutes"

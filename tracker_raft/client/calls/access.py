@@ -1,4 +1,4 @@
-"""Who may connect: join lines, certificates and revoked keys."""
+"""The client's calls that decide who may connect: join lines, certificates and revoked keys."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from tracker_raft.support.shown import Shown
 
 KEYS_PAGE = 500
 JOIN_LINE_S = 900.0
-"""For how long a join line is valid by default."""
+"""How long a join line is valid by default."""
 
 
 class AccessCalls(Shown, shows=""):
@@ -90,7 +90,7 @@ class AccessCalls(Shown, shows=""):
         return str(JoinLine(places, self.identity.authority, secret, choice))
 
     def open_join_lines(self, *, deadline_s: Duration | None = None) -> tuple[OpenJoinLine, ...]:
-        """The join lines that can still be used, without their secrets."""
+        """Return the join lines that can still be used, without their secrets."""
         operation = commands.Tokens()
         reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(operation, reply, lambda body: tuple(map(_line_of, body["tokens"])))
@@ -100,8 +100,8 @@ class AccessCalls(Shown, shows=""):
         self.call(commands.RemoveToken(line), deadline_s=deadline_s)
 
     def certificates(self, *, deadline_s: Duration | None = None) -> Iterator[KeyState]:
-        """All keys with a certificate, and the revoked ones. ``deadline_s`` applies to each
-        page."""
+        """Iterate over all keys that have a certificate or were revoked. ``deadline_s`` applies to
+        each page."""
         call = partial(self.call, deadline_s=deadline_s)
         make = partial(commands.Keys, limit=KEYS_PAGE)
         for _, page in pages(call, make, "keys", _key_of, lambda one: (one.key,)):
@@ -120,10 +120,12 @@ class AccessCalls(Shown, shows=""):
         within_s: Duration = 0.0,
         deadline_s: Duration | None = None,
     ) -> Iterator[AuditedChange]:
-        """Who changed what, in the order of the log; the cluster keeps the newest 10,000 changes.
+        """Iterate over who changed what, in the order of the log. The cluster keeps the newest
+        10,000 changes.
 
-        ``user``: a name, or 8 or more digits of a key id. ``prefix``: of file names. ``within_s``:
-        only changes of the last so many seconds. ``deadline_s`` applies to each page.
+        ``user`` selects a user by name, or by 8 or more digits of a key id. ``prefix`` selects file
+        names, and ``within_s`` the changes within that time before now. ``deadline_s`` applies to
+        each page.
         """
         check_prefix(prefix)
         place: tuple[int, int] | None = (0, 0)

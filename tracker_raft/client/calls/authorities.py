@@ -1,4 +1,4 @@
-"""Replaces the authorities of a cluster, and shows how far that is."""
+"""Replaces the certificate authorities of a cluster, and reports the progress."""
 
 from __future__ import annotations
 
@@ -22,21 +22,23 @@ ROTATE_S = 60.0
 ASK_S = 2.0
 PAUSE_S = 0.2
 NOTICE_S = 3.0
-"""After this time, a caller is told which trackers are late."""
+"""How long a replacement of the authorities waits before it tells the caller which trackers are
+late."""
 
 Progress = Callable[[str], None]
 
 
 class AuthorityCalls(Shown, shows=""):
-    """The methods of :class:`~tracker_raft.client.TrackerClient` for the authorities."""
+    """The methods of :class:`~tracker_raft.client.TrackerClient` that read and replace the
+    cluster's certificate authorities."""
 
     call: Callable[..., Reply]
     _requester: Requester
     _deadline: Callable[[Duration | None], Deadline]
 
     def authorities(self, *, deadline_s: Duration | None = None) -> AuthorityState:
-        """The authorities of the cluster, as one tracker knows them. Raises :class:`Unsupported` if
-        it has no identity."""
+        """Return the certificate authorities of the cluster, as one tracker knows them. Raises
+        :class:`Unsupported` if the cluster has no identity."""
         operation = commands.Status()
         reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(operation, reply, authority_state)
@@ -76,8 +78,8 @@ class AuthorityCalls(Shown, shows=""):
             self._requester.pause(PAUSE_S)
 
     def _all_use(self, wanted: str, mode: RotateMode | str) -> bool:
-        """Whether no tracker that answers uses other authorities. The others follow when they are
-        back."""
+        """Return whether all trackers that answer use the authorities with the id ``wanted``. The
+        other trackers follow when they are back."""
         for address in self._requester.rotation.addresses:
             try:
                 body = self._requester.ask(address, commands.Status(), self._deadline(ASK_S)).body
@@ -90,7 +92,8 @@ class AuthorityCalls(Shown, shows=""):
 
 
 def authority_state(body: Mapping[str, Any]) -> AuthorityState:
-    """From the reply to ``status``. Raises :class:`Unsupported` if the cluster has no identity."""
+    """Decode the state of the certificate authorities from a reply to ``status``. Raises
+    :class:`Unsupported` if the cluster has no identity."""
     found = body.get("authorities")
     if found is None:
         raise Unsupported("this cluster has no identity, so no authorities")

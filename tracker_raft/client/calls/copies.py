@@ -32,17 +32,19 @@ PAGE = 500
 
 @dataclass(frozen=True, slots=True)
 class VersionCopies(AsJson):
-    """Who holds one version, verified and synced to disk."""
+    """The agents that should hold one version, and those that have it verified and synced to
+    disk."""
 
     file: FileRecord
     wanted: int
-    """0: it is not kept."""
+    """The number of copies that were asked for. 0 means that the version is not kept."""
     held: int
-    """How many of :attr:`hosts` hold it."""
+    """How many of :attr:`hosts` hold the version."""
     hosts: tuple[RolloutHost, ...]
-    """The agents that are chosen to keep it. One that fails stays until others hold it."""
+    """The agents that are chosen to keep the version. One that fails stays listed until others hold
+    it."""
     holders: tuple[str, ...]
-    """Peer ids of the first 100 agents that hold it, chosen or not."""
+    """The peer ids of the first 100 agents that hold the version, chosen or not."""
     apart: str = ""
 
     @property
@@ -51,7 +53,8 @@ class VersionCopies(AsJson):
 
     @property
     def obstacle(self) -> str:
-        """Why it will not be complete if nothing changes; empty: it is, or it will."""
+        """Why the version will not get its wanted copies unless something changes. It is empty if
+        nothing is in the way."""
         failed = sum(host.state is RolloutState.FAILED for host in self.hosts)
         if not self.wanted:
             return "it is not kept"
@@ -82,18 +85,18 @@ class HeldCopies(AsJson):
     run: int
     contents: frozenset[bytes]
     needed: frozenset[bytes]
-    """Those that it may not evict now."""
+    """The content ids that the agent may not evict now."""
 
 
 @dataclass(frozen=True, slots=True)
 class Draining(AsJson):
-    """How far a drain is."""
+    """The progress of a drain, which moves the needed copies off a host."""
 
     host: str
     agents: tuple[str, ...]
-    """Peer ids of its live agents."""
+    """The peer ids of the host's live agents."""
     needed: tuple[str, ...]
-    """The versions that would have too few copies without them, as ``NAME@vN``."""
+    """The versions that would have too few copies without this host, as ``NAME@vN``."""
     unknown: tuple[str, ...]
     """Agents whose copies are not known: they have just started, or run release 0.2.0."""
 
@@ -179,7 +182,8 @@ class CopyCalls(Shown, shows=""):
     def missing_copies(
         self, prefix: str = "", *, deadline_s: Duration | None = None
     ) -> Iterator[MissingCopies]:
-        """The kept versions with too few copies. ``deadline_s`` applies to each page."""
+        """Iterate over the kept versions that have too few copies. ``deadline_s`` applies to each
+        page."""
         check_prefix(prefix)
         call = partial(self.call, deadline_s=deadline_s)
         make = partial(commands.ReadMissingCopies, prefix, limit=PAGE)
@@ -216,8 +220,8 @@ class CopyCalls(Shown, shows=""):
     def draining(
         self, host: str, *, rescue: bool = False, deadline_s: Duration | None = None
     ) -> Draining:
-        """What the cluster still needs of ``host``. ``rescue``: :meth:`keep` one copy of each
-        tagged or placed version that only this host has."""
+        """Return which copies on ``host`` the cluster still needs. With ``rescue``, also
+        :meth:`keep` one copy of each tagged or placed version that only this host has."""
         live = (one for one in self.agents(deadline_s=deadline_s) if one.state is AgentState.LIVE)
         peers = tuple(one.peer for one in live if host in (one.peer, one.host))
         needed, unknown = dict[str, bool](), list[str]()
@@ -246,7 +250,8 @@ class CopyCalls(Shown, shows=""):
     # -- for agents -------------------------------------------------------------------------------
 
     def held_copies(self, peer: str, *, deadline_s: Duration | None = None) -> HeldCopies:
-        """The copies of an agent of this user. Raises :class:`NotFound` unless it is registered."""
+        """Return the copies that the trackers count for ``peer``, an agent of this user. Raises
+        :class:`NotFound` unless it is registered."""
 
         def make(after: str = "") -> commands.ReadHeldCopies:
             return commands.ReadHeldCopies(peer, bytes.fromhex(after))
@@ -271,8 +276,12 @@ class CopyCalls(Shown, shows=""):
         *,
         deadline_s: Duration | None = None,
     ) -> tuple[int, frozenset[bytes]]:
-        """Returns the next revision, and those of ``held`` that are beyond a limit. Raises
-        :class:`Conflict` at another revision, and :class:`NotFound`."""
+        """Report the contents that agent ``peer`` has gained (``held``) and ``lost`` since
+        ``revision``.
+
+        Return the next revision, and the contents of ``held`` that were refused because of a limit.
+        Raises :class:`Conflict` if the trackers have another revision, and :class:`NotFound`.
+        """
         room_bytes = in_bytes(room_bytes)
         fields = tuple(held), tuple(lost), room_bytes, ready
         operation = commands.ReportCopies(peer, revision, *fields)

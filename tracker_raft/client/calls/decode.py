@@ -77,12 +77,13 @@ def newest_first(files: Sequence[FileRecord]) -> list[FileRecord]:
 
 
 def count_of(body: dict[str, Any], key: str) -> int:
-    """A non-negative whole number."""
+    """Return ``body[key]``, after checking that it is a non-negative integer."""
     return check_int(key, body[key], 0, INTEGER_MAX)
 
 
 def bytes_of(body: Mapping[str, Any], key: str) -> bytes:
-    """Bytes. ``bytes()`` would also take a number, and reserve as much memory."""
+    """Return ``body[key]``, after checking that it is bytes. ``bytes()`` would also accept a
+    number, and reserve that much memory."""
     value = body[key]
     if type(value) is not bytes:
         raise BadRequest(f"{key} is {type(value).__name__}, expected bytes")
@@ -98,8 +99,11 @@ def lease_of(body: dict[str, Any]) -> float:
 
 
 def learn_tickets(tickets: Tickets, body: dict[str, Any], content: bytes = b"") -> None:
-    """Take what a reply says about tickets. ``content``: it is that to ``peers`` for this content,
-    which any tracker answers, also one that is cut off."""
+    """Store a reply's ticket signers, time and ticket in ``tickets``.
+
+    ``content`` is given for a reply to ``peers`` about that content. Such a reply may be stale,
+    because any tracker answers it, even one that is cut off.
+    """
     if "signers" not in body:
         return
     signers = [check_key(key) for key in body["signers"]]

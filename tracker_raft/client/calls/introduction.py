@@ -35,9 +35,9 @@ STATUS_S = 5.0
 OBTAIN_S = 25.0
 """Time for one tracker to get its certificate."""
 LINE_MS = 60_000
-"""The join line of a tracker is used at once."""
+"""How long the join line for a tracker is valid. It is short, because the line is used at once."""
 SETTLES_S = 5.0
-"""Time for links that begin anew."""
+"""How long to wait for the trackers to reopen their links with TLS."""
 PAUSE_S = 0.2
 
 Progress = Callable[[str], None]
@@ -45,7 +45,7 @@ Progress = Callable[[str], None]
 
 @dataclass(frozen=True, slots=True)
 class _Tracker:
-    """A member, and what it said of itself; None: it does not answer."""
+    """A member of the cluster and its status. ``said`` is None if it does not answer."""
 
     node: str
     address: Address
@@ -126,7 +126,7 @@ class IntroductionCalls(Shown, shows=""):
         self.call(commands.SetIdentity(IdentityMode.REQUIRED.value), deadline_s=deadline_s)
 
     def _trackers(self, deadline: Deadline) -> Sequence[_Tracker]:
-        """All members by id, each with its status. Raises :class:`NoLeader`."""
+        """Return all members, sorted by id, each with its status. Raises :class:`NoLeader`."""
         leading = find_leader(self._requester, deadline)[1]
         found = []
         for row in leading["members"]:
@@ -162,7 +162,7 @@ class IntroductionCalls(Shown, shows=""):
 
 
 def _problem(trackers: Sequence[_Tracker]) -> str:
-    """Why certificates cannot be required yet; empty: they can."""
+    """Return why certificates cannot be required yet, or an empty string if they can."""
     nodes = {one.node for one in trackers}
     for one in trackers:
         if one.said is None:

@@ -23,7 +23,7 @@ WAIT_S, SILENCE_S = 20.0, 5.0
 """Duration of one long poll, and the silence after which the tracker is pinged. Both are long
 because many peers wait all the time."""
 INVITATIONS_MAX = 64
-"""Invitations in one reply."""
+"""The most invitations that are read from one reply."""
 
 
 class Invitation(NamedTuple):
@@ -31,7 +31,7 @@ class Invitation(NamedTuple):
 
     address: Address
     token: bytes
-    """To be presented to the peer at ``address``."""
+    """The secret that the invited peer presents to the peer at ``address``."""
 
     def __repr__(self) -> str:
         return f"<Invitation to {self.address}>"
@@ -62,7 +62,7 @@ class InvitationStream:
         return read_reply(operation, reply, lambda body: _invitations(body["invitations"]))
 
     def close(self) -> None:
-        """End :meth:`wait`. Idempotent."""
+        """Close the stream, which ends a running :meth:`wait`. Idempotent."""
         self._requester.close()
 
     def __repr__(self) -> str:

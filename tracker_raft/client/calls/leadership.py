@@ -20,7 +20,7 @@ AGAIN = (Unavailable, OutcomeUnknown)
 
 
 def find_leader(requester: Requester, deadline: Deadline) -> tuple[Address, dict[str, Any]]:
-    """The leader and its status. Raises :class:`NoLeader` when no tracker leads.
+    """Return the leader's address and status. Raises :class:`NoLeader` when no tracker leads.
 
     A deposed leader may not know yet that it is, so the one with the highest term counts. While
     the trackers name a leader and one of them does not answer, all are asked again.
@@ -79,7 +79,8 @@ def _leads(status: dict[str, Any]) -> bool:
 
 
 def transfer(requester: Requester, to: str | None, deadline: Deadline) -> str:
-    """Transfer leadership to ``to``, None: to the most up-to-date follower; the new leader's id.
+    """Transfer leadership to ``to``, or with None to the most up-to-date follower. Return the new
+    leader's id.
 
     A failed attempt is repeated. Raises the leader's refusal, or :class:`NoLeader`.
     """

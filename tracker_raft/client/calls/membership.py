@@ -27,9 +27,9 @@ from tracker_raft.support.shown import Shown
 from tracker_raft.support.structs import dataclass
 
 CHANGE_S = 60.0
-"""Default deadline of a change, including catching up."""
+"""The default deadline of a membership change, including the time for a new node to catch up."""
 ATTEMPT_S = 2.0
-"""The leader has this long for one request."""
+"""How long the leader may take to answer one request for a membership change."""
 
 Progress = Callable[[str], None]
 
@@ -41,11 +41,11 @@ class MemberState(AsJson):
     node: str
     incarnation: int
     votes: bool
-    """False: it is a learner, which receives the log and does not vote yet."""
+    """Whether the member votes. If not, it is a learner, which only receives the log so far."""
     raft: str
     endpoint: str
     behind: int | None
-    """Log entries that it has not acknowledged."""
+    """The number of log entries that the member has not acknowledged."""
 
 
 class MemberCalls(Shown, shows=""):
@@ -55,7 +55,8 @@ class MemberCalls(Shown, shows=""):
     _deadline: Callable[[Duration | None], Deadline]
 
     def members(self, *, deadline_s: Duration | None = None) -> list[MemberState]:
-        """All members by id, as reported by the leader. Raises :class:`NoLeader`."""
+        """Return all members in the order of their ids, as the leader reports them. Raises
+        :class:`NoLeader`."""
         return _members(find_leader(self._requester, self._deadline(deadline_s))[1])
 
     def add_node(
@@ -129,7 +130,8 @@ class MemberCalls(Shown, shows=""):
 
 
 def _status(requester: Requester, address: Address, deadline: Deadline) -> dict[str, Any]:
-    """A node that takes the connection may be busy, and has until the deadline."""
+    """Return the status of the node at ``address``. A node that accepts the connection may be busy,
+    so it has until the deadline."""
     while True:
         try:
             left_s = deadline.left_s()

@@ -92,8 +92,9 @@ class NamespaceCalls(Shown, shows=""):
     def role_requests(
         self, namespace: str = "", *, deadline_s: Duration | None = None
     ) -> Iterator[RequestedRole]:
-        """The requests of this client with their outcome, and the open ones that it may answer.
-        ``namespace``: only those to this one. ``deadline_s`` applies to each page."""
+        """Iterate over this client's requests for roles with their outcomes, and the open requests
+        that it may answer. ``namespace`` limits them to one namespace. ``deadline_s`` applies to
+        each page."""
         call = partial(self.call, deadline_s=deadline_s)
         make = partial(commands.RoleRequests, namespace, limit=PAGE)
         for _, page in pages(call, make, "requests", _request_of, _place_of):
@@ -133,7 +134,7 @@ class NamespaceCalls(Shown, shows=""):
         self.call(commands.DissolveNamespace(namespace), deadline_s=deadline_s)
 
     def namespaces(self, *, deadline_s: Duration | None = None) -> Iterator[NamespaceState]:
-        """The namespaces that somebody created and this client may see. ``deadline_s`` applies to
+        """Iterate over the created namespaces that this client may see. ``deadline_s`` applies to
         each page."""
         call = partial(self.call, deadline_s=deadline_s)
         make = partial(commands.Namespaces, limit=PAGE)
@@ -143,7 +144,8 @@ class NamespaceCalls(Shown, shows=""):
     def namespace_members(
         self, namespace: str, *, deadline_s: Duration | None = None
     ) -> tuple[NamespaceMember, ...]:
-        """Who has a role in a namespace. Raises :class:`NotFound` if nobody created it."""
+        """Return the users who have a role in a namespace. Raises :class:`NotFound` if nobody
+        created it."""
         operation = commands.NamespaceMembers(namespace)
         reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(operation, reply, _members_of)

@@ -16,11 +16,13 @@ class _Omitted(str):
 
 
 OMITTED: Final[str] = _Omitted()
-"""The default of a text that narrows a write. It equals ``""``; compare it with ``is``."""
+"""The default of an optional text argument that limits what a write affects. It equals ``""``, so
+compare it with ``is``."""
 
 
 def narrowing(argument: str, value: Labels, otherwise: str) -> str:
-    """``value`` as plain text. Raises :class:`BadRequest` if it was given, but is empty or None."""
+    """Return the optional filter ``value`` as plain text, which is empty if it was omitted. Raises
+    :class:`BadRequest` if it was given, but is empty or None."""
     if value is OMITTED:
         return ""
     if not value:

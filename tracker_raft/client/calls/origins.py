@@ -96,7 +96,8 @@ class OriginCalls(Shown, shows=""):
         level: LevelOrWord | None = None,
         deadline_s: Duration | None = None,
     ) -> Iterator[OriginState]:
-        """The names that are bound and not published. ``deadline_s`` applies to each page."""
+        """Iterate over the names that are bound to an origin and not published yet. ``deadline_s``
+        applies to each page."""
         check_prefix(prefix)
         call = partial(self.call, level=level, deadline_s=deadline_s)
         make = partial(commands.Origins, prefix, limit=PAGE)
@@ -119,8 +120,8 @@ class OriginCalls(Shown, shows=""):
         level: LevelOrWord | None = None,
         deadline_s: Duration | None = None,
     ) -> OriginUpdate:
-        """The origin of a name, and which pieces were read after revision ``after``. Raises
-        :class:`NotFound` if the name has none, or is published."""
+        """Return the origin of a name, and the pieces that were read from it after revision
+        ``after``. Raises :class:`NotFound` if the name has no origin, or is published."""
         operation = commands.ReadOrigin(name, after)
         reply = self.call(operation, level=level, deadline_s=deadline_s)
         return read_reply(operation, reply, _update_of)
@@ -134,9 +135,12 @@ class OriginCalls(Shown, shows=""):
         lost: int = 0,
         deadline_s: Duration | None = None,
     ) -> PartClaim | None:
-        """Claim the next part to read; None: there is none now, or the files are not those of
-        ``draft`` any more. Without ``draft``: claim the description. ``lost``: read this part
-        again, because no peer has all of it any more."""
+        """Claim the next part of a name's origin for ``peer`` to read.
+
+        Return None if no part is free now, or the files no longer match ``draft``. Without
+        ``draft``, claim the task of describing the files. ``lost`` names a part to read again,
+        because no peer has all of it any more.
+        """
         operation = commands.ClaimPart(name, peer, draft, lost)
         reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(operation, reply, _claim_of)
@@ -155,8 +159,8 @@ class OriginCalls(Shown, shows=""):
         in_order: bool = False,
         deadline_s: Duration | None = None,
     ) -> None:
-        """Say what is at the origin, with a claim of part 0. Raises :class:`Conflict` if the claim
-        is over."""
+        """Tell the trackers the size and layout of the files at a name's origin. ``peer`` must hold
+        the claim of part 0. Raises :class:`Conflict` if that claim has ended."""
         manifest_bytes = in_bytes(manifest_bytes)
         size = in_bytes(size)
         numbers = manifest_bytes, size, pieces, part_pieces
@@ -190,8 +194,9 @@ class OriginCalls(Shown, shows=""):
         changed: bool = False,
         deadline_s: Duration | None = None,
     ) -> None:
-        """Give a part back. ``reason``: why it was not read. ``changed``: the files at the origin
-        are others than before, so that everything must be read anew."""
+        """Give up the claim to read a part of an origin. ``reason`` says why it was not read.
+        ``changed`` says that the files at the origin have changed, so that everything must be read
+        anew."""
         operation = commands.ReleasePart(name, peer, claim.part, claim.fence, reason, changed)
         self.call(operation, deadline_s=deadline_s)
 

@@ -20,11 +20,11 @@ def pages(
     read: Callable[[dict[str, Any]], T],
     key: Callable[[T], tuple[str, ...]],
 ) -> Iterator[tuple[Reply, list[T]]]:
-    """The reply of each page, and its rows.
+    """Read a listing page by page, and yield each reply with its decoded rows.
 
-    ``make``: the operation for the rows after a key, which is that of the last row before. ``what``
-    names the rows in the reply. Raises :class:`BadRequest` for a page that does not go on after the
-    one before.
+    ``make`` builds the operation for the rows after a key, which is that of the last row so far.
+    ``what`` names the rows in the reply. Raises :class:`BadRequest` for a page that does not go on
+    after the one before.
     """
     after: tuple[str, ...] = ()
     while True:

@@ -174,7 +174,8 @@ class PlacementCalls(Shown, shows=""):
             self.call(commands.BindOrigin(name, url), deadline_s=deadline.rest())
 
     def _require_turns(self, deadline_s: Duration | None) -> None:
-        """An older tracker would ignore ``at_once``, and all hosts would switch at once."""
+        """Raise an error unless the tracker supports turns. An older one would ignore ``at_once``,
+        and all hosts would switch together."""
         try:
             self.call(commands.ReadSwitches(limit=1), deadline_s=deadline_s)
         except UnknownOperation:
@@ -308,13 +309,13 @@ class PlacementCalls(Shown, shows=""):
         run: int = 0,
         deadline_s: Duration | None = None,
     ) -> float:
-        """Say that agent ``peer`` is there, and how far it is; returns the duration of its lease in
+        """Renew the lease of agent ``peer`` and report its progress. Return the lease's duration in
         seconds.
 
-        Repeat it every third of that: one that says nothing new costs the trackers almost nothing.
-        ``reports``: one for each content that it fetches, or cannot get. They replace those before.
-        ``run``: register it with this random number, as one that reports its copies. That needs
-        cluster version 4.
+        Repeat the call after each third of that time. A report with nothing new costs the trackers
+        almost nothing. ``reports`` has one item for each content that the agent fetches or cannot
+        get, and replaces the earlier ones. ``run`` is a random number that registers the agent as
+        one that reports its copies. That needs cluster version 4.
         """
         make = partial(commands.RegisterAgent, run=run) if run else commands.ReportAgent
         operation = make(
@@ -331,10 +332,11 @@ class PlacementCalls(Shown, shows=""):
     def assignments(
         self, peer: str, seen: str | None = None, wait_s: Duration = 30.0
     ) -> Assignments:
-        """What agent ``peer`` should have.
+        """Return the references and versions that agent ``peer`` should have.
 
-        ``seen``: the revision that it knows. The call then waits up to ``wait_s`` for another one.
-        Raises :class:`NotFound` if the agent has no lease: report it again, and keep what is there.
+        ``seen`` is the revision that the agent knows. With it, the call waits up to ``wait_s`` for
+        another one. Raises :class:`NotFound` if the agent has no lease: report it again, and keep
+        what is there.
         """
         wait_s = in_seconds(wait_s)
         wait_ms = milliseconds("wait_s", wait_s)
@@ -355,7 +357,8 @@ class PlacementCalls(Shown, shows=""):
         return read_reply(operation, reply, read)
 
     def _described(self, file: dict[str, Any]) -> dict[str, Any]:
-        """A record with what the trackers left out of the assignments, to fit a frame."""
+        """Complete a file record with its time, publisher and metadata, which the trackers left out
+        so that the assignments fit a frame."""
         lookup = commands.Lookup(FileRecord.from_wire(file).versioned)
         try:
             found = self.call(lookup).body["files"][0]
@@ -366,12 +369,13 @@ class PlacementCalls(Shown, shows=""):
 
 
 def ordered_selector(on: str) -> str:
-    """A selector as people write it, in the order of its keys."""
+    """Return the label selector ``on`` with its labels sorted by key."""
     return join_labels(labels_of(on))
 
 
 def _with_url(error: NotFound, name: str) -> NotFound:
-    """The trackers know a repository or an image only by its placed name."""
+    """Return ``error`` with the URL of a repository or image in place of its placed name, which is
+    all that the trackers know."""
     return NotFound(error.message.replace(name, repo_url(name))) if is_repo(name) else error
 
 

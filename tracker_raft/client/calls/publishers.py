@@ -39,7 +39,7 @@ from tracker_raft.support.system.user_dirs import user_state
 
 NAMES_CHECKED: Final = 500
 TAGS_CHECKED: Final = 100
-"""What :meth:`PublisherCalls.unlisted_keys` looks at."""
+"""The most tags that :meth:`PublisherCalls.unlisted_keys` checks."""
 
 Keys = str | Sequence[str]
 
@@ -60,7 +60,8 @@ class PublisherCalls(Shown, shows=""):
     def publisher_lists(
         self, namespace: str, *, deadline_s: Duration | None = None
     ) -> tuple[PublisherList, ...]:
-        """The lists of a namespace as the trackers have them, the newest last. Not verified."""
+        """Return a namespace's signed lists of publishers as the trackers have them, the newest
+        last. They are not verified."""
         operation = commands.ReadPublishers(namespace)
 
         def read(body: dict[str, Any]) -> tuple[PublisherList, ...]:
@@ -80,14 +81,16 @@ class PublisherCalls(Shown, shows=""):
         anew: bool = False,
         deadline_s: Duration | None = None,
     ) -> PublisherList:
-        """Sign the next list of a namespace that this client owns, and return it. Roles stay.
+        """Sign and return the next list of publishers for a namespace that this client owns. Roles
+        do not change.
 
         Keys are 16 or more digits of their ids. ``publishers`` and ``owners`` are added. What keys
         in ``remove`` signed so far stays valid; nothing of those in ``void`` does.
 
-        ``signed_by``: an owner who signed the present list; needed until this client signs one.
-        ``anew``: become an owner without being one in the present list, whose keys stay only with
-        ``signed_by``. Hosts that follow that list must then be given this client's key.
+        ``signed_by`` names an owner who signed the present list, and is needed until this client
+        signs one. With ``anew``, this client becomes an owner without being one in the present
+        list, whose keys stay only with ``signed_by``. Hosts that follow that list must then be
+        given this client's key.
 
         Raises :class:`NotTrusted` if the present list cannot be verified, and :class:`Forbidden`.
         """
@@ -148,8 +151,9 @@ class PublisherCalls(Shown, shows=""):
     def unlisted_keys(
         self, namespace: str, *, deadline_s: Duration | None = None
     ) -> dict[str, str]:
-        """Keys that may write in a namespace, or signed a name or tag there, and that its list does
-        not admit; each with the reason. It looks at the first 500 names and 100 tags."""
+        """Return the keys that may write in a namespace, or signed a name or tag there, but that
+        its list of publishers does not admit. Each comes with the reason. Only the first 500 names
+        and 100 tags are checked."""
         end = self._deadline(deadline_s)
         clusters = [] if self.identity is None else clusters_of(self.identity)
         pinned = end_of(self.publisher_lists(namespace, deadline_s=end.rest()), clusters)
@@ -177,8 +181,9 @@ class PublisherCalls(Shown, shows=""):
     def tag_warning(
         self, name: str, tag: str, version: int, *, deadline_s: Duration | None = None
     ) -> str:
-        """Why hosts would refuse ``name@tag`` if this client moved it to ``version`` now; empty if
-        they should accept it, or the trackers cannot tell. Some hosts may know more keys."""
+        """Return why hosts would refuse ``name@tag`` if this client moved it to ``version`` now.
+        The text is empty if they should accept it, or the trackers cannot tell. Some hosts may know
+        more keys."""
         if self.identity is None:
             return ""
         end, reference = self._deadline(deadline_s), f"{name}@{tag}"
@@ -206,8 +211,9 @@ class PublisherCalls(Shown, shows=""):
     def signer_refusal(
         self, name: str, tags: str | Sequence[str] = (), *, deadline_s: Duration | None = None
     ) -> str | None:
-        """Why hosts would refuse a new version of ``name`` with ``tags`` by this client, with the
-        command that admits its key and who runs it; None: nothing suggests that.
+        """Return why hosts would refuse a new version of ``name`` with ``tags`` from this client,
+        or None if nothing suggests that. The text has the command that admits the client's key, and
+        who must run it.
 
         This is a forecast. Only a host knows which keys its user has admitted, and its trust is
         taken to be that of this client.
@@ -233,7 +239,8 @@ class PublisherCalls(Shown, shows=""):
 
 
 def _newer(new: Pinned, pinned: Pinned | None) -> Pinned:
-    """Another process may have pinned a list that follows ``new`` meanwhile."""
+    """Return the list of publishers to pin: ``new``, unless another process has meanwhile pinned
+    one that follows it."""
     is_later = pinned is not None and pinned.newest.time_ms > new.newest.time_ms
     return (
         pinned if pinned is not None and is_later and new.vouchers[-1] in pinned.vouchers else new

@@ -33,7 +33,8 @@ class PublishingCalls(Shown, shows=""):
     _deadline: Callable[..., Deadline]
     _write: Callable[..., Reply]
     _keeps_meta = False
-    """The cluster has said so, and its version never falls."""
+    """Whether the cluster has confirmed that it stores metadata. That stays true, because its
+    version never falls."""
 
     def require_meta(self, meta: Meta | None, *, deadline_s: Duration | None = None) -> None:
         """Refuse what :meth:`publish` would refuse about ``meta``, before any work is done.

@@ -174,7 +174,7 @@ class RetentionCalls(Shown, shows=""):
     def retention(
         self, *, level: LevelOrWord = Level.LINEARIZABLE, deadline_s: Duration | None = None
     ) -> RetentionPolicy:
-        """The retention policy of the cluster."""
+        """Return the retention policy of the cluster."""
         operation = commands.Retention()
         reply = self.call(operation, level=level, deadline_s=deadline_s)
         return read_reply(operation, reply, _policy_of)

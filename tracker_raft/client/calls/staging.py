@@ -39,7 +39,7 @@ from tracker_raft.support.shown import Shown
 from tracker_raft.support.structs import dataclass
 
 FINISH_S: Final = 5.0
-"""For telling the trackers that a commit was seen."""
+"""The deadline for telling the trackers that the client has seen its push committed."""
 
 _log = logging.getLogger(__name__)
 
@@ -50,13 +50,13 @@ class Staged(AsJson):
 
     file: FileRecord
     push: int
-    """Identifies the lease."""
+    """The random number that identifies this push and its lease."""
     tags: tuple[str, ...]
     lease_s: float
     is_retry: bool
-    """An unfinished push of this content is continued."""
+    """Whether this push continues an unfinished one of the same content."""
     created: bool
-    """False: the name has this version already."""
+    """Whether the version is new. False means that the name has it already."""
     meta: Mapping[str, str] = NO_META
     """The metadata that this push gave, which its commit signs."""
 
@@ -67,14 +67,15 @@ class Committed(AsJson):
 
     file: FileRecord
     before: Mapping[str, int]
-    """The version that had each tag until now; 0: none."""
+    """The version that each tag pointed at before the commit, or 0 for a new tag."""
     is_newest: bool
-    """False: a push that began later has the bare name."""
+    """Whether the bare name points at this version. False means that it points at a push that began
+    later."""
     created: bool
 
 
 class PushSigner(SignedWrites):
-    """Also signs the steps of a push."""
+    """Signs the stage and commit steps of a push, in addition to ordinary writes."""
 
     def staged(self, plain: commands.Stage, version: int) -> commands.Stage:
         new = self._new(version, 0)._replace(time_ms=STAGED_AT_MS)
@@ -134,12 +135,14 @@ class StagingCalls(Shown, shows=""):
         deadline_s: Duration | None = None,
     ) -> Staged:
         """Have agents fetch ``content`` as the next version of ``name``, as :meth:`keep` does.
-        :meth:`copies` tells how far they are. Call :meth:`renew_stage` well within ``lease_s``.
 
-        ``began``: from :meth:`check_push`; 0: now. ``meta``: as in :meth:`publish`.
-        ``anew``: it is no retry, even if an earlier push of this content is unfinished. Raises
-        :class:`TooFewHosts`, :class:`Forbidden`, :class:`LimitReached`, and :class:`Conflict` for
-        a push that would take a tag or the name from a later push.
+        :meth:`copies` tells how far they are. Call :meth:`renew_stage` well within ``lease_s``.
+        ``began`` is the result of :meth:`check_push`, or 0 for now. ``meta`` is as in
+        :meth:`publish`. With ``anew``, this push is no retry, even if an earlier push of this
+        content is unfinished.
+
+        Raises :class:`TooFewHosts`, :class:`Forbidden`, :class:`LimitReached`, and
+        :class:`Conflict` for a push that would take a tag or the name from a later push.
         """
         size = in_bytes(size)
         manifest_bytes = in_bytes(manifest_bytes)
@@ -173,13 +176,15 @@ class StagingCalls(Shown, shows=""):
         return read_reply(plain, reply, read)
 
     def renew_stage(self, staged: Staged, *, deadline_s: Duration | None = None) -> None:
-        """Raises :class:`NotFound` if the lease has ended: :meth:`stage` it again."""
+        """Renew the lease of a staged version. Raises :class:`NotFound` if the lease has ended, so
+        that you must :meth:`stage` it again."""
         self.call(commands.RenewStage(*_lease(staged)), deadline_s=deadline_s)
 
     def commit_stage(
         self, staged: Staged, *, deadline_s: Duration | None = None
     ) -> Committed | None:
-        """Publish the version and move its tags, in one step. None: copies are missing.
+        """Publish the staged version and move its tags, in one step. Return None if copies are
+        still missing.
 
         Raises :class:`Conflict` if a later push has one of the tags, :class:`NotFound` if the
         lease has ended or the version needs another number, :class:`Forbidden` and
@@ -210,8 +215,8 @@ class StagingCalls(Shown, shows=""):
         return done
 
     def abort_stage(self, staged: Staged, *, deadline_s: Duration | None = None) -> bool:
-        """End the lease now; no commit of it succeeds later. Idempotent. Returns whether it was
-        committed before, which is not undone."""
+        """End the lease of a staged version, so that no later commit succeeds. Idempotent. Return
+        whether it was committed before, which is not undone."""
         operation = commands.EndStage(*_lease(staged))
         reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(operation, reply, lambda body: flag_of(body, "committed"))
@@ -225,7 +230,8 @@ class StagingCalls(Shown, shows=""):
         signed: Callable[[PushSigner], Operation],
         deadline: Deadline,
     ) -> Reply:
-        """Signs again for as long as others are faster."""
+        """Run a step of a push, signed if this client signs. Sign and run it again whenever another
+        writer changed the name first."""
         signer = self._push_signer
         if signer is None:
             return self._within(plain, deadline)

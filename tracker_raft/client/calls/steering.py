@@ -1,4 +1,4 @@
-"""What an operator does about a rollout that has stopped: skip a host, or go back."""
+"""The client's calls for a rollout that has stopped: skip a host, or go back to a good version."""
 
 from __future__ import annotations
 
@@ -23,7 +23,8 @@ from tracker_raft.support.shown import Shown
 from tracker_raft.versions import OLDEST, ROLLOUTS_SINCE, SOFTWARE_SINCE
 
 COPIES: Final = 2
-"""For a version that is published again, if nobody has asked for a number of its copies."""
+"""The number of copies of a version that an undo publishes again, if nobody has asked for a
+number."""
 
 
 class SteeringCalls(Shown, shows=""):
@@ -138,7 +139,8 @@ class SteeringCalls(Shown, shows=""):
     def _publish_again(
         self, found: Rollout, newest: int, gives_up: int, deadline_s: Duration | None
     ) -> tuple[FileRecord, str]:
-        """Returns the new version, and a warning or an empty text."""
+        """Publish the files of the version ``found.undo`` again as the newest version. Return its
+        record, and a warning or an empty text."""
         name, version = found.name, found.undo
         kept = self.copies(f"{name}@v{version}", deadline_s=deadline_s)
         good = kept.file

@@ -50,12 +50,12 @@ class TurnCalls(Shown, shows=""):
     ) -> Turn:
         """Ask for the turn of agent ``peer`` to switch ``name``, or report how the switch ended.
 
-        ``message``: why it failed; it is cut to one short line. ``previous``: the version that the
-        host returns to. ``serial``: count it up with each call, so that a late report cannot undo a
-        newer one. Raises :class:`NotFound` unless the agent is registered, and :class:`Conflict` if
-        that is with another ``run``.
+        ``message`` says why it failed, and is cut to one short line. ``previous`` is the version
+        that the host returns to. Count ``serial`` up with each call, so that a late report cannot
+        undo a newer one. Raises :class:`NotFound` unless the agent is registered, and
+        :class:`Conflict` if that is with another ``run``.
 
-        ``runs``: the version that the host runs, or 0. It needs cluster version 6, as do ``down``
+        ``runs`` is the version that the host runs, or 0. It needs cluster version 6, as do ``down``
         and ``interrupted`` (:class:`~tracker_raft.protocol.rollouts.ReportSwitch`). ``no_command``
         and ``lagging`` go with ``runs``, and a cluster below version 7 ignores them.
         """
@@ -120,8 +120,8 @@ class TurnCalls(Shown, shows=""):
         return read_reply(operation, reply, lambda body: count_of(body, "cleared"))
 
     def switches(self, *, deadline_s: Duration | None = None) -> Iterator[Switches]:
-        """The placed names with hosts that are queued, switch or have failed. ``deadline_s``
-        applies to each page."""
+        """Iterate over the placed names that have hosts which are queued, switching or failed.
+        ``deadline_s`` applies to each page."""
         call = partial(self.call, deadline_s=deadline_s)
         for _, page in pages(call, commands.ReadSwitches, "rollouts", _switches, _name_of):
             yield from page
@@ -140,7 +140,8 @@ def _name_of(one: Switches) -> tuple[str]:
 
 
 def turn_of(row: dict[str, Any]) -> Turn:
-    """The ``turn`` of a reply or of an assignment."""
+    """Decode the ``turn`` field of a reply or an assignment, which says whether a host may switch
+    versions."""
     row = {"version": 0, "asks": 0, **row}
     has_row = "state" in row
     return Turn(

@@ -31,8 +31,8 @@ class UserCalls(AccessCalls, NamespaceCalls, PublisherCalls, shows=""):
     """The methods of :class:`~tracker_raft.client.TrackerClient` for users."""
 
     def users(self, *, deadline_s: Duration | None = None) -> tuple[UserState, ...]:
-        """All users by name, without trackers and revoked keys. ``deadline_s`` applies to each
-        request: there is one for each namespace."""
+        """Return all users sorted by name, without trackers and revoked keys. ``deadline_s``
+        applies to each request, and there is one for each namespace."""
         keys: dict[str, list[KeyState]] = {}
         for one in self.certificates(deadline_s=deadline_s):
             if not one.revoked and one.role != AccessRole.TRACKER:
@@ -52,12 +52,12 @@ class UserCalls(AccessCalls, NamespaceCalls, PublisherCalls, shows=""):
     def revoke_user(
         self, user: str, *, invited: bool = False, deadline_s: Duration | None = None
     ) -> tuple[KeyState, ...]:
-        """Revoke the keys with this name, or the one whose id begins so, and end the join lines
-        that they made. Returns what was revoked.
+        """Revoke the keys whose name is ``user``, or whose id begins with it, and end the join
+        lines that they made. Return the revoked keys.
 
-        ``invited``: also those that :func:`invited_by` returns, but no trackers, which must be
-        removed from the cluster first, and not this client. ``deadline_s`` applies to each request.
-        Raises :class:`NotFound`.
+        With ``invited``, also revoke the keys that :func:`invited_by` returns. That spares this
+        client, and trackers, which must be removed from the cluster first. ``deadline_s`` applies
+        to each request. Raises :class:`NotFound`.
         """
         done: list[KeyState] = []
         while True:
@@ -77,7 +77,7 @@ class UserCalls(AccessCalls, NamespaceCalls, PublisherCalls, shows=""):
         return tuple(done)
 
     def quota(self, key: str = "", *, deadline_s: Duration | None = None) -> QuotaUse:
-        """What this client uses and may use, or for operators the key with this
+        """Return this client's quota and how much of it is used. An operator may ask for another
         :attr:`KeyState.key`."""
         operation = commands.ReadQuota(key)
         return read_reply(operation, self.call(operation, deadline_s=deadline_s), _quota_of)
@@ -92,11 +92,11 @@ class UserCalls(AccessCalls, NamespaceCalls, PublisherCalls, shows=""):
         requests_s: int | Literal[-1] | None = None,
         deadline_s: Duration | None = None,
     ) -> QuotaUse:
-        """Set how much a key may use; without ``key``, how much all may use that have no own
-        quota.
+        """Set how much a key may use. Without ``key``, set the common quota for all keys that have
+        none of their own.
 
-        0: no limit. -1: no own quota. None: unchanged. :class:`~tracker_raft.client.results.Quota`
-        describes the limits.
+        For each limit, 0 means no limit, -1 removes the key's own value, and None changes nothing.
+        :class:`~tracker_raft.client.results.Quota` describes the limits.
         """
         key = narrowing("key", key, "to set the common quota")
         operation = commands.SetQuota(key, names, in_bytes(size), sessions, requests_s)
@@ -115,8 +115,8 @@ def is_meant(user: str, key: KeyState) -> bool:
 
 
 def keys_of(user: str, keys: Sequence[KeyState]) -> list[KeyState]:
-    """Those of a user that are not revoked. A whole id that is not among ``keys`` is one too: the
-    cluster forgets keys that are not renewed."""
+    """Return the keys of ``user`` that are not revoked. A whole key id counts even if it is not
+    among ``keys``, because the cluster forgets keys that are not renewed."""
     if parse_content_hex(user) and all(one.key != user for one in keys):
         return [KeyState(user, "", "", 0.0, False)]
     return [one for one in keys if not one.revoked and is_meant(user, one)]

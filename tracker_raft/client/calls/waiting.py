@@ -27,9 +27,10 @@ from tracker_raft.support.output.hints import quoted_command
 
 POLL_S: Final = 1.0
 POLL_S_MIN, HOSTS_PER_S = 0.2, 200
-"""Small fleets are read more often, so that a wait ends soon after the last host is ready."""
+"""The shortest pause between two reads of a rollout, and the number of hosts for each second of
+pause. Small fleets are read more often, so that a wait ends soon after the last host is ready."""
 OUTAGE_S: Final = 300.0
-"""A wait without a time limit gives up when no tracker has answered for so long."""
+"""How long the trackers may be silent before a wait without a time limit gives up."""
 
 
 class WaitingCalls(PlacementCalls, shows=""):
@@ -89,9 +90,10 @@ def is_unreachable(client: WaitingCalls, error: P2PError) -> bool:
 class Waiter:
     """Waits for the rollouts of ``names`` together, so that the first failure ends the wait.
 
-    ``version`` and ``is_strict``: see :class:`Wait`. ``has_answered``: the caller has just reached
-    the trackers, so silence is an outage and no wrong address. ``has_released``: the caller has
-    just released ``version``, so its newest release counts even if the first look comes too late.
+    :class:`Wait` explains ``version`` and ``is_strict``. ``has_answered`` says that the caller has
+    just reached the trackers, so silence is an outage and no wrong address. ``has_released`` says
+    that the caller has just released ``version``, so its newest release counts even if the first
+    read comes too late.
     """
 
     def __init__(
@@ -111,14 +113,15 @@ class Waiter:
         self._has_answered, self._has_released = has_answered, has_released
         self._answered_s = self._clock()
         self.waits: dict[str, Wait] = {}
-        """Of the names for which the trackers have answered."""
+        """The state of the wait for each name for which the trackers have answered."""
 
     @property
     def rollouts(self) -> tuple[Rollout, ...]:
         return tuple(one.found for one in self.waits.values())
 
     def run(self, progress: Callable[[Rollout], object] | None = None) -> tuple[Rollout, ...]:
-        """Raises as :meth:`WaitingCalls.wait_for_rollout`."""
+        """Poll until all rollouts are complete, and return them. Raises the errors of
+        :meth:`WaitingCalls.wait_for_rollout`."""
         while True:
             outage = self._read()
             # After an outage, the history of a reference that has moved may be unread.
@@ -145,7 +148,7 @@ class Waiter:
         return math.inf if self._limit is None else self._limit.left_s()
 
     def _read(self) -> P2PError | None:
-        """Returns the error if the trackers cannot answer now."""
+        """Read each unfinished rollout once. Return the error if the trackers cannot answer now."""
         for name in self._open():
             try:
                 self._look(name)
@@ -192,7 +195,7 @@ class Waiter:
         return read_reply(read, self._client.call(read, deadline_s=self._ask_s()), decode)
 
     def _late(self, outage: P2PError | None) -> str:
-        """Why the wait gives up now; empty: it goes on."""
+        """Return why the wait has run out of time, or an empty string if it goes on."""
         if self._limit is None:
             if outage is None or self._clock() < self._answered_s + OUTAGE_S:
                 return ""

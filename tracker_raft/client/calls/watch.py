@@ -31,14 +31,16 @@ if TYPE_CHECKING:
     from tracker_raft.client.tracker_client import TrackerClient
 
 CHANGES_MAX: Final = 500
-"""Changes in one reply. They have up to 1 KiB each, so together half the limit of a frame."""
+"""The most changes that a watch requests in one reply. They have up to 1 KiB each, so together half
+the limit of a frame."""
 SILENCE_S: Final = 0.5
 """Silence after which a tracker is pinged; doubles after each reply. Longer than for other calls,
 because a waiting watch is usually silent, and there may be thousands."""
 
 
 class Watch(AsyncIteration[Change]):
-    """Changes in log order, each exactly once, also across failovers.
+    """An iterator over the changes of names in log order. It gives each exactly once, also across
+    failovers.
 
     The iteration ends after :meth:`close`, or after ``idle_s`` without a change. It may raise:
 
@@ -158,10 +160,12 @@ class Subject:
         self.name, which = commands.split_reference(reference)
         self._tag = which if isinstance(which, str) else None
         self._version = None if isinstance(which, str) else which
-        """0: the tag does not exist. None: no change has shown its version yet."""
+        """The watched version, or the one that the watched tag points at. 0 means that the tag does
+        not exist, and None that no change has shown its version yet."""
 
     def is_changed_by(self, change: Change) -> bool:
-        """Call it with each change in order. A removal counts while the version is unknown."""
+        """Return whether ``change`` affects the watched tag or version. Call it with each change in
+        order. While the tag's version is unknown, any removal counts."""
         file = change.file
         if file.name != self.name:
             return False
@@ -189,5 +193,5 @@ def changes_from(
 
 
 def _changes(body: dict[str, Any]) -> tuple[list[Change], Place]:
-    """The changes in order, and the position for the next request."""
+    """Decode a watch reply into its changes, in order, and the position for the next request."""
     return [Change.from_wire(change) for change in body["changes"]], place_of(body["next"])

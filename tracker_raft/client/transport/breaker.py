@@ -35,7 +35,8 @@ class Breaker:
         self.open_min_s = open_min_s
         self.open_max_s = open_max_s
         self.retry_at: float | None = None
-        """None while closed; else the time from which one probe is allowed."""
+        """The time from which the open breaker allows one probe. It is None while the breaker is
+        closed."""
         self._failed_probes = 0
         self._failures = 0
         self._probing = False
@@ -59,7 +60,7 @@ class Breaker:
         return probe
 
     def succeeded(self) -> None:
-        """Any reply closes the breaker."""
+        """Close the breaker, because the endpoint has replied. Any reply counts."""
         self.retry_at = None
         self._failed_probes = 0
         self._failures = 0
@@ -77,12 +78,13 @@ class Breaker:
             self.retry_at = now + self._open_s
 
     def abandoned(self, probe: bool) -> None:
-        """The attempt ended for a reason unrelated to the endpoint."""
+        """End an attempt without counting it, because it stopped for a reason unrelated to the
+        endpoint."""
         if probe:
             self._probing = False
 
     def state(self, now: float) -> str:
-        """``closed``, ``open`` or ``half-open``."""
+        """Return the breaker's state: ``closed``, ``open`` or ``half-open``."""
         if self.retry_at is None:
             return "closed"
         return "open" if now < self.retry_at else "half-open"
@@ -95,7 +97,8 @@ class Breaker:
 
 
 class JitteredBackoff:
-    """Waits between the rounds of one call: up to ``min_s``, then up to twice that, ... ``max_s``.
+    """Draws the random pauses between the rounds of one call. Their bound starts at ``min_s`` and
+    doubles up to ``max_s``.
 
     Full jitter after M. Brooker, "Exponential Backoff And Jitter" (2015): of the variants measured
     there it causes the least work and nearly the shortest time.

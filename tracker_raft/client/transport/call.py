@@ -35,7 +35,7 @@ ANSWER_MARGIN_S = 0.1
 """The tracker's deadline is this much before the client's, or 1/4 of the time left if that is
 less."""
 NUMBER_MIN = 1 << 31
-"""Connections use lower numbers for pings and for writes."""
+"""The lowest random id of a request. Connections use lower ids for pings and for writes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,31 +52,33 @@ class Reply:
 
 @dataclass(slots=True, eq=False)
 class Call:
-    """One call of a client."""
+    """The state of one operation that a client sends, across all its attempts."""
 
     operation: Operation
     deadline: Deadline
     level: Level | None = None
     session: RequestSession | None = None
-    """With ``seq`` it identifies a write in all its attempts. None for other operations."""
+    """The request session, which with ``seq`` identifies a write in all its attempts. It is None
+    for other operations."""
     first_for: Operation | None = None
     """The write for which this call opens a session; error texts name that write."""
     seq: int = 0
     number: int = 0
-    """Identifies any other operation in all its attempts; 0 before the first."""
+    """The random id that identifies an operation without a request session in all its attempts. It
+    is 0 before the first."""
     attempt_s: float | None = None
-    """Time for a responsive tracker to reply; None: the configured time."""
+    """The time for a responsive tracker to reply. None uses the configured time."""
     silence_s: float | None = None
-    """Silence after which a tracker is pinged; None: the configured time."""
+    """The silence after which a tracker is pinged. None uses the configured time."""
     attempts: int = 0
     silences: int = 0
-    """Attempts that ended without a reply even to a ping."""
+    """The number of attempts that ended without a reply even to a ping."""
     slow_dials: int = 0
-    """Connections that were not ready within their time."""
+    """The number of connections that were not ready within their time."""
     overruns: Counter[Address] = field(default_factory=Counter)
-    """The attempts that each tracker has not finished within their time."""
+    """The number of attempts that each tracker did not finish in time."""
     renewals: int = 0
-    """How often the certificate was to be renewed for this call."""
+    """How often this call has tried to renew the client's certificate."""
     may_have_run: bool = False
     """Whether an attempt of this write may have run."""
     happened: dict[Address, str] = field(default_factory=dict)
@@ -84,7 +86,8 @@ class Call:
     declined: dict[Address, P2PError] = field(default_factory=dict)
     """The errors of endpoints that replied but could not serve the call."""
     had_s: float = field(init=False, default=0.0)
-    """What earlier steps with the same deadline had left for this one."""
+    """The seconds that were left of the deadline when this call began. Earlier steps may share the
+    deadline."""
 
     def __post_init__(self) -> None:
         self.had_s = self.deadline.left_s()
@@ -131,7 +134,8 @@ class Call:
         return message
 
     def note_lost(self, address: Address, what: str, *, sent: bool) -> None:
-        """An attempt ended without a reply. ``sent``: the whole request was sent.
+        """Record that an attempt ended without a reply. ``sent`` says whether the whole request was
+        sent.
 
         If the deadline of the call ended it, an earlier reply of the tracker is kept for the error
         text.
@@ -142,20 +146,21 @@ class Call:
         self._note_sent(sent)
 
     def note_declined(self, address: Address, error: P2PError) -> None:
-        """A tracker replied with an error after which others are tried."""
+        """Record that a tracker replied with an error after which other trackers are tried."""
         self.happened[address] = f"answered {error.code} ({error.message})"
         self.declined.pop(address, None)  # keeps the order of time
         self.declined[address] = error
         self._note_sent(isinstance(error, OutcomeUnknown))
 
     def note_forbidden(self, address: Address, what: str) -> None:
-        """The tracker and this client did not accept each other's identity."""
+        """Record that a tracker and this client did not accept each other's identity."""
         self.happened[address] = what
         self.declined.pop(address, None)
         self.declined[address] = Forbidden(f"{address} {what}; nothing was done")
 
     def _note_sent(self, sent: bool) -> None:
-        """Relevant for writes in a session only; other operations may be repeated freely."""
+        """Record that the operation may have run, if it was ``sent``. That matters only for writes
+        in a session, because other operations may be repeated freely."""
         self.may_have_run = self.may_have_run or (sent and self.session is not None)
 
     def story(self, addresses: Sequence[Address]) -> str:
@@ -172,7 +177,8 @@ class Call:
         return final[-1] if final and len(final) == len(answers) else None
 
     def failure(self, addresses: Sequence[Address], ended: str = "") -> P2PError:
-        """The error of a call without a conclusive reply. ``ended``: why this side gave up."""
+        """Return the error for a call that got no conclusive reply. ``ended`` says why the client
+        gave up early, if it did."""
         elapsed_s = self.deadline.seconds - self.deadline.left_s()
         tries = f"{self.attempts} attempt{'' if self.attempts == 1 else 's'}"
         text = f"in {elapsed_s:.2f} s and {tries}: {self.story(addresses)}"

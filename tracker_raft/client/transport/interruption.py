@@ -16,7 +16,8 @@ from tracker_raft.errors import LocalError
 from tracker_raft.support.system.cancel import Cancel, interrupting
 
 LOCK_POLL_S: Final = 0.02
-"""Nothing can wake a thread that waits for a lock."""
+"""How often a thread that waits for a lock checks for an interruption. Nothing can wake such a
+thread."""
 
 
 def is_interrupted() -> bool:
@@ -29,13 +30,13 @@ def require_uninterrupted() -> None:
 
 
 def sleep(seconds: float, closed: Cancel) -> None:
-    """Ends early also when ``closed`` is set."""
+    """Sleep for ``seconds``, or until the call is interrupted or ``closed`` is set."""
     cancel = interrupting()
     (closed if cancel is None else Cancel(closed, cancel)).wait(seconds)
 
 
 def acquire(lock: threading.Lock | threading.RLock, deadline: Deadline) -> bool:
-    """Whether ``lock`` was free before the deadline and before an interruption."""
+    """Acquire ``lock``, or return False if the deadline or an interruption comes first."""
     if interrupting() is None:
         return lock.acquire(timeout=deadline.left_s())
     while not lock.acquire(timeout=min(LOCK_POLL_S, deadline.left_s())):

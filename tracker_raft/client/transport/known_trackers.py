@@ -26,7 +26,7 @@ class KnownTrackers:
         self._lock = threading.Lock()
         self._rotations = WeakSet([rotation])
         self.on_hello: Callable[[Mapping[str, Any]], None] = lambda hello: None
-        """Takes the hello of each connection."""
+        """The callback that gets the tracker's hello on each connection."""
 
     def share(self, rotation: Rotation) -> None:
         """Send new addresses to ``rotation`` too."""
@@ -34,7 +34,7 @@ class KnownTrackers:
             self._rotations.add(rotation)
 
     def notified(self, message: wire.Message) -> None:
-        """A tracker sent its hello, or a notification of new members."""
+        """Learn tracker addresses from a hello, or from a notification of new members."""
         announced = message.get("ok")
         if isinstance(announced, dict):
             self.on_hello(announced)
@@ -43,14 +43,14 @@ class KnownTrackers:
             self.learn_from_reply(message)
 
     def learn_from_reply(self, message: wire.Message) -> None:
-        """A reply may include the members too."""
+        """Learn the tracker addresses that a reply includes, if any."""
         match message.get("trackers"):
             case (int(index), tuple(trackers)):
                 self._learn(trackers, index)
 
     def _learn(self, trackers: object, index: object) -> None:
-        """``index``: of the log entry with this full list of members; 0: the list may be
-        partial."""
+        """Pass the announced ``trackers`` to all rotations. ``index`` is the log index of this full
+        list of members, or 0 if the list may be partial."""
         addresses = []
         for text in trackers[:ENDPOINTS_MAX] if isinstance(trackers, tuple) else ():
             with suppress(BadRequest):  # skip invalid addresses

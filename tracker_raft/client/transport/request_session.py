@@ -26,7 +26,8 @@ class RequestSession:
     """One open request session, shared by all threads of a client."""
 
     def __init__(self, session: int, window_max: int, secret: bytes = b"") -> None:
-        """``secret``: sent with the first write on each connection; empty: not needed."""
+        """Begin numbering the writes of ``session``. ``secret`` is sent with the first write on
+        each connection, and is empty if none is needed."""
         self.session = session
         self.secret = secret
         self.window_max = window_max
@@ -35,7 +36,8 @@ class RequestSession:
         self._changed = threading.Condition()
 
     def take(self, deadline: Deadline) -> int:
-        """A new ``seq``. The caller must release it by :meth:`answered` in every case.
+        """Return the sequence number for a new write. The caller must release it with
+        :meth:`answered` in every case.
 
         Waits while the window is full. Raises :class:`Busy` if the deadline passes first.
         """
@@ -60,7 +62,7 @@ class RequestSession:
             self._changed.notify_all()
 
     def answered(self, seq: int) -> None:
-        """``seq`` has a reply or was given up: it will not be sent again."""
+        """Release ``seq``, whose write has a reply or was given up, and will not be sent again."""
         with self._changed:
             self._waiting.discard(seq)
             self._changed.notify_all()

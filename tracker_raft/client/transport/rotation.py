@@ -38,21 +38,23 @@ class _Endpoint:
     given: bool
     breaker: Breaker
     gone: bool = False
-    """It belongs to a removed node: tried last."""
+    """Whether the endpoint belongs to a removed node, so that it is tried last."""
     rest_until: float = -math.inf
     """The end of the pause that the tracker requested."""
 
 
 @dataclass(frozen=True, slots=True)
 class Choice:
-    """The endpoint of an attempt. ``probe``: the attempt tests an open breaker."""
+    """The tracker that was chosen for an attempt. ``probe`` says that the attempt tests an open
+    circuit breaker."""
 
     address: Address
     probe: bool = field(default=False)
 
 
 class Rotation:
-    """The endpoints of one client. Thread-safe; no method blocks."""
+    """Keeps one client's tracker addresses, and chooses which to try next. It is thread-safe, and
+    no method blocks."""
 
     def __init__(
         self, given: Sequence[Address], config: ClientConfig, random: random_module.Random
@@ -120,14 +122,15 @@ class Rotation:
             return max(0.0, min(e.rest_until for e in self._ring) - now)
 
     def answered(self, choice: Choice) -> None:
-        """It gave a conclusive reply: stay with it."""
+        """Stay with the chosen tracker, which gave a conclusive reply."""
         with self._lock:
             if endpoint := self._find(choice.address):
                 endpoint.breaker.succeeded()
                 self._current, self._answered = endpoint, True
 
     def declined(self, choice: Choice, rest_until: float) -> None:
-        """It replied that it cannot serve now: pause it until ``rest_until`` and move on."""
+        """Avoid the chosen tracker until ``rest_until``, because it replied that it cannot serve
+        now."""
         with self._lock:
             if endpoint := self._find(choice.address):
                 endpoint.breaker.succeeded()
@@ -135,14 +138,15 @@ class Rotation:
                 self._move_on(endpoint)
 
     def failed(self, choice: Choice, now: float) -> None:
-        """It did not reply: count the failure and move on."""
+        """Count a failure of the chosen tracker, which did not reply, and move on to the next."""
         with self._lock:
             if endpoint := self._find(choice.address):
                 endpoint.breaker.failed(now, choice.probe)
                 self._move_on(endpoint)
 
     def abandoned(self, choice: Choice) -> None:
-        """The attempt ended for a reason unrelated to the endpoint."""
+        """End an attempt without counting it, because it stopped for a reason unrelated to the
+        tracker."""
         with self._lock:
             if endpoint := self._find(choice.address):
                 endpoint.breaker.abandoned(choice.probe)
@@ -150,7 +154,7 @@ class Rotation:
     def learn(self, addresses: Collection[Address], index: int = 0) -> None:
         """Add endpoints that a tracker announced. In a full ring they replace other learned ones.
 
-        ``index``: of the log entry with this full list of members; 0: the list may be partial.
+        ``index`` is the log index of this full list of members, or 0 if the list may be partial.
         Older lists are ignored. Endpoints missing in a full list are marked as gone.
         """
         with self._lock:

@@ -17,7 +17,7 @@ REQUEST = "p2p.request"
 
 
 def traced(work: Callable[[Call], Reply], call: Call) -> Reply:
-    """``work(call)``, in a span if the program has any."""
+    """Return ``work(call)``, and run it in a span if the program uses OpenTelemetry."""
     library = sys.modules.get(LIBRARY)
     if library is None:
         return work(call)

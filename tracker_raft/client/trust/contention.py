@@ -33,34 +33,40 @@ from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.system.cancel import Cancel
 
 STREAK: Final = 8
-"""One of this many writes of a name joins its queue. After meeting others, so many in a row do."""
+"""How often an uncontended writer joins the leader's queue for a name: once in this many writes.
+After meeting other writers, it joins for this many writes in a row."""
 NAMES_MAX: Final = 1_000
-"""Names whose writes are counted. After that, all counts begin again."""
+"""The most names whose writes are counted. Beyond that, all counts begin again."""
 ASK_S: Final = 1.5
-"""For finding the leader and getting one answer about the queue."""
+"""The time allowed for finding the leader and getting one answer about a name's write queue."""
 GLANCE_S: Final = 0.5
-"""The same for a writer that has met nobody, and for leaving. The leader may be out of reach while
-a follower would take the write."""
+"""The shorter time allowed for asking about a write queue when no other writer is expected, and for
+leaving it. The leader may be out of reach while a follower would take the write."""
 ATTEMPT_S: Final = 3.0
-"""An attempt that had less time and reached no tracker proves no outage."""
+"""The time that a write attempt needs before its failure to reach any tracker counts as an
+outage."""
 PAUSE_MIN_S: Final = 0.01
 PAUSE_MAX_S: Final = 0.1
-"""Bounds of the longest pause after a loss without a turn."""
+"""The cap on the random pause after losing to another writer without being first in the queue. The
+pause's bound starts at :data:`PAUSE_MIN_S`."""
 REST_MIN_S: Final = 1.0
 REST_MAX_S: Final = 300.0
-"""Bounds of the time in which no queue is asked for, after the trackers offered none."""
+"""The longest time in which a client does not ask for a write queue after the trackers offered
+none. That time starts at :data:`REST_MIN_S`."""
 
 Result = TypeVar("Result")
 _log = logging.getLogger(__name__)
 
 
 class Contention:
-    """The races of one client. Thread-safe: a lost update only moves a visit to the queue."""
+    """Retries one client's signed writes that lose to other writers of the same name. It is
+    thread-safe, because a lost update only moves a visit to the queue."""
 
     def __init__(self, call: Callable[..., Reply]) -> None:
         self._call = call
         self._streaks: dict[str, int] = {}
-        """Writes of each name since it met others, less :data:`STREAK`."""
+        """The number of writes of each name since this client last met other writers there, minus
+        :data:`STREAK`."""
         self._rest: Deadline | None = None
         self._failures = 0
 
@@ -112,7 +118,8 @@ class Contention:
     def _wait(
         self, request: QueueWrite, deadline: Deadline, *, expects_others: bool
     ) -> dict[str, object] | None:
-        """The last answer about the place in the queue; None: there was none."""
+        """Wait in the leader's write queue until this writer is first, or half of its time is gone.
+        Return the leader's last answer, or None if there was none."""
         answer = None
         while self._rest is None or self._rest.over:
             most_s = ASK_S if expects_others or answer is not None else GLANCE_S

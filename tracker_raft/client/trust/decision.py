@@ -1,4 +1,4 @@
-"""Decides whether to believe who signed what a name means. Pure.
+"""Decides whether to trust the keys that signed a version or a tag. Pure.
 
 Rules
 -----
@@ -36,18 +36,20 @@ from tracker_raft.protocol.signatures import Signature
 from tracker_raft.protocol.staging import STAGED_AT_MS
 
 ANYBODY: Final = "any"
-"""In place of a signer: believe whoever signed, as for a name that was never seen."""
+"""The value of ``signed_by`` that accepts whoever signed, as for a name that was never seen."""
 KEY_CHARS_MIN: Final = 16
-"""Digits of a key id that select a key. A key whose id begins with fewer given ones can be made."""
+"""The fewest digits of a key id that may select a key. An attacker could make a key that matches
+fewer."""
 NOTHING: Final = "Nothing was fetched"
 UNTRUSTED: Final = "Untrusted signer"
 _ANY_END: Final = "*"
-"""Ends a signer that a user has typed: the beginning of a key id, for any cluster."""
+"""The suffix that marks a remembered signer as typed by a user. Such a signer is the beginning of a
+key id, and holds for any cluster."""
 _KEY: Final = re.compile(rf"[0-9a-f]{{{KEY_CHARS_MIN},64}}")
 
 
 def signers_of(signed_by: str | Sequence[str]) -> tuple[str, ...]:
-    """Several signers, or a single one, as a caller gave them."""
+    """Return ``signed_by`` as a tuple, whether the caller gave one signer or several."""
     return (signed_by,) if isinstance(signed_by, str) else tuple(signed_by)
 
 
@@ -55,15 +57,17 @@ class Known(NamedTuple):
     """The newest statement by one signer about one reference."""
 
     signer: str
-    """The id of the key; with ``@`` and the id of the cluster, if that is another one."""
+    """The id of the signing key. If it signed for another cluster, ``@`` and that cluster's id
+    follow."""
     time_ms: int
-    """0: the signer is believed, and what it signed so far was forgotten."""
+    """The time of the signature. 0 means that the signer is trusted, but what it signed so far was
+    forgotten."""
     version: int
     person: str
     """The name that the trackers first gave for the key, or empty."""
     reference: str
-    """``name`` or ``name@tag``. ``namespace/``: the user has accepted this signer for all names of
-    that namespace."""
+    """The signed reference: ``name`` or ``name@tag``. ``namespace/`` means that the user has
+    accepted this signer for all names of that namespace."""
 
     @property
     def name(self) -> str:
@@ -80,7 +84,8 @@ class Known(NamedTuple):
 
     @property
     def claim(self) -> str:
-        """For a signer that is not believed yet: its name may be a lie of the trackers."""
+        """A description of a signer that is not trusted yet. It attributes the person's name to the
+        trackers, which may lie."""
         return f"{self.key}, which the trackers call {self.person}" if self.person else self.key
 
 
@@ -129,12 +134,14 @@ def misdescribed(record: FileRecord, *, is_stored: bool = False) -> str:
 
 
 def keys_of(signed_by: Sequence[str], known: Sequence[Known]) -> list[str]:
-    """The ids, or their beginnings, that ``signed_by`` demands. Raises :class:`BadRequest`."""
+    """Return the key ids, or their beginnings, for the keys and people in ``signed_by``. Raises
+    :class:`BadRequest` for an unknown or ambiguous person."""
     return [] if ANYBODY in signed_by else [_key_of(who, known) for who in signed_by]
 
 
 def admitting(keys: Sequence[str], namespace: str, known: Sequence[Known]) -> Sequence[Known]:
-    """What to remember after the user has admitted ``keys``, or their beginnings."""
+    """Return ``known`` with ``keys``, or their beginnings, added as trusted signers for
+    ``namespace``."""
     return _merged(known, (Known(key + _ANY_END, 0, 0, "", f"{namespace}/") for key in keys))
 
 
@@ -144,13 +151,14 @@ def is_refusal(text: str) -> bool:
 
 
 def admit_command(name: str, signers: Iterable[str]) -> str:
-    """Makes one host accept ``signers`` for ``name``."""
+    """Return the command line that makes one host accept ``signers`` for ``name``."""
     keys = dict.fromkeys(one[:KEY_CHARS_MIN] for one in signers)
     return shlex.join(["p2p-cluster", "trust", *keys, "--namespace", namespace_of(name)])
 
 
 def grant_command(name: str, signer: str) -> str:
-    """Adds ``signer`` to the list that governs ``name``."""
+    """Return the command line that adds ``signer`` to the list of publishers of the namespace of
+    ``name``."""
     key = signer[:KEY_CHARS_MIN]
     return shlex.join(["p2p-cluster", "namespace", "grant", namespace_of(name), key])
 
@@ -158,7 +166,8 @@ def grant_command(name: str, signer: str) -> str:
 def believes(
     name: str, known: Sequence[Known], trusts_cluster: bool = False
 ) -> Callable[[str], bool]:
-    """Whether a signer is believed for ``name``. Everybody is, while nobody is known."""
+    """Return a function that says whether a signer is trusted for ``name``. While no signer is
+    known, all are."""
     believed = [one for one in known if one.name in (name, f"{namespace_of(name)}/")]
     return lambda signer: not believed or _is_believed(signer, believed, trusts_cluster)
 
@@ -174,14 +183,14 @@ def judge(
     trusts_cluster: bool = False,
     earlier: bool = False,
 ) -> Sequence[Known]:
-    """Whether to believe ``record``, the answer to a look-up of ``asked``.
+    """Decide whether to trust ``record``, the answer to a look-up of ``asked``.
 
-    ``found``: its valid signatures. ``known``: what this user remembers of this cluster.
-    ``signed_by``: keys or names of people, to believe only these and to accept them for the
-    namespace; or :data:`ANYBODY`, to believe whoever it is. ``pinned``: the list of publishers that
-    this user follows. ``offered``: that of the trackers, for the advice in a refusal.
-    ``trusts_cluster``: also believe the publishers of this cluster. ``earlier``: ``record`` is what
-    ``asked`` meant before, so it may have any age.
+    ``found`` has its valid signatures, and ``known`` what this user remembers of this cluster.
+    ``signed_by`` lists the only keys or people to trust, which are then accepted for the namespace.
+    :data:`ANYBODY` there trusts whoever signed. ``pinned`` is the list of publishers that this user
+    follows. ``offered`` is the trackers' list, for the advice in a refusal. ``trusts_cluster`` also
+    trusts the publishers of this cluster. ``earlier`` says that ``record`` is what ``asked`` meant
+    before, so it may have any age.
 
     Returns what to remember from now on. Raises :class:`NotTrusted`, and :class:`BadRequest` for
     the name of somebody who is not known.
@@ -267,8 +276,8 @@ def _latest(among: Iterable[Known], reference: str) -> Known | None:
 
 
 def _merged(known: Sequence[Known], new: Iterable[Known]) -> Sequence[Known]:
-    """``known`` with the ``new`` ones, of each signer and reference the latest. Changed ones come
-    last."""
+    """Merge ``new`` into ``known``, keeping the latest statement for each signer and reference.
+    Changed ones come last."""
     rows = {(one.signer, one.reference): one for one in known}
     for one in new:
         key = one.signer, one.reference
@@ -281,8 +290,8 @@ def _merged(known: Sequence[Known], new: Iterable[Known]) -> Sequence[Known]:
 
 
 def _is_known(signer: str, known: Iterable[Known]) -> bool:
-    """A key that signed for another cluster, as before a restore, may sign for this one too. The
-    reverse is not true."""
+    """Return whether ``signer`` is among ``known``. A key that signed for another cluster, as
+    before a restore, may sign for this one too. The reverse is not true."""
     return any(
         one.signer == signer
         or one.signer.startswith(f"{signer}@")
@@ -300,7 +309,8 @@ def _cure(who: str, command: str) -> str:
 
 
 def _key_of(who: str, known: Iterable[Known]) -> str:
-    """The id of a key, or its beginning, for such an id or the name of a person."""
+    """Return the key id, or its beginning, for ``who``, which is such an id or the name of a known
+    person."""
     if _KEY.fullmatch(who):
         return who
     found = sorted({one.signer.partition("@")[0] for one in known if one.person == who})
@@ -336,7 +346,8 @@ def _unlisted(one: Known, pinned: Pinned, offered: Pinned | None) -> NotTrusted:
 
 
 def _by_owner(what: str, one: Known, offered: Pinned | None, cure: str = "") -> NotTrusted | None:
-    """The refusal if the list of the trackers would admit ``one``."""
+    """Return a refusal that suggests trusting the namespace's owner, if the trackers' list of
+    publishers admits the signer ``one``. Otherwise return None."""
     if offered is None or not offered.verdict(one.signer, one.time_ms):
         return None
     owner = offered.vouchers[-1][:KEY_CHARS_MIN]
@@ -349,7 +360,9 @@ def _by_owner(what: str, one: Known, offered: Pinned | None, cure: str = "") -> 
 
 
 def _refusal(what: str, *signers: Known) -> NotTrusted:
-    """``signers``: the one that may be accepted, then those that are; none: whoever signed."""
+    """Return the error for ``what``, with the ``--signed-by`` options that would override it.
+    ``signers`` has the refused signer, then the accepted ones. Without any, the advice is to accept
+    whoever signed."""
     unless = "If you know that this key may publish it" if signers else "If that is right"
     accept = list(dict.fromkeys(one.signer[:KEY_CHARS_MIN] for one in signers)) or [ANYBODY]
     options = " ".join(f"--signed-by {one}" for one in accept)

@@ -20,20 +20,24 @@ from tracker_raft.protocol.signatures import Signature
 
 
 def signer_of(signature: Signature, clusters: Collection[str]) -> str:
-    """The id of its key; with ``@`` and its cluster, if that is none of ``clusters``."""
+    """Return the id of the key that made ``signature``. ``@`` and its cluster follow if that is
+    none of ``clusters``."""
     key, cluster = signature.signer, signature.cluster.hex()
     return key if cluster in clusters else f"{key}@{cluster}"
 
 
 class Pinned(NamedTuple):
-    """A list, and those who vouch for it, each as :func:`signer_of` has it."""
+    """A namespace's list of publishers, with the owners who signed it or the lists that led to it.
+    :func:`signer_of` gives their form."""
 
     newest: PublisherList
     vouchers: tuple[str, ...]
-    """The signer of ``newest`` is the last one."""
+    """The owners who signed this list of publishers or one that led to it. The signer of ``newest``
+    comes last."""
 
     def verdict(self, signer: str, time_ms: int) -> bool | None:
-        """Whether a signature by ``signer`` with this time counts; None: the list does not say."""
+        """Return whether the list of publishers admits a signature by ``signer`` at ``time_ms``, or
+        None if it does not say."""
         listed = self.newest
         key, _, elsewhere = signer.partition("@")
         clusters = listed.signature.cluster, *listed.earlier_clusters
@@ -44,11 +48,13 @@ class Pinned(NamedTuple):
         return True if key in listed.keys else None
 
     def vouching(self, keys: Sequence[str]) -> list[str]:
-        """The vouchers that begin with one of ``keys``."""
+        """Return the signers of this list and its predecessors whose ids begin with one of
+        ``keys``."""
         return [one for one in self.vouchers if any(map(one.startswith, keys))]
 
     def after(self, chain: Sequence[PublisherList], clusters: Collection[str]) -> Pinned:
-        """Where the lists of ``chain`` lead from here. Their signatures are valid."""
+        """Advance through the lists in ``chain`` that validly follow this one, and return the last.
+        Their signatures must be verified already."""
         pinned = self
         for one in chain:
             if pinned.is_followed_by(one, clusters):
@@ -67,7 +73,8 @@ class Pinned(NamedTuple):
 
 
 def end_of(chain: Sequence[PublisherList], clusters: Collection[str]) -> Pinned | None:
-    """Where ``chain`` leads from its first list."""
+    """Return the newest list of publishers that follows from the first one in ``chain``, or None
+    for an empty chain."""
     if not chain:
         return None
     return Pinned(chain[0], (signer_of(chain[0].signature, clusters),)).after(chain, clusters)
@@ -80,10 +87,11 @@ def to_pin(
     keys: Sequence[str],
     believes: Callable[[str], bool],
 ) -> Pinned | None:
-    """The list to follow after the trackers showed ``chain``, whose signatures are valid.
+    """Return the list of publishers to follow after the trackers showed ``chain``, whose signatures
+    are valid.
 
-    ``keys``: those that the user gave, or their beginnings. ``believes``: whether the host would
-    take the word of a signer.
+    ``keys`` are those that the user gave, or their beginnings. ``believes`` says whether the host
+    trusts a signer.
     """
     offered = end_of(chain, clusters)
     if pinned is not None:

@@ -61,7 +61,7 @@ class Joined(Enum):
     NEW = auto()
     ALREADY = auto()
     RENEWED = auto()
-    """The key is the same, and the line was not used."""
+    """The certificate was renewed for the same key, and the join line was not used."""
     REPLACED = auto()
     """The cluster refused the old key, so the line admitted a new one."""
 
@@ -124,9 +124,9 @@ def join_cluster(
 ) -> Credentials:
     """Join with ``line`` as ``name``, and replace ``directory`` by one with the new credentials.
 
-    ``tracker``: as a tracker, and not as a client. Raises :class:`Forbidden` if the line is for the
-    other kind or is not valid any more, or if its trackers belong to another cluster.
-    :class:`NoTracker` if none answers; then the same call may be repeated.
+    With ``tracker``, join as a tracker and not as a client. Raises :class:`Forbidden` if the line
+    is for the other kind or is not valid any more, or if its trackers belong to another cluster.
+    Raises :class:`NoTracker` if none answers. The same call may then be repeated.
     """
     with locked(directory):
         return _enroll(line, directory, name, tracker, Deadline(deadline_s))
@@ -181,7 +181,7 @@ def join_as_tracker(
 
 
 def _files_of(body: Mapping[str, Any], trackers: tuple[Address, ...]) -> dict[str, bytes]:
-    """What :func:`credentials.install` stores, from the reply to ``enroll``."""
+    """Return the credential files for :func:`credentials.install`, from the reply to ``enroll``."""
     addresses = dict.fromkeys([*map(str, trackers), *map(str, body["addresses"])])
     files = {
         credentials.CERTIFICATE: bytes_of(body, "certificate"),

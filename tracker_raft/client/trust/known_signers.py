@@ -34,21 +34,22 @@ FILE_NAME: Final = "known-signers.txt"
 LISTS_NAME: Final = "known-publishers.txt"
 LINES_MAX: Final = 10_000
 LOCK_S: Final = 5.0
-"""Time to wait for another process, which may be paused."""
+"""How long to wait for the file lock of another process, which may be paused."""
 _NOBODY: Final = "-"
 
 _log = logging.getLogger(__name__)
 
 Judge = Callable[[Sequence[Known]], Sequence[Known]]
-"""From what is remembered to what is to be remembered. May raise, and then nothing changes."""
+"""A function that takes the remembered signers and returns those to remember from now on. If it
+raises, nothing changes."""
 
 
 class KnownSigners:
-    """What this user remembers of one cluster. Thread-safe."""
+    """The signers that this user has trusted in one cluster. Thread-safe."""
 
     def __init__(self, clusters: Callable[[], Sequence[str]], directory: Path | None) -> None:
-        """``clusters``: the id of the cluster, then those that it had before. ``directory``: of the
-        file; None: remember in this process only."""
+        """Keep the signers in a file in ``directory``, or with None in this process only.
+        ``clusters`` returns the id of the cluster, then those that it had before."""
         self._clusters = clusters
         self._file = SharedLines(directory, FILE_NAME)
 
@@ -58,8 +59,9 @@ class KnownSigners:
         return self._file.path is not None
 
     def update(self, name: str, judge: Judge, people: Sequence[str] = ()) -> None:
-        """Run ``judge`` on what is remembered of ``name``, its tags, its namespace and these
-        ``people``, and remember what it returns. There may be more. It may run twice.
+        """Run ``judge`` on the remembered signers of ``name``, its tags, its namespace and these
+        ``people``, and remember what it returns. ``judge`` may get further signers, and may run
+        twice.
 
         Raises :class:`LocalError` or :class:`Damaged` if the file cannot be read.
         """
@@ -68,7 +70,8 @@ class KnownSigners:
     def _lines_after(
         self, is_meant: Callable[[str], bool], judge: Judge, lines: list[str]
     ) -> list[str] | None:
-        """All lines as they are to be; None: they are so already."""
+        """Return the file's lines after ``judge`` has updated the selected ones, or None if nothing
+        changes."""
         others, known, clusters = [], [], tuple(self._clusters())
         for number, line in enumerate(lines, 1):
             if is_meant(line) and line.startswith(clusters):
@@ -149,11 +152,12 @@ class SharedLines:
     def __init__(self, directory: Path | None, name: str) -> None:
         self.path = None if directory is None else directory / name
         self._lines: list[str] = []
-        """In place of the file, if there is none."""
+        """The lines in memory, which stand in for the file if there is none."""
         self._lock = threading.Lock()
 
     def update(self, change: Callable[[list[str]], list[str] | None]) -> None:
-        """``change`` returns the lines as they are to be; None: they are so already."""
+        """Replace the file's lines with what ``change`` returns for them. None leaves them as they
+        are."""
         with self._lock:
             if change(self._read()) is None:  # the usual case: nothing new
                 return
@@ -200,7 +204,8 @@ class SharedLines:
 
 
 def _filter(name: str, people: Sequence[str]) -> Callable[[str], bool]:
-    """Selects lines without parsing them: there may be thousands."""
+    """Return a test for the lines that may concern ``name`` or ``people``. It does not parse them,
+    because there may be thousands."""
     ends = f" {name}", f" {namespace_of(name)}/"
     words = [f" {name}@", *(f" {who} " for who in people)]
     return lambda line: line.endswith(ends) or any(word in line for word in words)

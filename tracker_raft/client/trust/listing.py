@@ -23,7 +23,8 @@ _KEY: Final = re.compile(rf"[0-9a-f]{{{KEY_CHARS_MIN},64}}")
 
 
 def is_key(text: str) -> bool:
-    """Whether it has enough digits of a key id that no other key can be made for it."""
+    """Return whether ``text`` has enough digits of a key id that nobody can make another key to
+    match it."""
     return _KEY.fullmatch(text) is not None
 
 
@@ -37,7 +38,8 @@ def check_given(text: str) -> str:
 
 
 def whole_key(given: str, among: Iterable[str]) -> str:
-    """The id that begins with ``given``. Raises :class:`NotFound` or :class:`Conflict`."""
+    """Return the whole key id in ``among`` that begins with ``given``. Raises :class:`NotFound` if
+    there is none, and :class:`Conflict` if there are several."""
     found = [given] if len(given) == 64 else [key for key in {*among} if key.startswith(given)]
     if not found:
         raise NotFound(f"no key that begins with {given} is known in this namespace. {NOT_SIGNED}")
@@ -47,7 +49,8 @@ def whole_key(given: str, among: Iterable[str]) -> str:
 
 
 class ListChange(NamedTuple):
-    """Key ids by what they become."""
+    """A change to a list of publishers: the key ids to add as publishers or owners, to remove, and
+    to void."""
 
     publishers: Sequence[str] = ()
     owners: Sequence[str] = ()
@@ -62,7 +65,8 @@ def base_of(
     own: str,
     signed_by: Sequence[str],
 ) -> Pinned | None:
-    """The list that the key ``own`` builds on; None: none exists. Raises :class:`NotTrusted`."""
+    """Return the list of publishers on which the key ``own`` builds the next one, or None if none
+    exists. Raises :class:`NotTrusted` if it cannot be verified."""
     base = to_pin(pinned, chain, clusters, signed_by or [own], lambda signer: False)
     shown = end_of(chain, clusters) or base
     if shown is None:
@@ -79,8 +83,8 @@ def base_of(
 
 
 def changed(base: PublisherList, change: ListChange, now_ms: int, cluster: bytes) -> PublisherList:
-    """``base`` after ``change``, to be signed for ``cluster``. Raises :class:`NotFound`,
-    :class:`Conflict` or :class:`LimitReached`."""
+    """Return the list ``base`` with ``change`` applied, ready to be signed for ``cluster``. Raises
+    :class:`NotFound`, :class:`Conflict` or :class:`LimitReached`."""
     named = {key for keys in change for key in keys}
     if len(named) < sum(len({*keys}) for keys in change):
         raise Conflict(f"a key is given for two different changes. {NOT_SIGNED}")
@@ -119,8 +123,9 @@ def signer_refusal(
     pinned: Pinned | None,
     trusts_cluster: bool,
 ) -> str | None:
-    """Why hosts would refuse the signature ``own`` for ``name``, with the cure; None: they should
-    not. ``before``: the signatures that the name has. ``pinned``: the list of its namespace."""
+    """Return why hosts would refuse the signature ``own`` for ``name`` and how to fix that, or None
+    if they should accept it. ``before`` has the name's present signatures, and ``pinned`` is its
+    namespace's list of publishers."""
     key, namespace = own.signer, namespace_of(name)
     verdict = None if pinned is None else pinned.verdict(key, own.time_ms)
     if verdict or (verdict is None and any(one.signer == key for one in before)):
@@ -146,9 +151,10 @@ def tag_warning(
     clusters: Collection[str],
     trusts_cluster: bool = False,
 ) -> str:
-    """Why hosts would refuse ``reference`` with the ``new`` signatures; empty: they should not.
+    """Return why hosts would refuse ``reference`` with the ``new`` signatures, or empty text if
+    they should accept it.
 
-    ``before``: the signatures of records that hosts may have begun with, the newest record last.
+    ``before`` has the signatures of records that hosts may have begun with, the newest record last.
     """
     pinned = end_of(chain, clusters)
     namespace = namespace_of(reference)

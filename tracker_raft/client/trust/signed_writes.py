@@ -45,21 +45,22 @@ from tracker_raft.protocol.signatures import (
 from tracker_raft.support.system import real_time as time
 
 NAMES_MAX: Final = 1_000
-"""Names whose next version is remembered. After that, all are asked for again."""
+"""The most names whose next version is cached. Beyond that, the cache is emptied."""
 
 Write = Publish | PublishMany | Remove | Tag
 
 
 class Next(NamedTuple):
-    """What the next signature for a name must have."""
+    """The version and the time bound that the next signature for a name must have."""
 
     version: int = 1
     after_ms: int = 0
-    """Its time must exceed this."""
+    """The time that the next signature's time must exceed."""
 
 
 class SignedWrites:
-    """Thread-safe. The key is loaded by the first write."""
+    """Signs a client's publications, tags and removals, and runs them. It is thread-safe, and loads
+    the key at the first write."""
 
     def __init__(self, own: Credentials, call: Callable[..., Reply]) -> None:
         self._own = own
@@ -67,7 +68,8 @@ class SignedWrites:
         self.contention = Contention(call)
         self._key: SigningKey | None = None
         self._next: dict[str, Next] = {}
-        """Of names that this client has replaced."""
+        """The cached version and time for the next signature of each name that this client has
+        replaced."""
 
     def run(self, operation: Write, deadline: Deadline) -> Reply:
         """Sign and run ``operation``. Raises what it raises, and :class:`Outdated` if others
@@ -88,14 +90,16 @@ class SignedWrites:
         return replace(new, signature=new.signature._replace(value=self._value(new.text())))
 
     def unsigned(self, version: int) -> Signature:
-        """Who would sign for ``version`` now."""
+        """Return the signature that this client would make for ``version`` now, with its key and
+        time but no value."""
         return self._new(version, 0)
 
     def _ask(self, operation: Operation, deadline: Deadline) -> Reply:
         return self._call(operation, deadline_s=deadline.rest())
 
     def _signed(self, operation: Write, deadline: Deadline, is_stale: bool) -> Write:
-        """``operation`` with a signature. ``is_stale``: others may have changed the name."""
+        """Return ``operation`` with a signature. ``is_stale`` says that others may have changed the
+        name, so the trackers are asked first."""
         match operation:
             case Publish(name):
                 known = Next() if not operation.replace else self._next.get(name)
@@ -139,7 +143,8 @@ class SignedWrites:
         return replace(operation, signer=signature.shared, signatures=signatures, versions=signed)
 
     def _signed_removal(self, operation: Remove, deadline: Deadline) -> Remove:
-        """If the newest of several versions is removed, state which one is the newest then."""
+        """Return ``operation`` with a signed pointer to the next newest version, if it removes the
+        newest of several."""
         name, version = split_version(operation.name)
         kept = () if version is None else self._records(commands.Versions(name), deadline)
         if len(kept) < 2 or kept[-1].version != version:
@@ -168,7 +173,8 @@ class SignedWrites:
         self._next[published.name] = Next(signature.version + 1, signature.time_ms)
 
     def _new(self, version: int, after_ms: int) -> Signature:
-        """A signature to be made now."""
+        """Return a signature for ``version`` that has no value yet, dated now and later than
+        ``after_ms``."""
         if self._key is None:
             self._key = SigningKey(self._own)
         now_ms = time.time_ns() // 1_000_000
@@ -197,7 +203,7 @@ class SignedWrites:
 
 
 def _contended(operation: Write) -> str:
-    """The name in whose queue ``operation`` waits."""
+    """Return the name whose write queue ``operation`` joins when it competes with other writers."""
     if isinstance(operation, PublishMany):
         return min(operation.names)
     return split_version(operation.name)[0]

@@ -1,4 +1,4 @@
-"""Verifies who signed what a name means, and remembers it for this user."""
+"""Verifies the signatures of versions and tags, and remembers their signers for this user."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from tracker_raft.protocol.commands import FileRecord, PublisherList, namespace_
 from tracker_raft.protocol.signatures import CLUSTER_BYTES
 
 CHAINS_MAX: Final = 64
-"""Chains that are kept in memory. After that, all are asked for again."""
+"""The most chains of publisher lists that are cached. Beyond that, the cache is emptied."""
 
 Chain = Sequence[PublisherList]
 
@@ -37,18 +37,19 @@ def clusters_of(own: Credentials) -> list[str]:
 
 
 def genuine(chain: Chain) -> Chain:
-    """The lists whose signatures are valid. A forged one is no worse than a withheld one."""
+    """Return the lists of publishers in ``chain`` whose signatures are valid. A forged one is no
+    worse than a withheld one."""
     return [one for one in chain if is_signed(one.signature.key, one.signature.value, one.text())]
 
 
 class Verification:
-    """Checks the answers of the trackers of one cluster. Thread-safe."""
+    """Checks the signatures in the records that one cluster's trackers return. Thread-safe."""
 
     def __init__(
         self, own: Credentials, directory: Path | None, lists: Callable[[str], Chain] | None = None
     ) -> None:
-        """``directory``: where to remember signers; None: in this process only. ``lists``: asks the
-        trackers for the chain of a namespace; None: only pinned lists count."""
+        """Remember signers in ``directory``, or with None in this process only. ``lists`` asks the
+        trackers for a namespace's lists of publishers. Without it, only pinned lists count."""
         self._own = own
         self._clusters = partial(clusters_of, own)
         self._known = KnownSigners(self._clusters, directory)
@@ -104,8 +105,8 @@ class Verification:
         self._known.update(record.name, decide, signed_by)
 
     def _chain(self, namespace: str, time_ms: int, signed_by: Sequence[str]) -> Chain:
-        """The lists of the trackers, whose newest one is from ``time_ms``; none if they cannot
-        change what is pinned."""
+        """Return the trackers' lists of publishers for ``namespace``, whose newest is from
+        ``time_ms``. Return none if they cannot change which list is pinned."""
         if not time_ms or self._lists is None:
             return ()
         pinned = self._pinned.update(namespace)

@@ -37,8 +37,8 @@ def while_blocked(found: Rollout, host: SwitchFailure) -> str:
 
 
 def while_retrying(found: Rollout, hosts: Sequence[Culprit], *, are_all: bool) -> str:
-    """Advise on the last hosts of a rollout, which retry their switches. ``are_all``: to skip them
-    would leave no host."""
+    """Advise on the last hosts of a rollout, which retry their switches. ``are_all`` says that
+    skipping them would leave no host."""
     if are_all:
         return f"Such a host retries by itself. To retry now, run {_retry(found)}"
     return f"Such a host retries by itself. To stop waiting for it, run {_skip(found, hosts)}"
@@ -78,14 +78,16 @@ def _way_back(found: Rollout, failures: Sequence[Culprit]) -> str:
 
 
 def _can_undo(found: Rollout) -> bool:
-    """Below cluster version 7, only a rollout with a limit is sure of its last good version."""
+    """Return whether an undo can be recommended. Below cluster version 7, only a rollout with a
+    limit is sure of its last good version."""
     if not found.undo or found.file is None or isinstance(split_reference(found.name)[1], int):
         return False
     return found.release is not None or (bool(found.at_once) and found.undo == found.last_good)
 
 
 def _can_skip(found: Rollout, failures: Sequence[Culprit]) -> bool:
-    """Whether the answer shows that the cluster is at version 6 or later."""
+    """Return whether the rollout shows that the cluster is at version 6 or later, and so can skip a
+    host."""
     hosts = (one for one in failures if isinstance(one, RolloutHost))
     return bool(found.release or found.last_good or any(one.runs or one.down for one in hosts))
 

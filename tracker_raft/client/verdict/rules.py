@@ -1,4 +1,4 @@
-"""Gives the verdict on a rollout. Pure.
+"""Decides whether a rollout is running, complete, failed, halted or blocked, and why. Pure.
 
 The first of these that applies decides:
 
@@ -44,11 +44,11 @@ class Status(StrEnum):
 
     HALTED = "halted"
     FAILED = "failed"
-    """It has failed on some hosts, and the others continue."""
+    """The rollout has failed on some hosts, and the others continue."""
     RUNNING = "running"
     BLOCKED = "blocked"
-    """It lacks a version, hosts or a server. Or a host that is down holds it up: then it has a
-    culprit, and is as urgent as a halt."""
+    """The rollout lacks a version, hosts or a host with a switch command, or a host that is down
+    holds it up. In the last case the verdict names that host, and is as urgent as a halt."""
     COMPLETE = "complete"
 
 
@@ -58,24 +58,28 @@ class Verdict(NamedTuple):
     status: Status
     severity: Severity = Severity.OK
     obstacle: str = ""
-    """Why waiting cannot help, in a few words; empty: it can, or the rollout is complete."""
+    """Why waiting for the rollout cannot help, in a few words. It is empty if waiting can help, or
+    the rollout is complete."""
     finding: str = ""
-    """What is wrong, with the hosts and their messages; empty: nothing."""
+    """What is wrong with the rollout, with the hosts and their messages. It is empty if nothing
+    is."""
     cure: str = ""
-    """What to do, in sentences without the last full stop."""
+    """What an operator should do, in sentences without the last full stop."""
     culprit: Culprit | None = None
     """The first host that has failed."""
     is_failure: bool = False
-    """A switch has failed and is not tried again, so the version itself may be broken."""
+    """Whether a switch has failed and is not tried again, so that the version itself may be
+    broken."""
 
     @property
     def text(self) -> str:
-        """The finding, followed by the cure."""
+        """The whole message for a user: what is wrong, followed by what to do."""
         return ". ".join(filter(None, (self.finding, self.cure)))
 
 
 def judge(found: Rollout, hosts: Tally | None = None) -> Verdict:
-    """Give the verdict on ``found``. If ``hosts`` is given, it stands for ``found.hosts``."""
+    """Return the state of the rollout ``found``, and what to do about it. If ``hosts`` is given, it
+    stands for ``found.hosts``."""
     hosts = Tally(found.hosts) if hosts is None else hosts
     if found.is_past:
         return Verdict(Status.COMPLETE)

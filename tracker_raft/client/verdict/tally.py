@@ -12,28 +12,28 @@ from tracker_raft.protocol.placements import RolloutState
 from tracker_raft.protocol.turns import SwitchState
 
 KEPT: Final = 200
-"""How many hosts of one standing a tally can name."""
+"""The most hosts of each :class:`Standing` that a tally keeps. Further ones are only counted."""
 NAMED_MAX: Final = 20
-"""How many hosts a sentence lists."""
+"""The most hosts that one sentence of a message names."""
 
 
 class Standing(StrEnum):
-    """What one host means for a rollout."""
+    """The category of one host in a rollout, such as ready, switching or stuck."""
 
     READY = "ready"
     COMING = "coming"
-    """It has not begun, fetches, or waits for its turn."""
+    """The host has not begun, is fetching, or waits for its turn."""
     SWITCHING = "switching"
     RESTARTING = "restarting"
-    """Its agent is gone, but the release waits for it."""
+    """The host's agent is gone, but the release waits for it."""
     STUCK = "stuck"
-    """Its switch has failed, and it does not try again by itself."""
+    """The host's switch has failed, and it does not try again by itself."""
     RETRYING = "retrying"
-    """Its switch has failed, and it tries again."""
+    """The host's switch has failed, and it tries again."""
     REFUSING = "refusing"
-    """It does not trust the signer."""
+    """The host does not trust the version's signer."""
     UNFETCHED = "unfetched"
-    """Its fetch has failed, and it tries again."""
+    """The host's fetch has failed, and it tries again."""
     GONE = "gone"
     SKIPPED = "skipped"
 
@@ -41,7 +41,7 @@ class Standing(StrEnum):
 FAILED: Final = Standing.STUCK, Standing.RETRYING, Standing.REFUSING, Standing.UNFETCHED
 ON_THE_WAY: Final = Standing.COMING, Standing.SWITCHING, Standing.RESTARTING
 UNCOUNTED: Final = Standing.GONE, Standing.SKIPPED
-"""No rollout waits for these hosts, and their failures count only in a halt."""
+"""The standings of hosts that no rollout waits for. Their failures count only in a halt."""
 
 
 def standing_of(host: RolloutHost) -> Standing:
@@ -91,7 +91,7 @@ class Tally:
         return sum(self._counts[one] for one in standings)
 
     def first(self, *standings: Standing) -> list[RolloutHost]:
-        """Return the kept hosts of these standings, by name."""
+        """Return the remembered hosts of these standings, sorted by name."""
         hosts = (host for one in standings for host in self._first[one])
         return sorted(hosts, key=lambda one: (one.host, one.peer))
 

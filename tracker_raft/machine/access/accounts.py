@@ -40,24 +40,25 @@ _UNITS: Final = {"names": "names", "size": "bytes"}
 
 
 class Account:
-    """What one key uses."""
+    """The names, bytes and sessions that one key uses, and its quota."""
 
     __slots__ = ("id", "is_revoked", "names", "operating", "quota", "sessions", "size")
 
     def __init__(self, id: bytes, quota: dict[str, int]) -> None:
         self.id = id
-        """Empty: of all without a certificate."""
+        """The first bytes of the key id. The empty id stands for all callers without a
+        certificate."""
         self.names = 0
         self.size = 0
-        """Bytes of all versions."""
+        """The total bytes of all versions that count for this account."""
         self.sessions = 0
         """Open request sessions."""
         self.operating = 0
-        """Those that an operator or a tracker opened."""
+        """The number of open sessions that an operator or a tracker opened."""
         self.quota = quota
-        """Its own limits by kind."""
+        """The account's own limits by kind, which override the common ones."""
         self.is_revoked = False
-        """Whether its requests must be compared with the revoked keys."""
+        """Whether this account's requests must be checked against the revoked keys."""
 
 
 class AccountTable(StatePart):
@@ -67,14 +68,14 @@ class AccountTable(StatePart):
         self._limits = limits
         self._digest = digest
         self._accounts: dict[bytes, Account] = {}
-        """Those that use something."""
+        """The accounts that use any names, bytes or sessions, by id."""
         self._rows: dict[bytes, dict[tuple[str, str], int]] = {}
         """Quotas by key and kind, for each account. Those of the empty key are the common ones."""
         self._own: dict[bytes, dict[str, int]] = {}
-        """The lowest of them by kind."""
+        """The lowest quota of each kind among the keys of each account."""
         self.nobody = Account(b"", _NONE)
         self._most_names: float = limits.names_per_key
-        """The common quota of names, and that of bytes."""
+        """The common quota of names. ``_most_size`` is the common quota of bytes."""
         self._most_size: float = math.inf
 
     def of(self, key: str) -> Account:
@@ -82,7 +83,8 @@ class AccountTable(StatePart):
         return self._of(_account_of(key))
 
     def _of(self, id: bytes) -> Account:
-        """One that uses nothing is not in the table yet."""
+        """Return the account with this id. An account that uses nothing is made anew, and not
+        stored."""
         if not id:
             return self.nobody
         return self._accounts.get(id) or Account(id, self._own.get(id, _NONE))
@@ -110,14 +112,15 @@ class AccountTable(StatePart):
         self.charge(_account_of(actor.key), 0, 0, -1).operating -= actor.is_operator
 
     def revoke(self, key: str) -> None:
-        """``key`` was revoked: it needs no quota, and may have open sessions."""
+        """Drop the quotas of a revoked key, and mark its account, which may still have open
+        sessions."""
         self.of(key).is_revoked = True
         for kind in KINDS if _account_of(key) in self._rows else ():
             self._set(key, kind, None)
 
     def quota(self, account: Account, kind: str, *, is_operator: bool = False) -> int:
-        """The limit for ``account``, or :data:`UNLIMITED`. ``is_operator``: it is known to belong
-        to one, also without a session."""
+        """Return the limit of ``kind`` for ``account``, or :data:`UNLIMITED`. ``is_operator`` says
+        that the account belongs to an operator, even if it has no open session."""
         limit = account.quota.get(kind)
         if limit is None:
             limit = UNLIMITED if account.operating or is_operator else self._common(kind)
@@ -141,7 +144,7 @@ class AccountTable(StatePart):
                 )
 
     def has_room(self, account: Account, size: int) -> bool:
-        """:meth:`have_room` for a single name."""
+        """Return whether the quota of ``account`` allows one new name of ``size`` bytes."""
         is_usual = (
             account.names < self._most_names
             and account.size + size <= self._most_size
@@ -151,8 +154,9 @@ class AccountTable(StatePart):
         return is_usual or self.have_room((account,), (size,))
 
     def have_room(self, accounts: Sequence[Account], sizes: Sequence[int]) -> bool:
-        """Whether each of these accounts may publish a new name of this size, all together. False:
-        some may be refused. Without accounts there are no quotas."""
+        """Return whether the quotas allow all these publishes together: one new name for each pair
+        of account and size. False means that some may be refused. Without accounts, no quota
+        applies."""
         if not accounts:
             return True
         most_names, most_size = self._most_names - len(accounts), self._most_size - sum(sizes)
@@ -187,7 +191,8 @@ class AccountTable(StatePart):
     # -- quotas -----------------------------------------------------------------------------------
 
     def change(self, wanted: SetQuota) -> None:
-        """Raises :class:`LimitReached`."""
+        """Set or clear the quotas in ``wanted``. Raises :class:`LimitReached` if the table is
+        full."""
         values = {kind: getattr(wanted, kind) for kind in KINDS}
         new = {kind: value for kind, value in values.items() if value is not None}
         before = self._rows.get(_account_of(wanted.key), {})
@@ -219,7 +224,7 @@ class AccountTable(StatePart):
         self._most_size = self._common("size") or math.inf
 
     def shown(self, key: str, *, is_operator: bool) -> dict[str, Any]:
-        """The reply to ``quota``."""
+        """Return the reply to ``quota``: the key's use, its limits and the common limits."""
         account = self.of(key)
         return {
             "used": {kind: getattr(account, kind) for kind in ("names", "size", "sessions")},
@@ -230,7 +235,7 @@ class AccountTable(StatePart):
     # -- snapshot ---------------------------------------------------------------------------------
 
     def tables(self) -> tuple[Table, ...]:
-        """``quotas``: (key, kind, limit), by key and kind."""
+        """Describe the snapshot table ``quotas``: (key, kind, limit), sorted by key and kind."""
         check = row_checks.each(_check_quota)
         return (
             Table(

@@ -38,11 +38,11 @@ from tracker_raft.protocol.fields import LABEL_BYTES_MAX, NAME_BYTES_MAX, check_
 
 RUN_MAX: Final = 128
 PAGE_ROWS: Final = 512
-"""Rows that one request examines, and the rest of the last run."""
+"""The number of audit rows after which a request stops, once it has finished the current run."""
 
 
 class Deed(NamedTuple):
-    """What one row says, without its place and time."""
+    """One audited change: who did what to which name. The log index and time are stored apart."""
 
     position: int
     actor: Actor
@@ -52,20 +52,20 @@ class Deed(NamedTuple):
     """The file name; empty for other changes."""
     detail: str
     id: bytes = b""
-    """Of a note by a tracker."""
+    """The random id that prevents duplicates of a tracker's own note. Other rows have none."""
 
 
 class AuditRun(NamedTuple):
-    """A row of ``audit`` after its index and position."""
+    """A batch of audited changes from one log entry, stored as one snapshot row."""
 
     time_ms: int
     size: int
     packed: bytes
-    """(actors, rows); each row has the number of its actor in place of it."""
+    """The msgpack encoding of (actors, rows). Each row refers to its actor by index."""
 
 
 class AuditTrail(StatePart):
-    """The newest rows, in the order of the log."""
+    """The record of who changed what. It keeps the newest changes, in log order."""
 
     def __init__(self, limits: MachineLimits, digest: Digest) -> None:
         self._rows_max = limits.audit_rows_max
@@ -74,7 +74,7 @@ class AuditTrail(StatePart):
         self._new: list[tuple[Any, ...]] = []
         """The fields of each :class:`Deed` of the current entry."""
         self._runs: OrderedDict[Place, AuditRun] = OrderedDict()
-        """In the order of the log."""
+        """The stored batches of changes by log index and position, oldest first."""
         self._count = 0
 
     # -- writes -----------------------------------------------------------------------------------
@@ -83,7 +83,7 @@ class AuditTrail(StatePart):
         self._new.append((position, actor, action, name, detail))
 
     def note_action(self, position: int, done: NoteAction) -> None:
-        """Note what was done outside of the log, unless it is noted already."""
+        """Record an action that happened outside the log, unless its id is already recorded."""
         known = (run.packed for run in self._runs.values())
         # The ids are random, so their bytes are nowhere else.
         if not done.id or not (
@@ -134,7 +134,7 @@ class AuditTrail(StatePart):
     # -- reads ------------------------------------------------------------------------------------
 
     def page(self, wanted: Audit, now_ms: int) -> dict[str, Any]:
-        """The reply to ``audit``."""
+        """Return the reply to ``audit``: one page of the changes that match ``wanted``."""
         found: list[dict[str, Any]] = []
         since_ms = now_ms - wanted.within_ms if wanted.within_ms else 0
         looked = 0
@@ -168,7 +168,8 @@ class AuditTrail(StatePart):
     # -- snapshot ---------------------------------------------------------------------------------
 
     def tables(self) -> tuple[Table, ...]:
-        """``audit``: (index, position, time_ms, size, packed) in the order of the log."""
+        """Describe the snapshot table ``audit``: (index, position, time_ms, size, packed), in log
+        order."""
         check = row_checks.each(_check_audit)
         return (
             Table("audit", "audit", itemgetter(1, 2), self._rows_after, check, self.load, all_rows),
@@ -190,8 +191,8 @@ def _is_by(user: str, actor: Actor) -> bool:
 
 
 def unpack(packed: bytes) -> Iterator[Deed]:
-    """The rows of a run. Raises ``ValueError``, ``TypeError`` or ``LookupError`` if it is
-    malformed."""
+    """Decode a packed batch of audited changes. Raises ``ValueError``, ``TypeError`` or
+    ``LookupError`` if it is malformed."""
     actors, rows = msgpack.unpackb(packed, use_list=False)
     for position, actor, *more in rows:
         yield Deed(position, Actor(*actors[actor]), *more)

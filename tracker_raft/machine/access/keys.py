@@ -53,27 +53,28 @@ from tracker_raft.protocol.signatures import Signature
 
 DAY_MS: Final = 86_400_000
 KEPT_MS: Final = DAY_MS
-"""Certificates end by the clocks of the machines that check them, which may be late."""
+"""How long a key is kept after its last certificate ends. Certificates end by the clocks of the
+machines that check them, which may be late."""
 RENEWABLE_MS: Final = 30 * DAY_MS
 ENDED_MAX: Final = 64
-"""Ended keys that one operation removes."""
+"""The most expired keys that one operation removes."""
 
 
 FOUND_MAX: Final = 8
-"""Keys that a search for a user examines of each kind."""
+"""The most keys that a search for a user examines by name, and again by id prefix."""
 
 
 class Token(NamedTuple):
-    """A row of ``tokens``."""
+    """A join token, which lets a limited number of keys join with one role until it expires."""
 
     token: bytes
     role: str
     name: str
     uses: int
-    """Keys that may still join."""
+    """The number of keys that may still join with this token."""
     ends_ms: int
     maker: str = ""
-    """The key that made it."""
+    """The id of the key that created this token."""
 
     @property
     def row(self) -> tuple[Any, ...]:
@@ -81,19 +82,20 @@ class Token(NamedTuple):
 
 
 class Key(NamedTuple):
-    """A row of ``keys``."""
+    """The cluster's record of one key: its owner, its expiry and whether it is revoked."""
 
     key: str
     role: str
-    """Empty for a key that was revoked without ever having joined; :attr:`name` too."""
+    """The key's access role. Role and :attr:`name` are empty if the key was revoked without ever
+    having joined."""
     name: str
     token: bytes
-    """The token that it joined with; empty: none."""
+    """The token with which the key joined, or empty if it used none."""
     ends_ms: int
-    """When its last certificate ends."""
+    """The logical time at which the key's last certificate ends."""
     revoked: bool
     inviter: str = ""
-    """The key that made that token; empty: unknown."""
+    """The id of the key that created this key's join token, or empty if that is unknown."""
 
     @property
     def row(self) -> tuple[Any, ...]:
@@ -101,7 +103,8 @@ class Key(NamedTuple):
 
 
 class AccessTable(StatePart):
-    """Both tables. A method that raises has changed nothing but ended rows."""
+    """The join tokens and the known keys. A method that raises has changed nothing, apart from
+    removing expired rows."""
 
     def __init__(self, limits: MachineLimits, digest: Digest, accounts: AccountTable) -> None:
         self._limits = limits
@@ -114,17 +117,18 @@ class AccessTable(StatePart):
         self._trackers: dict[str, None] = {}
         """Keys of trackers that are not revoked."""
         self._ends: SortedList[tuple[int, str]] = SortedList()
-        """(ends_ms, key), one for each key."""
+        """A pair (ends_ms, key) for each key, in order of expiry."""
         self.keeps_long = False
-        """The cluster version keeps ended keys for :data:`RENEWABLE_MS`."""
+        """Whether the cluster version keeps expired keys for :data:`RENEWABLE_MS`."""
         self.has_role: Callable[[str], bool] = lambda key: False
-        """Whether a namespace has a role for this key."""
+        """A callback that returns whether a key has a role in any namespace."""
         self.on_other_line: Callable[[str, str], None] = lambda before, after: None
 
     # -- tokens -----------------------------------------------------------------------------------
 
     def add_token(self, wanted: AddToken, now_ms: int, maker: str = "") -> dict[str, Any]:
-        """``maker``: the key that asks; empty: it has none. Raises :class:`LimitReached`."""
+        """Store a join token. ``maker`` is the caller's key, or empty if it has none. Raises
+        :class:`LimitReached`."""
         self._remove_ended(now_ms)
         limit = self._limits.tokens_max
         if wanted.token not in self._tokens and len(self._tokens) >= limit:
@@ -135,7 +139,7 @@ class AccessTable(StatePart):
         return {"ttl_ms": wanted.ttl_ms}
 
     def remove_token(self, token: bytes, now_ms: int) -> dict[str, Any]:
-        """Raises :class:`NotFound`."""
+        """Delete a join token. Raises :class:`NotFound`."""
         self._remove_ended(now_ms)
         if token not in self._tokens:
             raise NotFound("there is no such join token (any more)")
@@ -143,7 +147,8 @@ class AccessTable(StatePart):
         return {}
 
     def use_token(self, wanted: UseToken, now_ms: int) -> dict[str, Any]:
-        """Raises :class:`Forbidden`, :class:`LimitReached`."""
+        """Admit a key with a join token, and return its role and name. Raises :class:`Forbidden` or
+        :class:`LimitReached`."""
         self._remove_ended(now_ms)
         token, known = self._tokens.get(wanted.token), self._keys.get(wanted.key)
         if token is None:
@@ -166,12 +171,12 @@ class AccessTable(StatePart):
         return reply
 
     def end_tokens(self) -> None:
-        """End all tokens."""
+        """Delete all join tokens."""
         for token in [*self._tokens]:
             self._drop_token(token)
 
     def line_of(self, key: str) -> str:
-        """The id of the token of the last join of ``key``; empty: none."""
+        """Return the id of the token with which ``key`` last joined, or an empty string."""
         known = self._keys.get(key)
         return "" if known is None else known.token.hex()
 
@@ -185,7 +190,7 @@ class AccessTable(StatePart):
         return None if found is None or found.ends_ms <= now_ms else found.role
 
     def shown_tokens(self, now_ms: int) -> dict[str, Any]:
-        """The reply to ``tokens``."""
+        """Return the reply to ``tokens``: the join tokens that can still be used."""
         rows = [
             {
                 "token": one.token,
@@ -203,7 +208,8 @@ class AccessTable(StatePart):
     # -- keys -------------------------------------------------------------------------------------
 
     def renew_key(self, wanted: RenewKey, now_ms: int) -> dict[str, Any]:
-        """Raises :class:`Forbidden`, :class:`LimitReached`."""
+        """Record that a key gets a new certificate, and return its role and name. Raises
+        :class:`Forbidden` or :class:`LimitReached`."""
         self._remove_ended(now_ms)
         known = self._keys.get(wanted.key)
         if known is None:  # it was made before the cluster, as the first tracker's
@@ -215,7 +221,8 @@ class AccessTable(StatePart):
         return self._renewed(known, now_ms)
 
     def revoke(self, key: str, now_ms: int) -> dict[str, Any]:
-        """Raises :class:`LimitReached`."""
+        """Revoke ``key``, and delete the tokens that it joined with or created. Raises
+        :class:`LimitReached`."""
         self._remove_ended(now_ms)
         known = self._keys.get(key)
         if known is None:
@@ -248,7 +255,7 @@ class AccessTable(StatePart):
         return tuple(found)
 
     def _is_valid(self, key: str, now_ms: int) -> bool:
-        """Whether it is the key of a tracker with a valid certificate."""
+        """Return whether ``key`` belongs to a tracker and has a valid certificate."""
         return bool(self.tracker_of(key)) and self._keys[key].ends_ms > now_ms
 
     def has_certificate(self, node: str, now_ms: int) -> bool:
@@ -304,23 +311,23 @@ class AccessTable(StatePart):
             raise Forbidden(f"the certificate of {actor.name} was revoked; nothing was done")
 
     def name_of(self, key: str) -> str:
-        """Empty for an unknown key."""
+        """Return the name of the key's owner, or an empty string for an unknown key."""
         known = self._keys.get(key)
         return "" if known is None else known.name
 
     def shown(self, record: FileRecord) -> dict[str, Any]:
-        """A version as look-ups by name have it: with key id and name of those who signed it, if
-        they are known."""
+        """Return a version's record as a look-up sends it, with the key id and name of each known
+        signer."""
         signed = filter(None, (record.signature, record.pointer))
         keys = dict.fromkeys(Signature.parse(data).signer for data in signed)
         signers = tuple((key, name) for key in keys if (name := self.name_of(key)))
         return replace(record, signers=signers).to_wire()
 
     def find(self, user: str, among: Iterable[str] | None = None) -> str:
-        """The key of a user: by name, by id, or by the first digits of the id.
+        """Return the key of a user, given a name, a key id or the first digits of an id.
 
-        ``among``: only these keys; None: all that are not revoked, and any whole id. Raises
-        :class:`NotFound` or :class:`Conflict`.
+        ``among`` limits the search to these keys. None means all keys that are not revoked, and any
+        whole id. Raises :class:`NotFound` or :class:`Conflict`.
         """
         is_id = len(user) >= KEY_CHARS_MIN
         if among is not None:
@@ -345,7 +352,7 @@ class AccessTable(StatePart):
     def page(
         self, wanted: Keys, now_ms: int, account_of: Callable[[str], Account]
     ) -> dict[str, Any]:
-        """The reply to ``keys``."""
+        """Return the reply to ``keys``: one page of keys, each with its owner and use."""
         found = [self._keys[key] for key in self._after(wanted.after, wanted.limit + 1)]
         rows = [
             {
@@ -387,7 +394,7 @@ class AccessTable(StatePart):
     # -- rows -------------------------------------------------------------------------------------
 
     def _kept_ms(self) -> int:
-        """For how long a key is kept after the end of its last certificate."""
+        """Return how long a key is kept after its last certificate ends."""
         has_room = len(self._keys) < self._limits.keys_max
         return RENEWABLE_MS if self.keeps_long and has_room else KEPT_MS
 
@@ -434,8 +441,9 @@ class AccessTable(StatePart):
     # -- snapshot ---------------------------------------------------------------------------------
 
     def tables(self) -> tuple[Table, ...]:
-        """``tokens`` and ``keys``, each with the fields of its class and in the order of the first.
-        The last field is left out if it is empty."""
+        """Describe the snapshot tables ``tokens`` and ``keys``. A row has the fields of
+        :class:`Token` or :class:`Key`, and rows are sorted by the first field. An empty last field
+        is left out."""
         tokens, keys = row_checks.each(_check_token), row_checks.each(_check_key)
         return (
             Table(
@@ -466,7 +474,7 @@ class AccessTable(StatePart):
 
 
 def _age_ms(key: Key, now_ms: int) -> int:
-    """Time since its last certificate was issued; 0 for a revoked key."""
+    """Return the time since the key's last certificate was issued, or 0 for a revoked key."""
     return 0 if key.revoked else now_ms + AccessRole(key.role).days * DAY_MS - key.ends_ms
 
 
@@ -505,7 +513,10 @@ def _check_key(
 
 
 def _carried(rows: Iterable[Row]) -> Iterator[Row]:
-    """Of the trackers' keys only the revoked ones: old trackers sign nothing for a new cluster, and
-    its own log theirs when they start."""
+    """Return the keys that a restored cluster inherits: all but the trackers' unrevoked keys.
+
+    Old trackers sign nothing for a new cluster, and the new trackers log their keys when they
+    start.
+    """
     keys = (Key(*row) for row in rows)
     return (key for key in keys if key.revoked or key.role != AccessRole.TRACKER)

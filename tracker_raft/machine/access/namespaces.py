@@ -40,7 +40,7 @@ from tracker_raft.protocol.entries import LoggedOperation
 from tracker_raft.protocol.namespaces import check_namespace
 
 View = Callable[[str], bool]
-"""Whether somebody may know of a name."""
+"""A function that returns whether one particular caller may see a name."""
 
 _RANK: Final = {role.value: rank for rank, role in enumerate(NamespaceRole, 1)}
 
@@ -56,10 +56,10 @@ def is_within(role: str, other: str) -> bool:
 
 
 class Space(NamedTuple):
-    """A row of ``namespaces`` after its name."""
+    """The state of one namespace: its members' roles, and whether it is hidden from others."""
 
     roles: Mapping[str, str]
-    """Roles by key."""
+    """The role of each member, by key id."""
     closed: bool = False
 
     def packed(self) -> bytes:
@@ -68,7 +68,7 @@ class Space(NamedTuple):
 
 
 def unpack(packed: bytes) -> dict[str, str]:
-    """Roles by key."""
+    """Decode the packed members of a namespace into roles by key id."""
     return dict(msgpack.unpackb(packed))
 
 
@@ -80,11 +80,12 @@ class NamespaceTable(StatePart):
         self._digest = digest
         self._spaces: SortedDict[str, Space] = SortedDict()
         self._closed = 0
-        """Number of closed ones."""
+        """The number of closed namespaces, which only their members see."""
         self.generation = 0
-        """Rises with each change."""
+        """A counter that rises with each change to a namespace."""
         self.line_of: Callable[[str], str] = lambda key: ""
-        """The id of the join line that a key used; empty: none, or lines have no roles yet."""
+        """A callback that returns the id of the join line that a key used. The id is empty if the
+        key used none, or if join lines cannot have roles yet."""
 
     def __len__(self) -> int:
         return len(self._spaces)
@@ -108,12 +109,12 @@ class NamespaceTable(StatePart):
         return actor is not None and is_within(role, self.role_of(actor.key, namespace))
 
     def role_of(self, key: str, namespace: str) -> str:
-        """Empty: none."""
+        """Return the role of ``key`` in ``namespace``, or an empty string if it has none."""
         space = self._spaces.get(namespace)
         return "" if space is None else space.roles.get(key, "")
 
     def has_role(self, key: str) -> bool:
-        """In any namespace."""
+        """Return whether ``key`` has a role in any namespace."""
         return any(key in space.roles for space in self._spaces.values())
 
     def sees(self, actor: Actor | None, name: str) -> bool:
@@ -129,18 +130,21 @@ class NamespaceTable(StatePart):
         return actor.key in roles or self.line_of(actor.key) in roles
 
     def line_changed(self, before: str, after: str) -> None:
-        """A known key has joined again with another line."""
+        """Record that a known key has joined again with another join line, which may change its
+        rights."""
         self.generation += self.has_role(before) or self.has_role(after)
 
     def readers(self, name: str) -> Callable[[Actor | None], bool] | None:
-        """:meth:`sees` for one name and many actors; None: all may know of it."""
+        """Return a function that says whether an actor may see ``name``, or None if everybody
+        may."""
         space = self._spaces.get(namespace_of(name)) if self._closed else None
         if space is None or not space.closed:
             return None
         return partial(self._is_admitted, space.roles)
 
     def view(self, actor: Actor | None) -> View | None:
-        """:meth:`sees` for one actor; None: it sees all names."""
+        """Return a function that says whether ``actor`` may see a name, or None if it sees all
+        names."""
         return partial(self.sees, actor) if self._closed and not rules(actor) else None
 
     def check(self, actor: Actor | None, names: Sequence[str]) -> None:
@@ -159,7 +163,8 @@ class NamespaceTable(StatePart):
     # -- writes -----------------------------------------------------------------------------------
 
     def create(self, namespace: str, owner: str, actor: Actor | None, *, has_names: bool) -> None:
-        """Raises :class:`Conflict`, :class:`Forbidden` or :class:`LimitReached`."""
+        """Create a namespace that the key ``owner`` owns. Raises :class:`Conflict`,
+        :class:`Forbidden` or :class:`LimitReached`."""
         if namespace in self._spaces:
             raise Conflict(f"namespace {namespace!r} exists already; nothing was done")
         if not rules(actor):
@@ -170,7 +175,8 @@ class NamespaceTable(StatePart):
         self._put(namespace, Space({owner: NamespaceRole.OWNER.value}))
 
     def _require_modest(self, namespace: str, owner: str, has_names: bool) -> None:
-        """Raise what only operators may do."""
+        """Refuse a creation that only an operator may make: the namespace already has names, or
+        ``owner`` owns too many namespaces."""
         if has_names:
             raise Forbidden(
                 f"there are names in {namespace!r}, so only an operator can create this namespace; "
@@ -185,8 +191,8 @@ class NamespaceTable(StatePart):
             )
 
     def grant(self, namespace: str, key: str, role: str, actor: Actor | None) -> None:
-        """Set the role of ``key``; empty: none. Raises :class:`NotFound`, :class:`Forbidden`,
-        :class:`Conflict` or :class:`LimitReached`."""
+        """Set the role of ``key``, or remove it if ``role`` is empty. Raises :class:`NotFound`,
+        :class:`Forbidden`, :class:`Conflict` or :class:`LimitReached`."""
         self._change(namespace, self.owned(namespace, actor), {key: role})
 
     def give(self, namespace: str, key: str, actor: Actor | None) -> None:
@@ -219,12 +225,13 @@ class NamespaceTable(StatePart):
         self._replace(namespace, space._replace(roles=roles))
 
     def close(self, wanted: CloseNamespace, actor: Actor | None) -> None:
-        """Raises :class:`NotFound` or :class:`Forbidden`."""
+        """Hide a namespace from non-members, or open it again. Raises :class:`NotFound` or
+        :class:`Forbidden`."""
         space = self.owned(wanted.namespace, actor)
         self._replace(wanted.namespace, space._replace(closed=wanted.closed))
 
     def dissolve(self, wanted: DissolveNamespace, actor: Actor | None) -> None:
-        """Raises :class:`NotFound` or :class:`Forbidden`."""
+        """Delete a namespace and its roles. Raises :class:`NotFound` or :class:`Forbidden`."""
         self.owned(wanted.namespace, actor)
         self._drop(wanted.namespace)
 
@@ -264,11 +271,12 @@ class NamespaceTable(StatePart):
     # -- reads ------------------------------------------------------------------------------------
 
     def roles(self, namespace: str, actor: Actor | None) -> Mapping[str, str]:
-        """Roles by key. Raises :class:`NotFound`, also if ``actor`` may not see the namespace."""
+        """Return the roles in a namespace by key. Raises :class:`NotFound`, also if ``actor`` may
+        not see the namespace."""
         return self._found(namespace, is_seen=self.sees(actor, namespace)).roles
 
     def page(self, wanted: Namespaces, actor: Actor | None) -> dict[str, Any]:
-        """The reply to ``namespaces``."""
+        """Return the reply to ``namespaces``: one page of the namespaces that ``actor`` sees."""
         key = "" if actor is None else actor.key
         names = [*self._spaces.irange(wanted.after, inclusive=(False, True))]
         names = [name for name in names if self.sees(actor, name)]
@@ -282,7 +290,8 @@ class NamespaceTable(StatePart):
     # -- snapshot ---------------------------------------------------------------------------------
 
     def tables(self) -> tuple[Table, ...]:
-        """``namespaces``: (name, closed, packed roles) in the order of names."""
+        """Describe the snapshot table ``namespaces``: (name, closed, packed roles), sorted by
+        name."""
         key, check = itemgetter(1), row_checks.each(_check_namespace)
         return (
             Table("namespaces", "namespace", key, self._rows_after, check, self.load, all_rows),

@@ -26,24 +26,26 @@ from tracker_raft.protocol.signatures import time_of
 
 
 class PublisherTable(StatePart):
-    """A method that raises has changed nothing."""
+    """The signed publisher lists of each namespace. A method that raises has changed nothing."""
 
     def __init__(self, digest: Digest) -> None:
         self._digest = digest
         self._chains: SortedDict[str, tuple[bytes, ...]] = SortedDict()
 
     def chain(self, namespace: str) -> tuple[bytes, ...]:
-        """Oldest first."""
+        """Return the signed publisher lists of ``namespace``, oldest first."""
         found: tuple[bytes, ...] = self._chains.get(namespace, ())
         return found
 
     def time_ms(self, name: str) -> int:
-        """The time of the newest list in the namespace of ``name``; 0: there is none."""
+        """Return the time of the newest publisher list in the namespace of ``name``, or 0 if it has
+        none."""
         chain = self.chain(namespace_of(name)) if self._chains else ()
         return time_of(chain[-1]) if chain else 0
 
     def append(self, wanted: SignPublishers, key: str) -> None:
-        """``key``: of the caller. Raises :class:`Forbidden` or :class:`Outdated`."""
+        """Add a signed publisher list to its namespace's chain. ``key`` is the caller's key. Raises
+        :class:`Forbidden` or :class:`Outdated`."""
         namespace, new = wanted.namespace, wanted.signed()
         if new.signature.signer != key:
             raise Forbidden("the list is not signed with your key; nothing was done")
@@ -76,7 +78,8 @@ class PublisherTable(StatePart):
         self._digest.add("publishers", namespace, msgpack.packb(chain))
 
     def tables(self) -> tuple[Table, ...]:
-        """``publishers``: (namespace, packed lists) in the order of namespaces."""
+        """Describe the snapshot table ``publishers``: (namespace, packed lists), sorted by
+        namespace."""
         key, check = itemgetter(1), row_checks.each(_check_chain)
         return (
             Table("publishers", "publishers", key, self._rows_after, check, self.load, all_rows),

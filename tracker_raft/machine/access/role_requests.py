@@ -37,17 +37,17 @@ from tracker_raft.protocol.role_requests import (
 )
 
 ENDED_MAX: Final = 64
-"""Ended requests that one operation removes."""
+"""The most expired requests that one operation removes."""
 _AFTER_SLASH: Final = "0"
-"""The character after ``/``."""
+"""The character that sorts just after ``/``. It ends the range of one namespace's requests."""
 
 
 class RoleRequest(NamedTuple):
-    """A row of ``role_requests``."""
+    """One key's request for a role in a namespace."""
 
     namespace: str
     key: str
-    """Who asks."""
+    """The key id of the requester."""
     role: str
     message: str
     ends_ms: int
@@ -55,7 +55,7 @@ class RoleRequest(NamedTuple):
 
     @property
     def place(self) -> str:
-        """The sort key. Namespaces have no ``/``."""
+        """The request's sort key, ``namespace/key``. A namespace contains no ``/``."""
         return f"{self.namespace}/{self.key}"
 
 
@@ -67,15 +67,15 @@ class RoleRequestTable(StatePart):
         self._digest = digest
         self._rows: SortedDict[str, RoleRequest] = SortedDict()
         self._by_key: dict[str, dict[str, None]] = {}
-        """The places of the requests of each key."""
+        """The sort keys of each requester's requests, by the requester's key id."""
         self._ends: SortedList[tuple[int, str]] = SortedList()
-        """(ends_ms, place), one for each request."""
+        """A pair (ends_ms, sort key) for each request, in order of expiry."""
 
     # -- writes -----------------------------------------------------------------------------------
 
     def ask(self, wanted: RequestRole, key: str, now_ms: int, *, is_seen: bool) -> dict[str, Any]:
-        """``is_seen``: whether the requester may know that the namespace exists. Raises
-        :class:`Conflict` or :class:`LimitReached`."""
+        """Store the request of ``key`` for a role. ``is_seen`` says whether the requester may know
+        that the namespace exists. Raises :class:`Conflict` or :class:`LimitReached`."""
         self._remove_ended(now_ms)
         known = self._rows.get(f"{wanted.namespace}/{key}")
         if known is None or known.ends_ms <= now_ms or known.state == RequestState.ACCEPTED:
@@ -112,18 +112,21 @@ class RoleRequestTable(StatePart):
         self._put(request._replace(state=state.value))
 
     def forget(self, namespace: str, key: str) -> None:
-        """The role of ``key`` has changed."""
+        """Drop the request of ``key`` to ``namespace``, because its role there has changed."""
         if (place := f"{namespace}/{key}") in self._rows:
             self._drop(place)
 
     def forget_key(self, key: str) -> None:
-        """``key`` was revoked."""
+        """Drop all requests of a revoked key."""
         for place in [*self._by_key.get(key, ())]:
             self._drop(place)
 
     def dissolved(self, namespace: str) -> None:
-        """Whoever creates ``namespace`` again may answer all requests that are not accepted. To
-        those who did not see the namespace, nothing has changed."""
+        """Drop the accepted requests to a dissolved namespace, and reopen the others.
+
+        Whoever creates the namespace again may answer them. Requesters who did not see the
+        namespace notice no change.
+        """
         for one in [*self._to(namespace)]:
             if one.state == RequestState.ACCEPTED:
                 self._drop(one.place)
@@ -177,8 +180,8 @@ class RoleRequestTable(StatePart):
         answers: Callable[[str], bool],
         name_of: Callable[[str], str],
     ) -> dict[str, Any]:
-        """The reply to ``role_requests`` of ``key``, who sees some namespaces and answers the
-        requests to some."""
+        """Return the reply to ``role_requests``: one page of the requests that ``key`` made or may
+        answer. ``sees`` and ``answers`` give that key's rights in a namespace."""
         rows: list[dict[str, Any]] = []
         for place in self._rows.irange(wanted.after, inclusive=(False, True)):
             one: RoleRequest = self._rows[place]
@@ -208,7 +211,8 @@ class RoleRequestTable(StatePart):
     # -- snapshot ---------------------------------------------------------------------------------
 
     def tables(self) -> tuple[Table, ...]:
-        """``role_requests``: the fields of :class:`RoleRequest`, in the order of places."""
+        """Describe the snapshot table ``role_requests``: the fields of :class:`RoleRequest`, sorted
+        by namespace and key."""
         key = "role_requests", "role_request", lambda item: f"{item[1]}/{item[2]}"
         check = row_checks.each(_check_role_request)
         return (Table(*key, self._rows_after, check, self.load, None),)

@@ -41,28 +41,29 @@ ACCEPTED_MS: Final = CLIENT_DAYS * DAY_MS + KEPT_MS
 
 
 class Rollover(NamedTuple):
-    """The row of ``rollover``: the last replacement of the authorities."""
+    """The state of the latest replacement of the cluster's certificate authorities."""
 
     trackers: bytes
     clients: bytes
-    """SHA-256 of the new certificates."""
+    """The SHA-256 of the new client authority's certificate. ``trackers`` is the same for the
+    tracker authority."""
     urgent: bool
     members: str
     """Keys of the trackers that get the new private keys, separated by spaces."""
     holders: str
-    """Those that have them."""
+    """The key ids of the trackers that already have the new private keys, separated by spaces."""
     issued_ms: int = 0
-    """Since when the new authorities issue all certificates; 0: not yet."""
+    """The time since which the new authorities issue all certificates, or 0 if they do not yet."""
     ends_ms: int = 0
-    """From when on no others are accepted."""
+    """The time from which only certificates of the new authorities are accepted."""
 
     @property
     def authorities(self) -> tuple[bytes, bytes]:
         return self.trackers, self.clients
 
     def goes_on(self, members: Iterable[str]) -> bool:
-        """Whether it is under way, and not urgent: one of ``members``, who are keys, can give the
-        new private keys to the others."""
+        """Return whether this rollover can continue: it is not urgent, does not issue yet, and one
+        of the key ids in ``members`` can give the new private keys to the others."""
         is_open = not (self.issued_ms or self.urgent)
         return is_open and not {*self.holders.split()}.isdisjoint(members)
 
@@ -72,8 +73,8 @@ class Rollover(NamedTuple):
 
 
 class RolloverTable(TimedPart):
-    """The last rollover, if there was one. A method that raises has changed nothing but ended rows
-    of ``access``."""
+    """The latest replacement of the certificate authorities, if there was one. A method that raises
+    has changed nothing, apart from removing expired rows of ``access``."""
 
     def __init__(self, access: AccessTable, digest: Digest) -> None:
         self._access = access
@@ -81,7 +82,8 @@ class RolloverTable(TimedPart):
         self.last: Rollover | None = None
 
     def begin(self, wanted: BeginRollover, now_ms: int) -> dict[str, Any]:
-        """Raises :class:`Conflict` or :class:`Unavailable`."""
+        """Start replacing the certificate authorities. Raises :class:`Conflict` or
+        :class:`Unavailable`."""
         last = self.last
         if last is not None and last.trackers == wanted.trackers:
             return {}
@@ -100,7 +102,8 @@ class RolloverTable(TimedPart):
         return {}
 
     def advance(self, wanted: AdvanceRollover, now_ms: int) -> dict[str, Any]:
-        """Raises :class:`Conflict` or :class:`BadRequest`."""
+        """Record one step of the rollover: hold, issue or finish. Raises :class:`Conflict` or
+        :class:`BadRequest`."""
         last = self.last
         if last is None or last.trackers != wanted.trackers:
             raise Conflict("other authorities were made since; nothing was done")
@@ -131,13 +134,13 @@ class RolloverTable(TimedPart):
         return not last.urgent or key in last.members.split()
 
     def lacking(self, nodes: Iterable[str]) -> tuple[str, ...]:
-        """Those of ``nodes`` that do not have the new private keys."""
+        """Return the trackers among ``nodes`` that do not have the new private keys."""
         keys = () if self.last is None else self.last.holders.split()
         holders = {self._access.tracker_of(key) for key in keys}
         return tuple(node for node in nodes if node not in holders)
 
     def next_expiry_ms(self, time_ms: int) -> int | None:
-        """When the old authorities end, if that is to come."""
+        """Return when the old authorities stop being accepted, if that is after ``time_ms``."""
         last = self.last
         return last.ends_ms if last is not None and last.ends_ms > time_ms else None
 
@@ -150,7 +153,7 @@ class RolloverTable(TimedPart):
     # -- snapshot ---------------------------------------------------------------------------------
 
     def tables(self) -> tuple[Table, ...]:
-        """``rollover``: at most one row."""
+        """Describe the snapshot table ``rollover``, which has at most one row."""
         check = row_checks.each(_check_rollover)
         return (
             Table("rollover", "rollover", lambda _: "", self._rows_after, check, self.load, None),

@@ -1,4 +1,4 @@
-"""Who may write and see which names, and how many: namespaces, role requests, quotas. Pure."""
+"""Handles the operations on namespaces, role requests and quotas. Pure."""
 
 from functools import partial
 
@@ -78,7 +78,8 @@ def publishers(op: ops.ReadPublishers, tables: Tables, call: Call) -> Reply:
 
 
 def _notify_agents(namespace: str, tables: Tables) -> None:
-    """The records of placed names carry the time of their namespace's list."""
+    """Notify agents that the placed names in ``namespace`` have changed. Their records carry the
+    time of the namespace's publisher list."""
     placed = (row.name.partition("@")[0] for row in tables.placements.rows())
     tables.placements.names_changed(one for one in placed if ops.namespace_of(one) == namespace)
 
@@ -107,7 +108,8 @@ def request_role(op: ops.RequestRole, tables: Tables, call: Call) -> Reply:
 
 @handler
 def answer_request(op: ops.AnswerRequest, tables: Tables, call: Call) -> Reply:
-    """Accepting gives exactly the role that was asked for."""
+    """Accept or refuse a request for a role. Accepting gives exactly the role that was asked
+    for."""
     tables.namespaces.owned(op.namespace, call.actor)
     waiting = tables.requests.waiting(op.namespace, call.time_ms)
     if not waiting:

@@ -1,4 +1,5 @@
-"""The cluster itself: sessions, backups, the audit trail, tokens, keys and authorities. Pure."""
+"""Handles the operations on sessions, backups, the audit trail, tokens, keys and authorities.
+Pure."""
 
 from tracker_raft.errors import Conflict
 from tracker_raft.machine.handlers.dispatch import Call, handler

@@ -18,20 +18,21 @@ from tracker_raft.support.structs import dataclass
 
 @dataclass(slots=True)
 class Call:
-    """Who runs an operation, and when."""
+    """The context that a handler receives: who runs the operation, and when."""
 
     actor: Actor | None
-    """None: the cluster has no identity, or a tracker logged it."""
+    """The caller. None means that the cluster has no identity, or that a tracker logged the
+    operation."""
     time_ms: int
     """The logical time of the newest entry."""
     now_ms: int
     """The present logical time; later than ``time_ms`` only for reads."""
     position: int = 0
-    """Of a logged operation in its entry."""
+    """The position of a logged operation within its log entry."""
 
     @property
     def key(self) -> str:
-        """The actor's key; empty: there is none."""
+        """The caller's key id, or an empty string if there is no caller."""
         return "" if self.actor is None else self.actor.key
 
 
@@ -51,7 +52,7 @@ def handler(function: H) -> H:
 
 
 def require_handlers(operations: Iterable[type[Operation]]) -> None:
-    """Raises ``TypeError`` if one of them needs a handler and has none."""
+    """Raise ``TypeError`` if any of ``operations`` needs a handler and has none."""
     if lacking := [cls.op for cls in operations if _needs_handler(cls) and cls not in HANDLERS]:
         raise TypeError(f"no @handler in machine/handlers/ for {', '.join(lacking)}")
 

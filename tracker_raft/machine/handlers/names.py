@@ -1,4 +1,4 @@
-"""Names, their versions and tags, and the retention policy. Pure."""
+"""Handles the operations on names, versions, tags and the retention policy. Pure."""
 
 from tracker_raft.errors import Conflict, NotFound
 from tracker_raft.machine.handlers.dispatch import Call, handler
@@ -95,7 +95,8 @@ def list_names(op: ops.List, tables: Tables, call: Call) -> Reply:
 
 
 def require_seen(reference: str, tables: Tables, call: Call) -> None:
-    """Raise for a hidden name what a free one gets."""
+    """Raise :class:`NotFound` if the caller may not see the name, exactly as if it did not
+    exist."""
     sees = tables.namespaces.view(call.actor)
     if sees is not None:
         name, wanted = ops.split_reference(reference)
@@ -104,7 +105,8 @@ def require_seen(reference: str, tables: Tables, call: Call) -> None:
 
 
 def _by_content(content: bytes, tables: Tables, call: Call) -> Reply:
-    """Staged versions stand in while no published one has it: peers serve only what has a name."""
+    """Look up the versions that have ``content``. If no published version has it, return the staged
+    ones, because peers serve only content that has a name."""
     sees = tables.namespaces.view(call.actor)
     try:
         return tables.registry.by_content(content, sees)
@@ -115,7 +117,8 @@ def _by_content(content: bytes, tables: Tables, call: Call) -> Reply:
 
 
 def _record(reference: str, tables: Tables, call: Call) -> ops.FileRecord:
-    """Raises :class:`NotFound`, with a hint if the name is bound to an origin."""
+    """Return the published or staged version that ``reference`` names. Raises :class:`NotFound`,
+    with a hint if the name is bound to an origin."""
     require_seen(reference, tables, call)
     try:
         return tables.registry.by_name_or_staged(reference)

@@ -1,4 +1,7 @@
-"""Names bound to an origin. Whoever sees a name may read its origin for the others. Pure."""
+"""Handles the operations on names that are bound to an origin. Pure.
+
+Any peer that may see a name may read its origin on behalf of the other peers.
+"""
 
 from tracker_raft.machine.handlers.dispatch import Call, handler
 from tracker_raft.machine.names.origins import OriginTable, not_bound
@@ -64,7 +67,8 @@ def origins(op: ops.Origins, tables: Tables, call: Call) -> Reply:
 
 
 def _seen(name: str, tables: Tables, call: Call) -> OriginTable:
-    """The table of origins. Raises for a hidden name what one without an origin gets."""
+    """Return the table of origins if the caller may see ``name``. Otherwise raise the same error as
+    for a name without an origin."""
     if not tables.namespaces.sees(call.actor, name):
         raise not_bound(name)
     return tables.origins

@@ -1,4 +1,4 @@
-"""Which agents should have a name, and which hold a copy. Pure."""
+"""Handles the operations on placements, agents, copies and rollouts. Pure."""
 
 from tracker_raft.machine.handlers.dispatch import Call, handler
 from tracker_raft.machine.handlers.names import require_seen

@@ -1,4 +1,4 @@
-"""Pushes: staged versions and their commit. Pure."""
+"""Handles the operations of a push, which stage a version and commit it. Pure."""
 
 from tracker_raft.machine.handlers.dispatch import Call, handler
 from tracker_raft.machine.tables import Tables

@@ -1,4 +1,4 @@
-"""Which peers serve a content. Pure."""
+"""Handles the operations that record and list the peers that serve a content. Pure."""
 
 from tracker_raft.machine.access.namespaces import View
 from tracker_raft.machine.handlers.dispatch import Call, handler
@@ -33,7 +33,7 @@ def peers(op: ops.Peers, tables: Tables, call: Call) -> Reply:
 
 
 def _is_hidden(tables: Tables, content: bytes, sees: View) -> bool:
-    """Whether ``content`` has names, and none that is seen."""
+    """Return whether ``content`` has names, and the caller may see none of them."""
     if hashed := tables.origins.hashed_name_of(content):
         return not sees(hashed)
     if tables.registry.staged_with(content):

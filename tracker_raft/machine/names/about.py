@@ -1,4 +1,4 @@
-"""What a version says about itself: its time, its publisher and its metadata. Pure.
+"""Encodes the time, the publisher and the metadata of a version. Pure.
 
 A version stores them as one field, ``(wall_ms, publisher)`` or ``(wall_ms, publisher, meta)``.
 Versions from before cluster version 7 lack that field. ``wall_ms`` is from the leader's clock, and
@@ -47,7 +47,7 @@ def shown(about: About, signature: bytes) -> tuple[int, str, Metadata]:
 
 
 def to_wire(about: About, signature: bytes) -> dict[str, Any]:
-    """Return the same as :meth:`FileRecord.to_wire` has them."""
+    """Return a version's time, publisher and metadata in the form of :meth:`FileRecord.to_wire`."""
     time_ms, publisher, meta = shown(about, signature)
     found: dict[str, Any] = {"published_ms": time_ms} if time_ms else {}
     if publisher:

@@ -31,18 +31,19 @@ from tracker_raft.protocol.commands import (
 from tracker_raft.protocol.signatures import version_of
 
 NEWEST: Final = ""
-"""Stands for the bare name among tags."""
+"""The entry that stands for the bare name, and so for the newest version, in a list of tags."""
 
 AttemptKey = tuple[str, bytes]
 Kept = tuple[str, int, int, str]
-"""What is asked for a kept version: on, copies, least, apart."""
+"""The copies that are requested for a kept version: (on, copies, least, apart)."""
 
 
 class Step(IntEnum):
     OPEN = 0
     COMMITTED = 1
     FINISHED = 2
-    """A publisher has seen the commit. The next push of this content is a new one."""
+    """The publisher has seen the commit, so the next push of this content is a new one and no
+    retry."""
 
 
 class Attempt(NamedTuple):
@@ -56,25 +57,28 @@ class Attempt(NamedTuple):
     piece_bytes: int
     signature: bytes
     key: str
-    """Of the publisher who staged it last; empty: the cluster has no identity."""
+    """The key id of the publisher who last staged this content. It is empty in a cluster without
+    identity."""
     order: int
-    """Higher than that of the pushes of this name that began before. Near the logical time."""
+    """A number that orders the pushes of a name: one that began later has a higher number. It is
+    close to the logical time."""
     step: int
     lease_ms: int
     until_ms: int
-    """The end of the lease. Without :attr:`pushes`, when it is forgotten."""
+    """The time at which the lease ends or, if :attr:`pushes` is empty, at which the attempt is
+    forgotten."""
     pushes: tuple[int, ...]
-    """The processes that share the lease."""
+    """The ids of the pushing processes that share the lease."""
     lost: tuple[str, ...]
     """The tags, and :data:`NEWEST`, that later pushes have taken."""
     won: tuple[str, ...]
-    """Those that the last commit of this content has taken."""
+    """The tags, and :data:`NEWEST`, that the last commit of this content has taken."""
     won_order: int
-    """The :attr:`order` of that commit; 0: there was none."""
+    """The :attr:`order` of the last commit of this content, or 0 if there was none."""
     kept: Kept | None
-    """What was asked for this version before the lease."""
+    """The copies that were requested for this version before the push took its lease."""
     meta: str = ""
-    """That of the push that staged it last, which :attr:`signature` covers."""
+    """The metadata of the push that last staged this content. :attr:`signature` covers it."""
 
     @property
     def versioned(self) -> str:
@@ -82,7 +86,7 @@ class Attempt(NamedTuple):
 
     @property
     def is_running(self) -> bool:
-        """Whether it has a lease, and is not committed."""
+        """Whether the push holds a lease and is not yet committed."""
         return bool(self.pushes) and self.step == Step.OPEN
 
     def as_version(self) -> Version:
@@ -99,18 +103,19 @@ class Attempt(NamedTuple):
 
 
 class Attempts:
-    """The rows and their indexes."""
+    """The table of running and remembered pushes, indexed by name, content and expiry."""
 
     def __init__(self, digest: Digest) -> None:
         self.leases: SortedList[tuple[int, str, bytes]] = SortedList()
-        """``until_ms`` and key of those with a lease."""
+        """(until_ms, name, content) of each attempt that holds a lease, in order of expiry."""
         self.remembered: SortedList[tuple[int, str, bytes]] = SortedList()
-        """The same of the others."""
+        """(until_ms, name, content) of each attempt without a lease, in the order in which they are
+        forgotten."""
         self._digest = digest
         self._rows: SortedDict[AttemptKey, Attempt] = SortedDict()
         self._by_name: dict[str, dict[bytes, Attempt]] = {}
         self._running: dict[bytes, dict[str, None]] = {}
-        """Names by content."""
+        """The names under which each content is being pushed."""
 
     def __bool__(self) -> bool:
         return bool(self._by_name)
@@ -122,11 +127,11 @@ class Attempts:
         return self._by_name.get(name, {}).get(content)
 
     def of_name(self, name: str) -> list[Attempt]:
-        """In the order of their contents."""
+        """Return the attempts to push ``name``, sorted by content id."""
         return sorted(self._by_name.get(name, {}).values())
 
     def highest(self, name: str) -> int:
-        """The highest version number that is reserved; 0: none."""
+        """Return the highest version number that a push of ``name`` has reserved, or 0."""
         if not (found := self._by_name.get(name)):
             return 0
         return max((one.version for one in found.values() if one.step != Step.FINISHED), default=0)
@@ -136,7 +141,7 @@ class Attempts:
         return next(found, None)
 
     def running_with(self, content: bytes) -> list[Attempt]:
-        """In the order of their names."""
+        """Return the running pushes of ``content``, sorted by name."""
         return [self._rows[name, content] for name in sorted(self._running.get(content, ()))]
 
     def put(self, one: Attempt) -> None:
@@ -162,7 +167,8 @@ class Attempts:
         self._digest.remove("push", *one.row)
 
     def table(self) -> Table:
-        """``pushes``: (name, content, the other fields of :class:`Attempt` packed)."""
+        """Describe the snapshot table ``pushes``: (name, content, the other fields of
+        :class:`Attempt`, packed)."""
         key, check = itemgetter(1, 2), row_checks.each(_check_attempt)
         return Table("pushes", "push", key, self._rows_after, check, self._load, all_rows)
 

@@ -24,7 +24,8 @@ from tracker_raft.protocol.signatures import check_signature, version_of
 
 
 def check_files(body: Sequence[Any]) -> None:
-    """Most rows of a snapshot. Plain names are checked together."""
+    """Validate snapshot rows of (name, packed versions). These are most rows of a snapshot, so
+    plain names are checked together."""
     if body and not plain_names([name for name, _ in body]):
         for name, _ in body:
             check_name(name)
@@ -52,7 +53,8 @@ def _history(packed: bytes) -> None:
 
 
 def _pointers(versions: dict[str, int], pointers: Sequence[tuple[str, bytes]]) -> None:
-    """``versions``: by tag; the empty one means the newest version."""
+    """Raise unless each signed pointer names its tag's version. ``versions`` maps tags to versions,
+    and the empty tag means the newest."""
     for tag, data in pointers:
         if version_of(check_signature("pointer", data)) != versions.get(tag):
             raise ValueError("a pointer to another version")

@@ -1,4 +1,4 @@
-"""The names of each content. Pure.
+"""Finds the names under which a content id is published. Pure.
 
 Most contents have one name, kept in a dict. Further names are in one sorted list of
 ``content + name`` for the whole registry, which needs no list per content and keeps the names of a
@@ -17,21 +17,21 @@ from tracker_raft.protocol.commands import CONTENT_ID_BYTES
 
 
 class ContentIndex:
-    """A set of pairs (content, name)."""
+    """An index from a content id to all names that have this content."""
 
     def __init__(self) -> None:
         self._one: WideDict[bytes, str] = WideDict()
         """One name of each content. Which one depends on the order of operations and is not
         observable."""
         self._more: SortedList[bytes] = SortedList()
-        """``content + name`` for all other names."""
+        """``content + name`` for each name of a content beyond the one in ``_one``, sorted."""
 
     def add(self, content: bytes, name: str) -> None:
         if self._one.setdefault(content, name) != name:
             self._more.add(content + name.encode())
 
     def add_many(self, contents: Sequence[bytes], names: Sequence[str]) -> None:
-        """:meth:`add` for each pair."""
+        """Add each pair of content and name to the index."""
         found = set_each_default(self._one.homes(contents), contents, names)
         if found != [*names]:  # another name had one of them
             for content, name, holder in zip(contents, names, found, strict=True):

@@ -11,11 +11,13 @@ Rules
 * Changes are in the digest and in snapshots. So a tracker loaded from a snapshot can serve watches
   from earlier positions.
 
-Storage ------- A list in log order, trimmed at the old end in batches. Most changes publish new
-names, many in one entry. Up to :data:`RUN_MAX` consecutive ones form a run, which is one item of
-the digest and one row of a snapshot: hashing them one by one would take a fifth of the time of an
-operation. All other changes, and all changes at cluster version 1, are stored alone. A change takes
-about 400 bytes, and with the longest name and metadata 2.5 KB: 41 MB for all.
+Storage
+-------
+A list in log order, trimmed at the old end in batches. Most changes publish new names, many in one
+entry. Up to :data:`RUN_MAX` consecutive ones form a run, which is one item of the digest and one
+row of a snapshot: hashing them one by one would take a fifth of the time of an operation. All other
+changes, and all changes at cluster version 1, are stored alone. A change takes about 400 bytes, and
+with the longest name and metadata 2.5 KB: 41 MB for all.
 """
 
 from __future__ import annotations
@@ -49,52 +51,54 @@ from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.meta import meta_text
 
 RawChange = tuple[int, int, str, bytes | tuple[bytes]]
-"""Index, position, name, and the packed rest. For a new name the rest is a tuple with the record of
-the name at that time (:mod:`tracker_raft.machine.names.record`)."""
+"""One undecoded change: (log index, position, name, packed details). For a new name, the details
+are a tuple that holds the name's record at that time (:mod:`tracker_raft.machine.names.record`)."""
 Bound = tuple[int, str, bytes]
-"""A change in a run: position, name, and the record of the name, shared with the registry."""
+"""The publish of one new name: (position, name, packed record). The registry shares the record."""
 StoredRow = tuple[int, int, str, bytes | tuple[Bound, ...]]
-"""A single :data:`RawChange`; or a run, with the position of its first change and an empty name."""
+"""One item of the change history: a single :data:`RawChange`, or a batch (a run) of new names. A
+run has the position of its first change and an empty name."""
 
 RUN_MAX: Final = 128
-"""Changes in a run."""
+"""The most publishes of new names that are stored together as one run."""
 RUNS_SINCE: Final = 2
-"""The cluster version from which on there are runs."""
+"""The first cluster version that stores consecutive publishes together, as runs."""
 LOOKS_MAX: Final = 2_048
-"""Changes that one request examines, which takes about 1 ms."""
+"""The most changes that one request examines, which takes about 1 ms."""
 READ_BYTES_MAX: Final = 256 * 1024
 """The size of the packed changes in one reply, so that it fits a frame whatever their metadata."""
 _LUMP: Final = 1_024
-"""Dropped changes that are removed from the list at once."""
+"""The number of dropped items that accumulate before they are deleted from the list together."""
 _ENDS: Final[tuple[Any, ...]] = ("", (), b"", ())
-"""What may follow the fields of a record: the tag, the further versions dropped, the signature,
-and what the version says about itself. Those at the end that have these values are left out."""
+"""The defaults of a packed change's optional last fields: the tag, further dropped versions, the
+signature, and the version's time, publisher and metadata. Trailing defaults are left out."""
 _place = itemgetter(0, 1)
 
 
 class ChangeHistory(StatePart):
-    """The newest changes, in the order of the log."""
+    """The newest changes to names, in log order, from which watches are served."""
 
     def __init__(self, limits: MachineLimits, digest: Digest) -> None:
         self.place: Place = (0, 0)
         """The log position of the current operation."""
         self.horizon: Place = (0, 0)
-        """All changes from here on are kept."""
+        """The log position from which all changes are still kept."""
         self.in_runs = False
-        """Whether the cluster is at version :data:`RUNS_SINCE` or later."""
+        """Whether consecutive publishes are stored together, as they are from cluster version
+        :data:`RUNS_SINCE` on."""
         self.named: Callable[[Iterable[str]], None] | None = None
-        """Is called with the names of each change."""
+        """A callback that receives the names that each change affects."""
         self._kept_max = limits.changes_kept_max
         self._digest = digest
         self._bound: list[Bound] = []
-        """The open run of the current entry."""
+        """The current entry's publishes of new names that are not yet stored as a run."""
         self._bound_at = 0
         self._stored: list[StoredRow] = []
         self._hashes: list[int] = []
-        """The hashes in the digest. The newest changes are reported later
-        (:class:`~tracker_raft.machine.snapshot.digest.Part`)."""
+        """The hash of each stored item that the digest has received. The newest changes are
+        reported later (:class:`~tracker_raft.machine.snapshot.digest.Part`)."""
         self._start = 0
-        """Items at the start of the list that are dropped but not yet removed."""
+        """The number of items at the start of the list that are dropped but not yet deleted."""
         self._count = 0
         self._pack = msgpack.Packer(use_bin_type=True).pack
         digest.join(self)
@@ -109,7 +113,8 @@ class ChangeHistory(StatePart):
     ) -> None:
         """Record the publishing of new names, the most frequent change.
 
-        ``packed``: the record of each name; ``positions``: of the operations in the current entry.
+        ``packed`` has each name's record, and ``positions`` each operation's position in the
+        current entry.
         """
         self._bound_at = self.place[0]
         self._bound += zip(positions, names, packed, strict=True)
@@ -139,8 +144,8 @@ class ChangeHistory(StatePart):
         self._note(name, (kind, newest, last), version, "", others)
 
     def tagged(self, kind: str, newest: int, record: FileRecord, tag: str) -> None:
-        """Record that ``tag`` was set to ``record`` or removed, by ``kind``. ``newest``: the newest
-        version of the name."""
+        """Record that ``tag`` was set to ``record`` or removed, as ``kind`` says. ``newest`` is the
+        name's newest version."""
         numbers = record.size, record.manifest_bytes, record.piece_bytes
         labels = record.owner, record.group
         about = about_of(record.published_ms, record.publisher, meta_text(record.meta))
@@ -156,7 +161,8 @@ class ChangeHistory(StatePart):
         tag: str = "",
         others: Sequence[int] = (),
     ) -> None:
-        """``what``: the kind, the newest version, and the one that was dropped."""
+        """Store one change of ``name``. ``what`` is (kind of change, newest version, dropped
+        version)."""
         self._end_run()
         self._store((*self.place, name, self._packed(what, version, tag, others)), 1)
         if self.named is not None:
@@ -232,7 +238,8 @@ class ChangeHistory(StatePart):
     # -- reads ------------------------------------------------------------------------------------
 
     def since(self, place: Place) -> Iterator[RawChange]:
-        """The changes from ``place`` on, oldest first. None may be added during the iteration."""
+        """Yield the changes from ``place`` on, oldest first. No change may be added during the
+        iteration."""
         stored = self._stored
         for at in range(self._find(place), len(stored)):
             index, position, name, rest = stored[at]
@@ -270,11 +277,11 @@ class ChangeHistory(StatePart):
     def read(
         self, prefix: str, place: Place, limit: int, sees: Callable[[str], bool] | None = None
     ) -> tuple[list[RawChange], Place | None]:
-        """Up to ``limit`` changes of names with ``prefix`` from ``place`` on, oldest first, and the
-        place to continue from; None: there are no more.
+        """Return up to ``limit`` changes of names with ``prefix`` from ``place`` on, oldest first,
+        and the place to continue from, which is None at the end.
 
-        ``sees``: leave other names out. Examines at most :data:`LOOKS_MAX` changes, so it may
-        return none and a place to continue. Raises :class:`Compacted`.
+        ``sees`` filters the names. The call examines at most :data:`LOOKS_MAX` changes, so it may
+        return no change but a place to continue. Raises :class:`Compacted`.
         """
         if place < self.horizon:
             oldest = self.horizon[0] + 1
@@ -300,7 +307,8 @@ class ChangeHistory(StatePart):
     # -- snapshot ---------------------------------------------------------------------------------
 
     def tables(self) -> tuple[Table, ...]:
-        """``changes``: (index, position, name, rest) in the order of the log."""
+        """Describe the snapshot table ``changes``: (index, position, name, details), in log
+        order."""
         check = row_checks.each(check_change)
         return (
             Table("changes", "change", itemgetter(1, 2), self._rows_after, check, self.load, None),

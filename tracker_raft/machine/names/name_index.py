@@ -21,7 +21,7 @@ from typing import Final
 
 FRESH_MAX: Final = 1_024
 RUN_MAX: Final = 65_536
-"""Merging two of half this length takes some milliseconds."""
+"""The most names that a merge puts into one sorted list. Such a merge takes some milliseconds."""
 
 
 class NameIndex:
@@ -30,7 +30,7 @@ class NameIndex:
     def __init__(self) -> None:
         self._fresh: list[str] = []
         self._runs: list[list[str]] = []
-        """Each sorted, no name in two of them; the longer ones come first."""
+        """The sorted lists that hold the names, longest first. No name is in two of them."""
 
     def __len__(self) -> int:
         return len(self._fresh) + sum(map(len, self._runs))
@@ -42,7 +42,7 @@ class NameIndex:
             self._sort()
 
     def update(self, names: Iterable[str]) -> None:
-        """:meth:`add` for each."""
+        """Add ``names``, which must all be new."""
         self._fresh += names
         if len(self._fresh) >= FRESH_MAX:
             self._sort()
@@ -58,7 +58,8 @@ class NameIndex:
         raise KeyError(name)
 
     def after(self, name: str | None, *, inclusive: bool = False) -> Iterator[str]:
-        """The names after ``name`` in order, including it if ``inclusive``; None: all names.
+        """Iterate in order over the names after ``name``, or from it if ``inclusive``. None means
+        all names.
 
         The set must not change during the iteration.
         """
@@ -88,7 +89,8 @@ class NameIndex:
 
 
 def _from(run: list[str], start: int) -> Iterator[str]:
-    """Like ``islice(run, start, None)``, which would iterate over the first ``start`` items."""
+    """Iterate over ``run`` from index ``start``. Unlike ``islice``, this does not step through the
+    earlier items."""
     names = iter(run)
     names.__setstate__(start)  # type: ignore[attr-defined]
     return names

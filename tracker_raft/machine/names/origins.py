@@ -48,13 +48,13 @@ from tracker_raft.protocol.origins import (
 )
 
 DESCRIPTION: Final = 0
-"""The part whose claimant describes the origin."""
+"""The part number that stands for the task of describing the origin, before any data is read."""
 PAGE_BYTES: Final = 256 * 1024
-"""Hashes in one reply, and the rest of the last part."""
+"""The bytes of piece hashes at which a reply ends. Its last part is still sent whole."""
 USED_STEP_MS: Final = 60_000
-"""The time of the last use is this exact."""
+"""The precision with which the time of an origin's last use is recorded."""
 EVICTED_MAX: Final = 256
-"""Hashed bindings that one operation forgets."""
+"""The most bindings by hash that one operation evicts to make room."""
 
 
 def not_bound(name: str) -> NotFound:
@@ -63,29 +63,30 @@ def not_bound(name: str) -> NotFound:
 
 
 class OriginRow(NamedTuple):
-    """A row of ``origins``."""
+    """The binding of an unpublished name to its origin, with what is known of the files there."""
 
     name: str
     url: str
-    """Empty: it is bound by its hash."""
+    """The origin's URL. It is empty if the name is bound by its hash."""
     sha256: bytes
     readers: int
     bytes_s: int
     used_ms: int
     fence: int = 0
-    """Of the last claim."""
+    """The fencing token of the latest claim on a part. Each claim raises it by one."""
     revision: int = 0
-    """Counts the changes of parts."""
+    """A counter that rises whenever the origin's description or piece hashes change."""
     reason: str = ""
-    """Why the last reader gave up; empty: it did not."""
+    """The reason why the last reader gave up, or an empty string if it did not."""
     draft: bytes = b""
-    """Empty until the origin is described."""
+    """The id of the draft manifest, under which peers share pieces before the name is published. It
+    is empty until the origin is described."""
     manifest_bytes: int = 0
     size: int = 0
     pieces: int = 0
     part_pieces: int = 1
     in_order: bool = False
-    """One peer reads all parts in order."""
+    """Whether a single peer must read all parts in order."""
     meta: str = ""
 
     @property
@@ -101,20 +102,21 @@ class OriginRow(NamedTuple):
 
 
 class PartRow(NamedTuple):
-    """A row of ``origin_parts`` after its name and number."""
+    """The state of one part of an origin: its known piece hashes, and the claim to read it."""
 
     revision: int = 0
-    """That of the origin when its hashes changed."""
+    """The origin's revision when this part's hashes last changed."""
     hashes: bytes = b""
     fence: int = 0
     peer: str = ""
-    """Who reads it; empty: nobody."""
+    """The id of the peer that reads this part, or an empty string."""
     ends_ms: int = 0
-    """When the claim ends. Without a reader: until then the part is not given away as lost."""
+    """The time at which the claim ends. A part without a reader is not reassigned as lost before
+    this time."""
 
     @property
     def known(self) -> int:
-        """Pieces with a hash."""
+        """The number of pieces in this part whose hash is known."""
         return len(self.hashes) // CONTENT_ID_BYTES
 
 
@@ -127,9 +129,9 @@ class _Bound:
         self.open: SortedDict[int, None] = SortedDict()
         """Parts that lack hashes or have a reader: a few more than ``readers`` at most."""
         self.changes: SortedDict[int, int] = SortedDict()
-        """Parts with hashes, by revision."""
+        """The number of each part that has hashes, by the revision at which they last changed."""
         self.known = 0
-        """Pieces with a hash."""
+        """The number of the origin's pieces whose hash is known."""
 
     def put(self, part: int, row: PartRow) -> None:
         self.parts[part] = row
@@ -150,11 +152,12 @@ class _Bound:
         return part != DESCRIPTION and self.parts[part].known == self.origin.pieces_of(part)
 
     def read_now(self, now_ms: int) -> list[int]:
-        """The parts with a valid claim."""
+        """Return the parts that peers are reading under an unexpired claim."""
         return [n for n in self.open if self.parts[n].peer and self.parts[n].ends_ms > now_ms]
 
     def free_part(self, now_ms: int, lost: int = 0) -> int | None:
-        """The next part to read, or ``lost`` if nobody reads that; None: there is none now."""
+        """Return the next part that a peer may claim, or None if there is none now. ``lost`` asks
+        for a part that no peer has any more, which is granted if nobody reads it."""
         taken, origin = self.read_now(now_ms), self.origin
         if len(taken) >= (1 if origin.in_order else origin.readers):
             return None
@@ -169,7 +172,7 @@ class _Bound:
 
 
 class OriginTable(StatePart):
-    """All bindings. A method that raises has changed nothing."""
+    """All bindings of unpublished names to origins. A method that raises has changed nothing."""
 
     def __init__(self, limits: MachineLimits, digest: Digest) -> None:
         self._limits = limits
@@ -178,11 +181,11 @@ class OriginTable(StatePart):
         self._used: list[tuple[int, str]] = []
         """A heap with (used_ms, name) of each origin with a draft, and outdated pairs."""
         self._drafts: dict[bytes, dict[str, None]] = {}
-        """The names of each draft."""
+        """The bound names that have each draft manifest, by its id."""
         self._pieces = 0
-        """Of all drafts with a URL."""
+        """The total number of pieces of all origins that have a URL."""
         self._hashed: SortedList[tuple[int, str]] = SortedList()
-        """(used_ms, name) of each hashed binding."""
+        """(used_ms, name) of each binding by hash, least recently used first."""
         self._hashed_pieces = 0
 
     def __len__(self) -> int:
@@ -191,8 +194,8 @@ class OriginTable(StatePart):
     # -- bindings ---------------------------------------------------------------------------------
 
     def bind(self, wanted: BindOrigin, now_ms: int, *, published: bool) -> dict[str, Any]:
-        """``published``: whether the name has a version. Raises :class:`Conflict` or
-        :class:`LimitReached`."""
+        """Bind a name to an origin's URL. ``published`` says whether the name already has a
+        version. Raises :class:`Conflict` or :class:`LimitReached`."""
         name = wanted.name
         new = OriginRow(
             name,
@@ -222,7 +225,8 @@ class OriginTable(StatePart):
         return {"created": True}
 
     def bind_hash(self, wanted: BindHash, now_ms: int) -> None:
-        """Raises :class:`Conflict` or :class:`LimitReached`."""
+        """Bind a file by its hash and size, without a URL. Raises :class:`Conflict` or
+        :class:`LimitReached`."""
         name = hashed_name(wanted.digest, wanted.size)
         if (known := self._bound.get(name)) is not None:
             if known.origin.url:
@@ -235,7 +239,8 @@ class OriginTable(StatePart):
         self._put(OriginRow(name, "", b"", READERS, 0, now_ms, 0, 0, "", *described))
 
     def _in_the_way(self, pieces: int) -> list[str]:
-        """The hashed bindings that must go for a new one. Raises :class:`LimitReached`."""
+        """Return the bindings by hash to evict so that a new one with ``pieces`` pieces fits.
+        Raises :class:`LimitReached`."""
         names = len(self._hashed) + 1 - self._limits.origins_max
         pieces += self._hashed_pieces - self._limits.origin_pieces_max
         oldest, found = self._hashed.islice(0, EVICTED_MAX), list[str]()
@@ -247,19 +252,20 @@ class OriginTable(StatePart):
         return found
 
     def unbind(self, name: str) -> None:
-        """Raises :class:`NotFound`."""
+        """Remove the binding of ``name`` to its origin. Raises :class:`NotFound`."""
         self._of(name)
         self.forget(name)
 
     def forget(self, name: str) -> None:
-        """The name was published or unbound; no effect without an origin."""
+        """Drop the binding of a name that was published or unbound, if it has one."""
         if name in self._bound:
             self._drop_parts(name)
             self._take_out(name)
             del self._bound[name]
 
     def concern(self, publishes: Iterable[LoggedOperation]) -> bool:
-        """Whether any of these publishes, which are arrays, is of a bound name."""
+        """Return whether any of these publishes, in array form, has a name that is bound to an
+        origin."""
         names: Iterable[Any] = (body[1] for *_, body in publishes)  # type: ignore[index]
         return any(type(name) is str and name in self._bound for name in names)
 
@@ -268,7 +274,8 @@ class OriginTable(StatePart):
     def claim(
         self, wanted: ClaimPart, now_ms: int, is_served: Callable[[bytes], bool]
     ) -> dict[str, Any]:
-        """``is_served``: whether any peer has pieces of a content. Raises :class:`NotFound`."""
+        """Give a peer the next free part of an origin to read. ``is_served`` says whether any peer
+        has pieces of a content. Raises :class:`NotFound`."""
         self._forget_idle(now_ms, is_served)
         bound = self._of(wanted.name)
         if wanted.draft != bound.origin.draft:
@@ -287,7 +294,8 @@ class OriginTable(StatePart):
         return {"fence": fence, "part": part, "done": before.known, **self._terms(bound, now_ms)}
 
     def describe(self, wanted: DescribeOrigin, now_ms: int) -> None:
-        """Raises :class:`NotFound`, :class:`Conflict` or :class:`LimitReached`."""
+        """Store an origin's draft manifest and sizes, as its first reader reports them. Raises
+        :class:`NotFound`, :class:`Conflict` or :class:`LimitReached`."""
         bound = self._claimed(wanted.name, DESCRIPTION, wanted.fence, wanted.peer)
         if self._pieces + wanted.pieces > self._limits.origin_pieces_max:
             raise LimitReached(
@@ -309,7 +317,8 @@ class OriginTable(StatePart):
         )
 
     def report(self, wanted: ReportPart, now_ms: int) -> dict[str, Any]:
-        """Raises :class:`NotFound` or :class:`Conflict`."""
+        """Store the piece hashes that a part's reader reports, and renew its claim. Raises
+        :class:`NotFound` or :class:`Conflict`."""
         bound = self._claimed(wanted.name, wanted.part, wanted.fence, wanted.peer)
         part: PartRow = bound.parts[wanted.part]
         if wanted.hashes:
@@ -331,7 +340,8 @@ class OriginTable(StatePart):
         return self._terms(bound, now_ms)
 
     def release(self, wanted: ReleasePart, now_ms: int) -> None:
-        """Raises :class:`NotFound` or :class:`Conflict`."""
+        """End a reader's claim on a part. If the origin has changed, forget all that was read.
+        Raises :class:`NotFound` or :class:`Conflict`."""
         bound = self._claimed(wanted.name, wanted.part, wanted.fence, wanted.peer)
         if wanted.changed:
             self._drop_parts(wanted.name)
@@ -349,7 +359,8 @@ class OriginTable(StatePart):
                 self._end_claim(bound, part, now_ms)
 
     def _end_claim(self, bound: _Bound, part: int, now_ms: int) -> None:
-        """The part is not lost yet: who read it may still be unknown to the others."""
+        """End the claim on a part. The part does not count as lost for one more lease, because the
+        other peers may not know its reader yet."""
         ends_ms = now_ms + self._limits.origin_claim_ms
         self._put_part(bound, part, bound.parts[part]._replace(peer="", ends_ms=ends_ms))
 
@@ -378,7 +389,8 @@ class OriginTable(StatePart):
         return bound
 
     def _forget_idle(self, now_ms: int, is_served: Callable[[bytes], bool]) -> None:
-        """Look at the origin that was used longest ago."""
+        """Forget what was read from the least recently used origin, if it is idle and no peer
+        serves it."""
         while self._used and self._used[0][0] + self._limits.origin_idle_ms <= now_ms:
             used_ms, name = heapq.heappop(self._used)
             bound = self._bound.get(name)
@@ -453,22 +465,23 @@ class OriginTable(StatePart):
     # -- reads ------------------------------------------------------------------------------------
 
     def names_of(self, draft: bytes) -> Sequence[str]:
-        """The names whose files have this draft."""
+        """Return the bound names that have this draft manifest."""
         return (*self._drafts.get(draft, ()),)
 
     def hashed_name_of(self, draft: bytes) -> str:
-        """The name of the hashed binding that has this draft; empty: there is none."""
+        """Return the name that is bound by hash and has this draft manifest, or an empty string."""
         return next((one for one in self.names_of(draft) if not self.url_of(one)), "")
 
     def url_of(self, name: str) -> str:
-        """Empty if the name is not bound to a URL."""
+        """Return the URL that ``name`` is bound to, or an empty string."""
         return bound.origin.url if (bound := self._bound.get(name)) is not None else ""
 
     def __contains__(self, name: str) -> bool:
         return name in self._bound
 
     def read(self, wanted: ReadOrigin, now_ms: int) -> dict[str, Any]:
-        """The reply to ``origin``. Raises :class:`NotFound`."""
+        """Return the reply to ``origin``: the binding, and the piece hashes that changed after the
+        caller's revision. Raises :class:`NotFound`."""
         bound = self._of(wanted.name)
         parts, revision, size = [], wanted.after, 0
         for changed in bound.changes.irange(wanted.after, inclusive=(False, True)):
@@ -481,14 +494,16 @@ class OriginTable(StatePart):
         return {"origin": shown, "parts": parts, "revision": revision, "free": is_free}
 
     def explain(self, name: str, rollout: dict[str, Any]) -> dict[str, Any]:
-        """Add to the reply to ``rollout`` why the hosts have nothing of a bound name."""
+        """Add the reason why reading the origin of ``name`` failed to each host of a ``rollout``
+        reply that has no message."""
         if (bound := self._bound.get(name)) is not None:
             for host in rollout["hosts"]:
                 host["message"] = host["message"] or bound.origin.reason
         return rollout
 
     def page(self, wanted: Origins, sees: Callable[[str], bool] | None) -> dict[str, Any]:
-        """The reply to ``origins``. ``sees``: leave other names out; None: all are seen."""
+        """Return the reply to ``origins``: one page of bindings. ``sees`` filters the names, and
+        None shows all."""
         rows: list[dict[str, Any]] = []
         for name in self._names_after(wanted.after):
             if not name.startswith(wanted.prefix) or (sees is not None and not sees(name)):
@@ -501,7 +516,8 @@ class OriginTable(StatePart):
         return {"origins": rows, "more": False}
 
     def _names_after(self, name: str | None) -> list[str]:
-        """In order. They are few, and rarely read."""
+        """Return the bound names after ``name`` in order. Each call sorts them, as they are few and
+        rarely read."""
         return sorted(found for found in self._bound if name is None or found > name)
 
     def _shown(self, bound: _Bound) -> dict[str, Any]:
@@ -514,8 +530,9 @@ class OriginTable(StatePart):
     # -- snapshot ---------------------------------------------------------------------------------
 
     def tables(self) -> tuple[Table, ...]:
-        """``origins``: the fields of :class:`OriginRow`, by name. ``origin_parts``: name, number
-        and the fields of :class:`PartRow`, in that order."""
+        """Describe the snapshot tables ``origins`` and ``origin_parts``. The first has the fields
+        of :class:`OriginRow`, by name. The second has name, part number and the fields of
+        :class:`PartRow`, in that order."""
         origins = "origins", "origin", itemgetter(1), self._rows_after
         parts = "origin_parts", "origin_part", itemgetter(1, 2), self._parts_after
         return (
@@ -528,7 +545,8 @@ class OriginTable(StatePart):
             yield found, self._bound[found].origin.row
 
     def _parts_after(self, key: tuple[str, int] | None) -> Iterator[tuple[Any, Row | None]]:
-        """A placeholder precedes the parts of each origin, because most have none."""
+        """Yield the snapshot rows of the parts after ``key``. A placeholder precedes the parts of
+        each origin, because most have none."""
         name, after = key or (None, -1)
         if name in self._bound:
             yield from self._parts_of(name, after)
@@ -546,7 +564,8 @@ class OriginTable(StatePart):
             self._put(OriginRow(*row))
 
     def load_parts(self, rows: Iterable[Sequence[Any]]) -> None:
-        """After the origins. Raises KeyError for a part without one."""
+        """Load the parts from a snapshot, after the origins. Raises ``KeyError`` for a part without
+        an origin."""
         for name, part, *row in rows:
             self._put_part(self._bound[name], part, PartRow(*row))
 
@@ -590,6 +609,7 @@ def _check_origin_part(
 
 
 def _bindings(rows: Iterable[Row]) -> Iterator[Row]:
-    """Rows of ``origins`` without what was read so far, and without hashed ones."""
+    """Return the origins that a restored cluster inherits: those with a URL, without what was read
+    so far."""
     found = (OriginRow(*row) for row in rows if row[1])
     return (OriginRow(*one[:6], meta=one.meta).row for one in found)

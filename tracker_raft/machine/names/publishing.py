@@ -24,13 +24,14 @@ from tracker_raft.protocol.signatures import are_for_first_versions
 
 _LENGTHS: Final = ({ROW}, {SIGNED_ROW})
 _SIZE: Final = 1
-"""The place of the size among the fields after the name."""
+"""The index of the size among the fields that follow the name in a publish."""
 _LABELS: Final = 5
-"""The place of owner and group among the fields."""
+"""The index at which owner and group stand among the fields of a publish."""
 
 
 def kind_of(operation: LoggedOperation) -> int:
-    """Publishes of the same kind may run together; 0: any other operation."""
+    """Return a number that is equal for publishes that may run together, or 0 for any other
+    operation."""
     body = operation[3]
     if type(body) is tuple and len(body) in (ROW, SIGNED_ROW) and body[0] == Publish.op:
         return len(body)
@@ -54,10 +55,10 @@ def run_together(
     registry: Registry,
     now_ms: int,
 ) -> list[Outcome] | None:
-    """Run publishes of the same :func:`kind_of` at positions ``first`` and following of the
-    current entry.
+    """Run publishes of the same :func:`kind_of` as a batch, from position ``first`` of the current
+    entry.
 
-    Returns their outcomes. None: they must run one by one, and nothing has changed.
+    Return their outcomes. None means that they must run one by one, and that nothing has changed.
     """
     if len(operations) == 1:
         done = _run_alone(operations[0], first, sessions, registry, now_ms)
@@ -106,8 +107,8 @@ def _run_alone(
     registry: Registry,
     now_ms: int,
 ) -> Outcome | None:
-    """Run a single publish. Faster than the steps for many: with one client, every entry has
-    one."""
+    """Run a single publish of a new name, or return None if it needs the general path. This is
+    faster than a batch of one, which is what every entry of a lone client holds."""
     body: Any
     number, seq, low, body = operation
     _, name, content, size, manifest_bytes, piece_bytes, *more = body

@@ -34,9 +34,9 @@ Tags = tuple[tuple[str, int], ...]
 Pointers = tuple[tuple[str, bytes], ...]
 """Pairs of tag and signature, sorted by tag. An empty tag means the newest version."""
 UNSIGNED: Final = 7
-"""Fields of a version without a signature."""
+"""The number of fields in a packed version that has no signature."""
 ACCOUNT_AT: Final = 8
-"""The place of the account among them."""
+"""The index of the publisher's account among the fields of a packed version."""
 
 
 NewName = tuple[str, bytes, int, int, int, str, str, bytes, About]
@@ -74,7 +74,8 @@ class Version(NamedTuple):
     group: str
     signature: bytes = b""
     account: bytes = b""
-    """Of the key that published it; empty: it had none."""
+    """The account of the key that published this version. It is empty if the publisher had no
+    key."""
     about: About = ()
 
     @classmethod
@@ -82,7 +83,8 @@ class Version(NamedTuple):
         return cls(number, *file[1:8], account, file[8])
 
     def holds(self, content: bytes, meta: str) -> bool:
-        """Whether publishing these would only repeat this version. Empty metadata fits any."""
+        """Return whether publishing ``content`` with ``meta`` would only repeat this version. Empty
+        metadata matches any."""
         return self.content == content and meta in ("", meta_in(self.about))
 
     def is_repeated_by(self, wanted: Publish | NewFile) -> bool:
@@ -99,14 +101,15 @@ class Version(NamedTuple):
 
     @property
     def row(self) -> tuple[Any, ...]:
-        """As packed."""
+        """The version as the tuple that is stored, without empty trailing fields."""
         return row_of(self[:UNSIGNED], self.signature, self.account, self.about)
 
 
 def row_of(
     fields: tuple[Any, ...], signature: bytes, account: bytes, about: About = ()
 ) -> tuple[Any, ...]:
-    """A version as packed. ``fields``: the others."""
+    """Return the stored tuple of a version: ``fields``, then the other arguments up to the last one
+    that is not empty."""
     if about:
         return (*fields, signature, account, about)
     if account:
@@ -125,17 +128,19 @@ class VersionHistory(NamedTuple):
     pointers: Pointers = ()
 
     def pointer(self, tag: str = "") -> bytes:
-        """The signed statement where ``tag`` points; empty: there is none."""
+        """Return the signed statement of where ``tag`` points, or empty bytes if there is none."""
         return next((data for word, data in self.pointers if word == tag), b"")
 
     @property
     def signed_ms(self) -> int:
-        """The time of the newest signed statement which version is the newest; 0: none."""
+        """The time of the latest signature that says which version is the newest, or 0 if there is
+        none."""
         newest = self.kept[-1].signature if self.kept else b""
         return max(time_of(newest), time_of(self.pointer()))
 
     def with_pointers(self, changed: Mapping[str, bytes]) -> VersionHistory:
-        """With these pointers, where empty ones are removed, as are those of missing tags."""
+        """Return a copy with the signed tag pointers in ``changed``. Empty pointers, and pointers
+        of missing tags, are removed."""
         left = {**dict(self.pointers), **changed}
         tags = {"": 0, **dict(self.tags)}
         pointers = sorted((tag, data) for tag, data in left.items() if data and tag in tags)
@@ -145,11 +150,12 @@ class VersionHistory(NamedTuple):
         return any(one.version == version for one in self.kept)
 
     def tagged(self, tag: str) -> int:
-        """The version that ``tag`` refers to; 0: there is no such tag."""
+        """Return the version that ``tag`` refers to, or 0 if there is no such tag."""
         return next((version for word, version in self.tags if word == tag), 0)
 
     def record(self, name: str, wanted: int | str | None) -> FileRecord:
-        """The version with this number or tag; None: the newest. Raises :class:`NotFound`."""
+        """Return the version with the number or tag ``wanted``, or the newest for None. Raises
+        :class:`NotFound`."""
         version = self.tagged(wanted) if isinstance(wanted, str) else wanted
         pointer = b"" if isinstance(wanted, int) else self.pointer(wanted or "")
         for one in reversed(self.kept):
@@ -175,7 +181,7 @@ def newest_to_wire(name: str, packed: bytes) -> dict[str, Any]:
 
 
 def holding_to_wire(name: str, packed: bytes, content: bytes) -> list[dict[str, Any]]:
-    """The versions with ``content`` in the same form, without tags."""
+    """Return the versions of ``name`` that have ``content``, in wire form and without tags."""
     rows = msgpack.unpackb(packed)[1]
     return [_to_wire(name, *row) for row in rows if row[1] == content]
 
@@ -211,7 +217,7 @@ def _to_wire(
 
 
 def to_pack(history: VersionHistory) -> tuple[object, ...]:
-    """The value to pack for a history."""
+    """Return a name's versions and tags as the tuple that msgpack stores."""
     highest, kept, tags, pointers = history
     rows = [one.row for one in kept]
     if pointers:
@@ -222,11 +228,11 @@ def to_pack(history: VersionHistory) -> tuple[object, ...]:
 def versions_to_keep(
     name: str, history: VersionHistory, kept_max: int, wanted: int, spared: Collection[int] = ()
 ) -> Sequence[Version]:
-    """The present versions that are kept when a new one is published.
+    """Return the existing versions that stay when a new one is published.
 
-    ``wanted``: untagged versions to keep by the retention policy, including the new one; 0: all.
-    With ``kept_max`` versions the oldest untagged one is dropped. Raises :class:`LimitReached` if
-    all have tags. The ``spared`` versions stay as if they had tags.
+    ``wanted`` is the number of untagged versions that the retention policy keeps, including the new
+    one; 0 keeps all. At ``kept_max`` versions, the oldest untagged one is dropped. Raises
+    :class:`LimitReached` if all have tags. The ``spared`` versions stay as if they had tags.
     """
     kept = history.kept
     if len(kept) < (wanted or kept_max):
@@ -260,8 +266,8 @@ def not_found(name: str, wanted: int | str | None, history: VersionHistory) -> N
 
 
 def require_expected(wanted: Tag | Untag, found: int) -> None:
-    """Raises :class:`Conflict` unless the tag is at the expected version. ``found`` 0: no such
-    tag."""
+    """Raise :class:`Conflict` unless the tag is at the expected version. ``found`` is its version
+    now, or 0 if there is no such tag."""
     if wanted.expected is not None and wanted.expected != found:
         raise Conflict(
             f"{wanted.name}@{wanted.tag} is {f'version {found}' if found else 'no tag'}, expected "
@@ -270,13 +276,13 @@ def require_expected(wanted: Tag | Untag, found: int) -> None:
 
 
 def require_next(name: str, signature: bytes, history: VersionHistory) -> None:
-    """Raises :class:`Outdated` if a signature is not for the next version of ``name``."""
+    """Raise :class:`Outdated` if a signature is not for the next version of ``name``."""
     require_signed(name, signature, history.highest + 1, history.signed_ms)
 
 
 def require_signed(name: str, data: bytes, version: int, after_ms: int) -> None:
-    """Raises :class:`Outdated` if a signature is for another version, or not newer than the last
-    one about the same. An empty one is accepted: it is optional."""
+    """Raise :class:`Outdated` if the signature ``data`` is not for ``version``, or not later than
+    ``after_ms``. An empty signature passes, because signing is optional."""
     if data and (version_of(data) != version or (after_ms and time_of(data) <= after_ms)):
         raise Outdated(
             f"{name!r} is signed for version {version_of(data)} at time {time_of(data)}, expected "
@@ -285,8 +291,8 @@ def require_signed(name: str, data: bytes, version: int, after_ms: int) -> None:
 
 
 def require_same(known: Version, wanted: Publish | NewFile) -> None:
-    """Raises :class:`BadRequest` if sizes differ although the content id, which fixes them, is the
-    same."""
+    """Raise :class:`BadRequest` if a publish gives other sizes than a known version with the same
+    content id, which determines them."""
     versioned = f"{wanted.name}@v{known.version}"
     for what in ("size", "manifest_bytes", "piece_bytes"):
         if getattr(known, what) != getattr(wanted, what):

@@ -13,12 +13,14 @@ Rules
 * A push reserves its number (:mod:`~machine.pushes`), so numbers can have gaps.
 * What each key has published is counted (:mod:`tracker_raft.machine.access.accounts`).
 
-Storage ------- Millions of names must fit in memory and must not slow the garbage collector, which
-scans every object that can refer to others. So the record of a name is **one byte string**
-(:mod:`~machine.names.record`), which the digest hashes and a snapshot stores. The collector
-skips plain dicts of text and bytes (:mod:`tracker_raft.machine.wide_dict`), but not subclasses of
-dict. :mod:`~machine.names.name_index` has the names in order. UTF-8 sorts like code points,
-so byte order and the order of Python strings are the same.
+Storage
+-------
+Millions of names must fit in memory and must not slow the garbage collector, which scans every
+object that can refer to others. So the record of a name is **one byte string**
+(:mod:`~machine.names.record`), which the digest hashes and a snapshot stores. The collector skips
+plain dicts of text and bytes (:mod:`tracker_raft.machine.wide_dict`), but not subclasses of dict.
+:mod:`~machine.names.name_index` has the names in order. UTF-8 sorts like code points, so byte order
+and the order of Python strings are the same.
 """
 
 from __future__ import annotations
@@ -78,28 +80,29 @@ from tracker_raft.protocol.commands import (
 from tracker_raft.protocol.signatures import are_for_first_versions, time_of
 
 Homes = list[dict[str, bytes]]
-"""The dict of each name (:meth:`WideDict.homes`)."""
+"""The shard of the name table in which each of several names belongs (:meth:`WideDict.homes`)."""
 
 LOOKUP_FILES_MAX: Final = 1_000
-"""Records in the reply to a look-up by content, like a page of ``list``. A content may have
-millions of names; ``more`` says that some were omitted."""
+"""The most records in the reply to a look-up by content, as in a page of ``list``. A content may
+have millions of names; ``more`` says that some were omitted."""
 
 TAG_BYTES_PAGE_MAX: Final = 96 * 1024
-"""Size of the tags in a page of ``list``, so that the page fits a frame."""
+"""The limit on the bytes of tags in a page of ``list``, so that the page fits a frame."""
 HIDDEN_LOOKS_MAX: Final = 10_000
-"""Names of one content that are examined for somebody who does not see all. The others are left
-out."""
+"""The most names of one content that are examined for a caller who may not see all names. Further
+names are left out."""
 _AFTER_SLASH: Final = "0"
 """The character after ``/`` in the order of names."""
 _TAG_BYTES: Final = 8
-"""Bytes of a tag besides its text, at most."""
+"""The most bytes that an encoded tag takes besides its text."""
 HISTORY_BYTES_PAGE_MAX: Final = 256 * 1024
 """Size of the records decoded for a page of ``list``, so that a page takes a few milliseconds. That
 is 1,000 names with two versions each, fewer with sixteen."""
 
 
 class Registry(StatePart):
-    """All names. A method that raises has changed nothing."""
+    """The table of all published names, with their versions and tags. A method that raises has
+    changed nothing."""
 
     def __init__(
         self,
@@ -111,9 +114,10 @@ class Registry(StatePart):
         accounts: AccountTable,
     ) -> None:
         self.versions = 0
-        """Versions of all names together."""
+        """The total number of versions of all names."""
         self.wall_ms = 0
-        """The Unix time of the current entry; 0: new versions record no time or publisher."""
+        """The Unix time of the current entry. If it is 0, new versions record no time or
+        publisher."""
         self.spared: Callable[[str], Collection[int]] = lambda name: ()
         """The versions of a name that only an explicit removal may take away."""
         self._limits = limits
@@ -138,8 +142,9 @@ class Registry(StatePart):
     def publish(
         self, wanted: Publish | NewFile, signature: bytes, actor: Actor | None = None
     ) -> dict[str, Any]:
-        """``actor`` is the publisher, if the cluster has an identity. Raises :class:`Conflict`,
-        :class:`LimitReached` or :class:`BadRequest`."""
+        """Publish a content as a new name, or as the next version of a name. ``actor`` is the
+        publisher, if the cluster has an identity. Raises :class:`Conflict`, :class:`LimitReached`
+        or :class:`BadRequest`."""
         account = self._account_of(actor)
         file = naming.fields_of(wanted, signature, self.about(actor, naming.meta_of(wanted)))
         if wanted.name not in self._files:
@@ -165,7 +170,8 @@ class Registry(StatePart):
         return {"file": version.record(wanted.name, history.tags).to_wire(), "created": True}
 
     def about(self, actor: Actor | None, meta: str = "") -> About:
-        """What a version says about itself that ``actor`` publishes now."""
+        """Return the time, publisher and metadata to store with a version that ``actor`` publishes
+        now."""
         return about_of(self.wall_ms, "" if actor is None else actor.name, meta)
 
     def _account_of(self, actor: Actor | None) -> Account:
@@ -215,7 +221,7 @@ class Registry(StatePart):
             )
 
     def require_room(self, name: str, version: int, size: int, actor: Actor | None) -> None:
-        """Raises :class:`LimitReached` unless ``actor`` can add this version."""
+        """Raise :class:`LimitReached` unless ``actor`` can add this version."""
         history, account = self.history(name), self._account_of(actor)
         if not history.kept:
             self._require_name(name)
@@ -226,7 +232,7 @@ class Registry(StatePart):
         self._staying(name, history, version)
 
     def require_tags(self, name: str, tags: Sequence[str]) -> None:
-        """Raises :class:`LimitReached` unless ``name`` can have these tags too."""
+        """Raise :class:`LimitReached` unless ``name`` has room for these tags too."""
         count = len({*dict(self.history(name).tags), *tags})
         if count > self._limits.tags_per_name_max:
             raise LimitReached(
@@ -248,8 +254,8 @@ class Registry(StatePart):
             self.tag(tag)
 
     def _staying(self, name: str, history: VersionHistory, version: int) -> Sequence[Version]:
-        """The versions that stay beside a new one. An older one drops another only at the limit,
-        and never the newest."""
+        """Return the versions that stay when ``version`` is added. If it is not the newest, it
+        displaces another only at the limit, and never the newest."""
         kept_max, wanted = self._kept_max()
         if not history.kept or history.kept[-1].version < version:
             return versions_to_keep(name, history, kept_max, wanted, self.spared(name))
@@ -272,8 +278,8 @@ class Registry(StatePart):
         self._replace(name, history, max(history.highest, version.version), after)
 
     def homes(self, names: Sequence[str]) -> Homes | None:
-        """The dicts for these names, which must differ, as :meth:`bind` takes them. None: a name
-        exists already, or the limit is reached."""
+        """Return the table shard of each of these distinct names, for :meth:`bind`. None means that
+        a name exists or is being pushed, or that the limit is reached."""
         if len(names) > self._limits.files_max - self._count:
             return None
         if self.attempts and any(name in self.attempts for name in names):
@@ -291,7 +297,8 @@ class Registry(StatePart):
         return name not in self._files
 
     def bind_one(self, file: NewName, position: int, account: Account | None = None) -> None:
-        """Bind one name that :meth:`is_free`. ``account``: of the publisher."""
+        """Publish version 1 of a name for which :meth:`is_free` is true. ``account`` is the
+        publisher's."""
         name, content = file[:2]
         id = b"" if account is None else account.id
         if account is not None and id:
@@ -316,13 +323,13 @@ class Registry(StatePart):
         accounts: Sequence[Account] = (),
         abouts: Sequence[About] = (),
     ) -> None:
-        """Bind new names that have :meth:`homes`.
+        """Publish version 1 of many new names, into the shards that :meth:`homes` returned.
 
-        This is the most frequent change, so each step handles all names at once. ``columns``: the
-        names and the other fields of :data:`~machine.names.record.NewName`, one sequence per
-        field, without that of the signatures if there are none; ``positions``: of the changes in
-        the current entry; ``accounts``: of the publishers, if the cluster has an identity;
-        ``abouts``: the last field of each name, unless it is empty for all.
+        This is the most frequent change, so each step handles all names at once. ``columns`` has
+        one sequence for each field of :data:`~machine.names.record.NewName`, but none for the
+        signatures if there are none. ``positions`` locates the changes in the current entry.
+        ``accounts`` are the publishers', if the cluster has an identity. ``abouts`` has the last
+        field of each name, unless it is empty for all.
         """
         names, contents, *others = columns
         if accounts:
@@ -388,7 +395,7 @@ class Registry(StatePart):
     def _check_many(
         self, files: Sequence[tuple[Publish | NewFile, bytes]], actor: Actor | None
     ) -> None:
-        """Raises if one of ``files``, each with its signature, cannot be published."""
+        """Raise if one of ``files``, each with its signature, cannot be published."""
         new = sum(file.name not in self._files for file, _ in files)
         if self._count + new > self._limits.files_max:
             raise LimitReached(
@@ -411,7 +418,8 @@ class Registry(StatePart):
         self.accounts.require(account, names, size)
 
     def remove(self, wanted: Remove) -> dict[str, Any]:
-        """Raises :class:`NotFound` or :class:`Outdated`."""
+        """Remove one version, or a name with all its versions. Raises :class:`NotFound` or
+        :class:`Outdated`."""
         name, version = split_version(wanted.name)
         history = self.history(name)
         kept = history.kept
@@ -446,8 +454,8 @@ class Registry(StatePart):
         return len(going)
 
     def tag(self, wanted: Tag) -> dict[str, Any]:
-        """Raises :class:`NotFound`, :class:`Conflict`, :class:`Outdated` or
-        :class:`LimitReached`."""
+        """Point a tag at a version. Raises :class:`NotFound`, :class:`Conflict`, :class:`Outdated`
+        or :class:`LimitReached`."""
         name, tag = wanted.name, wanted.tag
         history = self.history(name)
         record = history.record(name, wanted.version)
@@ -469,7 +477,7 @@ class Registry(StatePart):
         return {"file": replace(record, tags=tags).to_wire(), "before": before, "changed": True}
 
     def untag(self, wanted: Untag) -> dict[str, Any]:
-        """Raises :class:`NotFound` or :class:`Conflict`."""
+        """Remove a tag. Raises :class:`NotFound` or :class:`Conflict`."""
         name, tag = wanted.name, wanted.tag
         history = self.history(name)
         record = history.record(name, tag)
@@ -493,8 +501,8 @@ class Registry(StatePart):
         after: list[Version],
         pointer: bytes = b"",
     ) -> None:
-        """Replace the versions of ``name``, which must be bound, by ``after``, and drop the tags of
-        removed versions. ``pointer``: the signed statement which version is the newest now."""
+        """Replace the versions of the existing ``name`` by ``after``, and drop the tags of removed
+        versions. ``pointer`` is the signed statement of which version is now the newest."""
         before = history.kept
         if after:
             numbers = {record.version: None for record in after}
@@ -525,7 +533,8 @@ class Registry(StatePart):
                 self._contents.add(content, name)
 
     def _recount(self, before: Sequence[Version], after: Sequence[Version]) -> None:
-        """Release what ``before``, all versions of a name, counted for, and count ``after``."""
+        """Update the publishers' accounts when a name's versions change from ``before`` to
+        ``after``."""
         for sign, versions in ((-1, before), (1, after)):
             for one in versions:
                 if one.account:
@@ -540,7 +549,8 @@ class Registry(StatePart):
         return self.history(name).record(name, wanted)
 
     def by_name_or_staged(self, text: str) -> FileRecord:
-        """As :meth:`by_name`, but ``name@vN`` may be a staged version."""
+        """Return the record that a reference names, where ``name@vN`` may also be a staged version.
+        Raises :class:`NotFound`."""
         try:
             return self.by_name(text)
         except NotFound:
@@ -554,7 +564,7 @@ class Registry(StatePart):
         return attempt is not None and not self.history(attempt.name).has(attempt.version)
 
     def staged_with(self, content: bytes, sees: View | None = None) -> list[FileRecord]:
-        """The staged versions with ``content`` whose names are seen."""
+        """Return the staged versions with ``content`` whose names the caller may see."""
         found = self.attempts.running_with(content)
         return [one.record() for one in found if sees is None or sees(one.name)]
 
@@ -564,11 +574,11 @@ class Registry(StatePart):
         return history.highest + 1, history.signed_ms
 
     def by_content(self, content: bytes, sees: View | None = None) -> dict[str, Any]:
-        """The names and versions with ``content`` in name order, without tags. Raises
+        """Return the names and versions with ``content`` in name order, without tags. Raises
         :class:`NotFound`.
 
-        Limited by :data:`LOOKUP_FILES_MAX` and :data:`HISTORY_BYTES_PAGE_MAX`; ``more`` says
-        whether there may be others. ``sees``: leave other names out; None: all are seen.
+        :data:`LOOKUP_FILES_MAX` and :data:`HISTORY_BYTES_PAGE_MAX` limit the reply, and ``more``
+        says whether there may be others. ``sees`` filters the names, and None shows all.
         """
         files: list[dict[str, Any]] = []
         read_bytes = 0
@@ -588,17 +598,18 @@ class Registry(StatePart):
         return {"files": files[:LOOKUP_FILES_MAX], "more": len(files) > LOOKUP_FILES_MAX}
 
     def is_hidden(self, content: bytes, sees: View) -> bool:
-        """Whether ``content`` has names, and none that is seen."""
+        """Return whether ``content`` has names, and the caller may see none of them."""
         return next(self._contents.names_of(content), None) is not None and not self.is_seen(
             content, sees
         )
 
     def is_seen(self, content: bytes, sees: View) -> bool:
-        """Whether ``content`` has a name that is seen."""
+        """Return whether ``content`` has a name that the caller may see."""
         return any(map(sees, islice(self._contents.names_of(content), HIDDEN_LOOKS_MAX)))
 
     def _seen_after(self, start: str, *, inclusive: bool, sees: View | None) -> Iterator[str]:
-        """The names from ``start`` on that are seen. Hidden namespaces are skipped as a whole."""
+        """Yield the names from ``start`` on that the caller may see. Hidden namespaces are skipped
+        whole."""
         names = self._names.after(start, inclusive=inclusive)
         if sees is None:
             yield from names
@@ -610,7 +621,7 @@ class Registry(StatePart):
                 names = self._names.after(namespace_of(name) + _AFTER_SLASH, inclusive=True)
 
     def page(self, wanted: List, sees: View | None = None) -> dict[str, Any]:
-        """One page of a listing."""
+        """Return one page of the names with a prefix, each with its newest version."""
         start = max(wanted.prefix, wanted.after)
         files: list[dict[str, Any]] = []
         tag_bytes = read_bytes = 0
@@ -655,19 +666,21 @@ class Registry(StatePart):
         return records
 
     def _reserved(self, name: str) -> VersionHistory:
-        """The history of ``name``, in which the numbers of pushes count as used."""
+        """Return the history of ``name``, counting the version numbers that pushes have reserved as
+        used."""
         history, highest = self.history(name), self.attempts.highest(name)
         return history._replace(highest=highest) if highest > history.highest else history
 
     def history(self, name: str) -> VersionHistory:
-        """The history of ``name``; empty if it is not bound."""
+        """Return the versions and tags of ``name``. They are empty if it is not published."""
         packed = self._files.get(name)
         return VersionHistory() if packed is None else naming.unpack(packed)
 
     # -- snapshot ---------------------------------------------------------------------------------
 
     def tables(self) -> tuple[Table, ...]:
-        """``files``: (name, history) in name order."""
+        """Describe the snapshot table ``files``: (name, packed versions and tags), sorted by
+        name."""
         rows = "files", "file", itemgetter(1), self._rows_after
         return (Table(*rows, check_files, self.load, all_rows, self._many_after),)
 

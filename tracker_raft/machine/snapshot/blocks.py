@@ -28,18 +28,20 @@ from tracker_raft.protocol import wire
 from tracker_raft.versions import NEWEST, OLDEST, beyond
 
 FORMAT: Final = 2
-"""For cluster version 1. Format 1 had no changes of files and is not supported."""
+"""The snapshot format of cluster version 1. Format 1 had no changes of files and is not
+supported."""
 FORMAT_VERSIONED: Final = 3
-"""For cluster versions above 1, which are in the header. Version 1 is still written as format 2 for
-trackers that are not upgraded yet."""
+"""The snapshot format of cluster versions above 1, whose header has the version. Version 1 is still
+written as format 2, for trackers that are not upgraded yet."""
 BLOCK_BYTES: Final = 256 * 1024
-"""The row that reaches this size ends its block."""
+"""The target size of a snapshot block. The row that reaches it ends the block."""
 BLOCK_ROWS: Final = 1_000
 """The highest number of rows in a block. A block is loaded in one step."""
 _LUMP_ROWS: Final = 64
-"""Rows packed by one call, before checking that they fit."""
+"""The number of rows that are packed in one call, before checking that they fit the block."""
 _FRAME_BYTES_MAX: Final = 4 * BLOCK_BYTES
-"""The longest row, a reply with all versions of a name, has about 20 KB."""
+"""The size limit of one encoded block. The longest row, a reply with all versions of a name, has
+about 20 KB."""
 _SEAL_BYTES: Final = 16
 
 
@@ -48,7 +50,8 @@ def _seal(before: bytes, kind: str, body: bytes) -> bytes:
 
 
 class Writer:
-    """Rows in, blocks out. Call :meth:`head`, then :meth:`block` for each kind, then :meth:`end`.
+    """Encodes rows as the sealed blocks of a snapshot. Call :meth:`head`, then :meth:`block` for
+    each kind, then :meth:`end`.
 
     Equal rows give equal bytes, however the work is divided.
     """
@@ -69,7 +72,7 @@ class Writer:
 
     @property
     def full(self) -> bool:
-        """Whether :meth:`block` must be called now."""
+        """Whether the current block is full, so that :meth:`block` must be called now."""
         return self._bytes >= BLOCK_BYTES or self._rows >= BLOCK_ROWS
 
     @property
@@ -104,7 +107,7 @@ class Writer:
         return self._sealed("head", msgpack.packb({"format": number, **fields}))
 
     def block(self, kind: str) -> bytes:
-        """The rows added since the last block, as one of this kind."""
+        """Return the rows added since the last block as one sealed block of ``kind``."""
         body = _array_header(self._rows) + b"".join(self._parts)
         self._begin()
         return self._sealed(kind, body)
@@ -129,7 +132,8 @@ def _header_bytes(count: int) -> int:
 
 
 class Reader:
-    """Bytes in, blocks out. Must not be used after an error."""
+    """Decodes and verifies the blocks of a snapshot from its bytes. It must not be used after an
+    error."""
 
     def __init__(self) -> None:
         self._decoder = wire.FrameDecoder(_FRAME_BYTES_MAX)
@@ -138,7 +142,7 @@ class Reader:
         """Kind of the last block; empty before the first."""
 
     def feed(self, chunk: bytes) -> Iterator[tuple[str, Any]]:
-        """(kind, decoded body) of each block that ``chunk`` completes.
+        """Yield (kind, decoded body) for each block that ``chunk`` completes.
 
         Raises :class:`Damaged` for invalid data, :class:`Unsupported` for another format. The data
         must not be used before :meth:`finish`.
@@ -155,7 +159,7 @@ class Reader:
             raise Damaged(f"snapshot has an invalid block: {error}") from error
 
     def finish(self) -> None:
-        """Raises :class:`Damaged` if the snapshot is incomplete."""
+        """Raise :class:`Damaged` if the snapshot is incomplete."""
         if self._kind != "end":
             raise Damaged(f"snapshot ends after block {self._kind!r}, without an end block")
 

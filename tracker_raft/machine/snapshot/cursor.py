@@ -42,7 +42,7 @@ SLICE_ROWS: Final = 2_000
 class SnapshotCursor:
     """Reads the state at the time the cursor was made, block by block.
 
-    ``tracked`` False: the caller guarantees that the state does not change until the end.
+    If ``tracked`` is False, the caller guarantees that the state does not change until the end.
     """
 
     def __init__(
@@ -55,12 +55,12 @@ class SnapshotCursor:
         tracked: bool = True,
     ) -> None:
         self.applied = head["applied"]
-        """Index of the last entry included."""
+        """The index of the last log entry that the snapshot includes."""
         self.time_ms = head["time_ms"]
         self.state_hash = state_hash
         self._writer = snapshot_format.Writer()
         self._next_block: bytes | None = self._writer.head(head)
-        """The header, which is the first block."""
+        """The snapshot's header block, until it has been returned."""
         # Reversed: the table being written is the last one and can be popped.
         self._tables = [(table, _Memory(table.key)) for table in reversed(tables)]
         self._ended = self._closed = False
@@ -137,8 +137,8 @@ class SnapshotCursor:
         *,
         last: bool = True,
     ) -> int:
-        """Write these rows one by one, merged with kept rows; ``last``: also the kept rows after
-        them."""
+        """Write the rows in ``found`` one by one, merged with the saved originals of changed rows.
+        With ``last``, also write the saved rows that follow them."""
         passed = 0
         for row in _merged(memory, found, last):
             passed += 1
@@ -149,8 +149,8 @@ class SnapshotCursor:
         return passed
 
     def _add(self, memory: _Memory, keys: Sequence[Key], rows: Sequence[Row]) -> None:
-        """Write these rows at once, as far as the block has room. No kept row belongs between
-        them."""
+        """Write these rows at once, as far as the block has room. No saved original row may belong
+        between them."""
         before = memory.before
         later = [key for key in keys if key in before] if before else []
         if later:
@@ -178,7 +178,7 @@ class SnapshotCursor:
 
 
 class _Memory:
-    """The original rows of one table that have changed after the position."""
+    """Saves the original rows of one table that change before the snapshot has written them."""
 
     __slots__ = ("before", "gone", "key", "position")
 
@@ -187,7 +187,8 @@ class _Memory:
         self.position: Key | None = None
         """The last key written; None before the first."""
         self.before: dict[Key, Item | None] = {}
-        """The original item, None if there was none. Rows added and removed again are not in it."""
+        """The original item of each changed key, or None if the key is new. Rows that were added
+        and removed again are left out."""
         self.gone: list[Key] = []
         """A heap of the keys with an original item, for the merge."""
 
@@ -212,8 +213,8 @@ class _Memory:
 def _merged(
     memory: _Memory, found: Iterable[tuple[Key, Row | None]], last: bool
 ) -> Iterator[Row | None]:
-    """These rows merged with kept original rows; ``last``: also the kept rows after them. None for
-    skipped rows.
+    """Yield the rows in ``found``, merged with the saved originals of changed rows, and None for
+    each skipped row. With ``last``, also yield the saved rows that follow them.
 
     The position is that of the row just yielded, so the iteration can stop at any row.
     """

@@ -28,10 +28,10 @@ import msgpack
 
 Value = str | bytes | int | bool | tuple[str, str]
 Item = tuple[Any, ...]
-"""The kind, then the values, each a :data:`Value`."""
+"""One row of the state as it is hashed: its kind, then its values, each a :data:`Value`."""
 
 WAITING_MAX: Final = 512
-"""Changes in a batch, which takes about 0.5 ms."""
+"""The number of changes that are hashed in one batch, which takes about 0.5 ms."""
 _MODULUS: Final = 2**256
 _BYTES: Final = 32
 
@@ -45,7 +45,7 @@ def _hashed(value: Value) -> Value:
 
 
 class Watcher(Protocol):
-    """Is notified of each change to the items of one kind, in order."""
+    """An observer that is notified of each change to the items of one kind, in order."""
 
     def added(self, items: Sequence[Item]) -> None: ...
 
@@ -53,14 +53,15 @@ class Watcher(Protocol):
 
 
 class Part(Protocol):
-    """A table that reports its changes late."""
+    """A table that collects its changes, and reports them to the state hash in batches."""
 
     def settle(self) -> None:
         """Report all changes by :meth:`Digest.insert_many` and :meth:`Digest.remove_many`."""
 
 
 class Digest:
-    """The sum. Every change of the state calls :meth:`add` or :meth:`remove`.
+    """The incremental hash of the state: the sum of the hashes of its items. Every change of the
+    state calls :meth:`add` or :meth:`remove`.
 
     To replace an item, remove the old one first.
     """
@@ -69,11 +70,11 @@ class Digest:
 
     def __init__(self) -> None:
         self.watchers: Mapping[Value, Watcher] = {}
-        """At most one watcher for each kind of item."""
+        """The observers of changes, at most one for each kind of item."""
         self._total = 0
-        """The sum, not reduced modulo :data:`_MODULUS` yet."""
+        """The sum of the items' hashes, not yet reduced modulo :data:`_MODULUS`."""
         self._waiting: list[tuple[int, Item]] = []
-        """The batch: (1, item added) or (-1, item removed)."""
+        """The changes that wait to be hashed: (1, item added) or (-1, item removed)."""
         self._parts: list[Part] = []
         # One packer for all items: three times faster than msgpack.packb, which makes one per call.
         self._pack = msgpack.Packer(use_bin_type=True).pack
@@ -85,7 +86,7 @@ class Digest:
     # -- changes that wait here ------------------------------------------------------------------
 
     def add(self, *item: Value) -> None:
-        """``item``: its kind, then its values. Only the last may be a pair."""
+        """Add an item to the hash: its kind, then its values. Only the last value may be a pair."""
         self._waiting.append((1, item))
         if len(self._waiting) >= WAITING_MAX:
             self._settle()

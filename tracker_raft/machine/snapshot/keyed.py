@@ -15,7 +15,8 @@ V = TypeVar("V", int, str)
 
 
 class KeyedRows(Generic[V]):
-    """A row is the fields of a key, then its value. A restored cluster begins without rows."""
+    """A small replicated table from a tuple key to one value. A row is the fields of a key, then
+    its value. A restored cluster begins without rows."""
 
     def __init__(self, kind: str, digest: Digest) -> None:
         self._kind = kind
@@ -30,7 +31,7 @@ class KeyedRows(Generic[V]):
         return value
 
     def put(self, key: Row, value: V | None) -> None:
-        """None removes the row."""
+        """Set the value of ``key``. None removes the row."""
         if (before := self._values.get(key)) == value:
             return
         if before is not None:
@@ -49,7 +50,8 @@ class KeyedRows(Generic[V]):
         return key, (*key, self._values[key])
 
     def table(self, check: Callable[..., None], put: Callable[..., None] | None = None) -> Table:
-        """``check`` and ``put`` take the fields of a row. ``put`` loads it, if it has an index."""
+        """Describe this table for snapshots. ``check`` validates the fields of a row. ``put`` loads
+        them in place of the default, for an owner that keeps an index."""
 
         def load(rows: Iterable[Any]) -> None:
             for row in rows:

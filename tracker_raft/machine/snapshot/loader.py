@@ -12,7 +12,7 @@ Machine = TypeVar("Machine")
 
 
 class SnapshotLoader(Generic[Machine]):
-    """A machine being loaded. It must be discarded after an error."""
+    """Builds a state machine from the chunks of a snapshot. It must be discarded after an error."""
 
     def __init__(self, machine: Machine, load: Callable[[str, Any], None]) -> None:
         self._machine = machine

@@ -1,4 +1,4 @@
-"""What the checks of a snapshot's rows share; each table has its own. Pure.
+"""Provides the helpers with which each table validates its snapshot rows. Pure.
 
 A valid seal proves that a block is unchanged, not that a tracker wrote it: a backup may be forged,
 and a leader may have a defect. So the type, range and length of each field are checked before rows
@@ -20,12 +20,12 @@ from tracker_raft.protocol.entries import INDEX_MAX
 from tracker_raft.protocol.fields import CONTENT_ID_BYTES
 
 NUMBER_MAX: Final = 2**64 - 1
-"""The highest number except indexes. Clients choose the numbers of their writes, up to 2**63 -
-1."""
+"""The highest number that a snapshot row may hold, apart from indexes. Clients choose the numbers
+of their writes, up to 2**63 - 1."""
 
 
 def check(table: Table, rows: Sequence[Any]) -> None:
-    """Raises ``ValueError`` unless all rows of a block of this table are valid."""
+    """Raise ``ValueError`` unless all rows of a block of this table are valid."""
     try:
         table.check(rows)
     except (BadRequest, TypeError) as error:
@@ -33,7 +33,8 @@ def check(table: Table, rows: Sequence[Any]) -> None:
 
 
 def each(check_row: Callable[..., None]) -> Callable[[Sequence[Any]], None]:
-    """A check of a block, from one that takes the fields of a row."""
+    """Turn a function that validates the fields of one row into one that validates a block of
+    rows."""
 
     def check_rows(rows: Sequence[Any]) -> None:
         for row in rows:

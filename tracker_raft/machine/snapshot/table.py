@@ -10,33 +10,36 @@ from tracker_raft.support.structs import dataclass
 
 Row = tuple[Any, ...]
 Key = Any
-"""Text, bytes or a tuple of numbers: comparable within one table."""
+"""The sort key of a row: text, bytes or a tuple of numbers, comparable within one table."""
 
 
 @dataclass(frozen=True, slots=True)
 class Table:
-    """One table of the state in a snapshot."""
+    """Describes how one table of the state is written to a snapshot, checked and loaded."""
 
     kind: str
-    """The kind of its blocks in the snapshot."""
+    """The name that this table's blocks have in a snapshot."""
     item: str
-    """The kind of its items in the digest. An item is this kind and the row."""
+    """The name that this table's rows have in the state hash. A hashed item is this name followed
+    by the row."""
     key: Callable[[Item], Key]
     """The sort key of an item."""
     after: Callable[[Key | None], Iterable[tuple[Key, Row | None]]]
-    """Pairs of key and row after a key, from the first for None. None in place of a row is a
-    placeholder that counts as work."""
+    """A function that yields (key, row) for the rows after a key, or for all rows if the key is
+    None. A row of None is a placeholder that counts as work."""
     check: Callable[[Sequence[Any]], None]
     """Checks the rows of a block (:mod:`~tracker_raft.machine.snapshot.row_checks`)."""
     load: Callable[[Iterable[Any]], None]
     """Loads rows in order, after those of earlier tables."""
     carried: Callable[[Iterable[Row]], Iterable[Row]] | None
-    """Those of its rows that a cluster restored from a backup begins with; None: no row."""
+    """A function that selects the rows that a cluster restored from a backup begins with. None
+    means no rows."""
     many: Callable[[Key | None, int], tuple[Sequence[Key], Sequence[Row]]] | None = None
-    """Keys and rows of up to so many next rows, without placeholders; for a table with many rows
-    that rarely change."""
+    """A function that returns the keys and rows of up to N rows after a key, without placeholders.
+    It suits a large table that rarely changes."""
 
 
 def all_rows(rows: Iterable[Row]) -> Iterable[Row]:
-    """For :attr:`Table.carried`."""
+    """Return ``rows`` unchanged. As :attr:`Table.carried`, this makes a restored cluster inherit
+    the whole table."""
     return rows

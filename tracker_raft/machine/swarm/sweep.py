@@ -30,7 +30,7 @@ from tracker_raft.protocol.changes import Place
 from tracker_raft.protocol.fields import NAME_BYTES_MAX, check_text
 
 SLICE_NAMES: Final = 512
-"""Names checked in one slice, which takes 2 ms."""
+"""The number of names that one slice of the sweep checks, which takes 2 ms."""
 SLICE_REMOVALS: Final = 64
 """A slice ends once it has removed this many versions."""
 SLICE_GAP_MS: Final = 100
@@ -39,7 +39,8 @@ PASS_GAP_MAX_MS: Final = 60_000
 
 
 class Sweep(TimedPart):
-    """The running pass, or the time of the next one."""
+    """Scans all names in slices for versions that no peer serves, and applies the retention policy
+    to them."""
 
     def __init__(
         self,
@@ -60,7 +61,7 @@ class Sweep(TimedPart):
         self._digest = digest
 
     def begin(self, now_ms: int) -> None:
-        """Settings have changed: schedule a slice."""
+        """Schedule a slice of the sweep, because the settings have changed."""
         if self._wanted or self._unseeded:
             self._move(self._after, now_ms)
 
@@ -69,7 +70,8 @@ class Sweep(TimedPart):
         return bool(self._settings.unseeded_after_ms or self._settings.remove_unseeded_after_ms)
 
     def run(self, now_ms: int, place: Place) -> None:
-        """Run a slice if it is due. ``place``: the log position of its first change."""
+        """Run a slice of the sweep if it is due. ``place`` is the log position of its first
+        change."""
         if self.due_ms is None or now_ms < self.due_ms:
             return
         if self._wanted:
@@ -113,8 +115,8 @@ class Sweep(TimedPart):
             self._digest.add("sweep", after, due_ms)
 
     def show(self, files: dict[str, Any], now_ms: int) -> dict[str, Any]:
-        """``files``, the reply to a read, with ``unsourced_ms`` added to the records of contents
-        that have been unseeded for long enough."""
+        """Add ``unsourced_ms`` to each record in the reply ``files`` whose content has had no peer
+        for long enough, and return the reply."""
         least_ms = self._settings.unseeded_after_ms
         if self._unseeded and least_ms:
             for record in files["files"]:
@@ -129,7 +131,8 @@ class Sweep(TimedPart):
     # -- snapshot ---------------------------------------------------------------------------------
 
     def tables(self) -> tuple[Table, ...]:
-        """``sweep``: one row (name, logical time), or none."""
+        """Describe the snapshot table ``sweep``: at most one row of (last name checked, time of the
+        next slice)."""
         check = row_checks.each(_check_sweep)
         return (Table("sweep", "sweep", lambda _: 0, self._rows_after, check, self.load, None),)
 

@@ -23,7 +23,8 @@ ITEM: Final = "mark"
 
 
 class UnseededContents(StatePart):
-    """By content, the logical time at which it was first found without a peer."""
+    """The contents that no peer serves, each with the logical time at which that was first
+    noticed."""
 
     def __init__(self, digest: Digest) -> None:
         self._digest = digest
@@ -59,7 +60,7 @@ class UnseededContents(StatePart):
     # -- snapshot ---------------------------------------------------------------------------------
 
     def tables(self) -> tuple[Table, ...]:
-        """``marks``: (content, logical time) in the order of contents."""
+        """Describe the snapshot table ``marks``: (content, logical time), sorted by content."""
         check = row_checks.each(_check_mark)
         return (Table("marks", ITEM, itemgetter(1), self._rows_after, check, self.load, None),)
 

@@ -35,12 +35,13 @@ log = logging.getLogger(__name__)
 
 RECONNECT_TRIES = 8
 RECONNECT_PAUSE_S = 0.002
-"""A dying process may still complete a handshake: try again a moment later."""
+"""The pause between two attempts to reconnect to a lost leader. A dying process may still complete
+a handshake, so one attempt is not enough."""
 
 
 class ElectionDriver:
-    """The elections of one node. The replica calls :meth:`step` and :meth:`ticked` in its full
-    steps."""
+    """Runs the elections of one node. The replica calls :meth:`step` before each tick of the
+    engine, and :meth:`ticked` after it."""
 
     def __init__(
         self,
@@ -52,7 +53,7 @@ class ElectionDriver:
         transfer: LeadershipTransfer,
         kick: Callable[[], None],
     ) -> None:
-        """``kick()`` asks for a full step."""
+        """Create the driver. It calls ``kick()`` to ask the replica for a full step."""
         self._engine = engine
         self._nodes = engine.nodes
         self._links = links
@@ -70,7 +71,8 @@ class ElectionDriver:
         self.election: Election | None = None
         """The last election that this process knows of."""
         self._cause, self._reason = "", Reason.UNKNOWN
-        """Why there is no leader, as far as noted since the last one was heard from. For people."""
+        """Why there is no leader, as text and as a :class:`Reason`, noted since the last leader's
+        last append. It is used only in reports."""
         self._changes = LeaderChanges()
         self._rare_log = RareLog(scheduler.time)
         self._append_s, self._leader_term = -math.inf, 0
@@ -97,7 +99,8 @@ class ElectionDriver:
         return self._elections.deadline_s(self._state())
 
     def step(self) -> None:
-        """Before a tick: do what is due. If this node is to campaign, the tick does it."""
+        """Carry out the election actions that are due, before a tick of the engine. If this node is
+        to campaign, that tick starts the campaign."""
         for action in self._elections.step(self._state()):
             match action:
                 case events.AskPreVotes(request):
@@ -139,7 +142,7 @@ class ElectionDriver:
             self._elections.voted(node, self._state())
 
     def ticked(self) -> None:
-        """After a tick: note what it changed."""
+        """Record whether the engine's last tick began a campaign, or won or lost the leadership."""
         before, self._role = self._role, self._engine.role
         if self._engine.campaigned():
             self._elections.campaigned(self._state())
@@ -198,7 +201,7 @@ class ElectionDriver:
         )
 
     def adjust_timeout(self, now_s: float) -> None:
-        """As the leader: adjust how long a majority may be silent."""
+        """Adjust how long a majority may be silent before this node steps down as leader."""
         engine, timeout = self._engine, self._timeout
         if engine.role is Role.LEADER and engine.voters:
             if timeout.late_s > policy.LATE_TIMEOUTS * timeout.setting_s:
@@ -207,7 +210,7 @@ class ElectionDriver:
         engine.set_leader_timeout(timeout.timeout_s(now_s))
 
     def members_changed(self, membership: Membership) -> None:
-        """Other members are in force."""
+        """Give the election policy the voters of the new ``membership``."""
         self._elections.set_voters(membership.other_voters, votes=membership.votes)
 
     @property
@@ -216,7 +219,8 @@ class ElectionDriver:
         return self._engine.leader is not None and self._elections.believes(self._state())
 
     def postpone(self, seconds: float) -> None:
-        """This node cannot lead for that long: it has no room for what a leader promises."""
+        """Keep this node from campaigning for ``seconds``, because its disk has no room for a
+        leader's entries."""
         self._elections.postpone(self._scheduler.time() + seconds)
 
     def close(self) -> None:
@@ -225,8 +229,9 @@ class ElectionDriver:
     # -- what members say --------------------------------------------------------------------------
 
     def append_received(self, leader: str, message: Message, *, waits: bool) -> None:
-        """An append of the leader was taken in. ``waits``: its acknowledgement waits for the disk
-        here, so the leader is sent a heartbeat meanwhile."""
+        """Record an append from the leader, which restarts the election time-out. ``waits`` says
+        that the acknowledgement waits for this node's disk, so the leader is sent a heartbeat
+        meanwhile."""
         if message["term"] != self._engine.raftCurrentTerm:
             return
         now_s, term = self._scheduler.time(), message["term"]
@@ -244,18 +249,18 @@ class ElectionDriver:
             self._links.send(leader, {"type": "alive", "term": term})
 
     def vote_requested(self, node: str, message: Message) -> None:
-        """A vote request passed the filters."""
+        """Give the election policy a vote request that passed the filters."""
         self._elections.vote_requested(node, message, self._state())
 
     def timeout_now(self, node: str, message: Message) -> None:
-        """The leader transfers its leadership to this node."""
+        """Handle the message with which the leader transfers its leadership to this node."""
         if node == self._engine.leader and message["term"] == self._engine.raftCurrentTerm:
             log.info("leader %s transfers its leadership to this node", node)
             self._set_cause(Reason.HANDED_OVER, f"leadership transferred by {node}")
             self._elections.transferred()
 
     def received(self, node: str, message: Message) -> bool:
-        """Handle a message about elections; False: it is about something else. Raises
+        """Handle a message about elections, or return False for any other. Raises
         :class:`BadRequest`, ``KeyError`` or ``ValueError`` for a malformed one."""
         match message.get("type"):
             case "pre_vote":
@@ -289,20 +294,22 @@ class ElectionDriver:
         return True
 
     def _term(self, message: Message) -> int:
-        """A term that this node may adopt."""
+        """Return the term of ``message``, after checking that it is not too high to adopt."""
         most = min(self._engine.raftCurrentTerm + TERM_JUMP_MAX, INDEX_MAX)
         return check_int("term", message["term"], 0, most)
 
     # -- links -------------------------------------------------------------------------------------
 
     def link_up(self, node: str, *, other_run: bool) -> None:
-        """A link came up. ``other_run``: another process answers than the one that was known."""
+        """Handle a new link to ``node``. ``other_run`` says that the node's process has restarted,
+        so it no longer leads."""
         self._elections.link_up(self._state())
         if other_run and self._follows(node):
             self._leader_gone(node, Reconnect.OTHER_RUN)
 
     def link_down(self, node: str) -> None:
-        """A link broke. If it was the leader's, find out whether its process is gone."""
+        """Handle a broken link. If it was the leader's, find out whether the leader's process is
+        gone."""
         self._elections.link_lost(node)
         if self._follows(node):
             self._investigate(node, RECONNECT_TRIES)

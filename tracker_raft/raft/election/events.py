@@ -14,7 +14,8 @@ from tracker_raft.support.structs import dataclass
 
 @dataclass(frozen=True, slots=True, order=True)
 class LastLog:
-    """Where a log ends. Votes are decided by it (Raft paper, 5.4.1); greater is better."""
+    """The term and index of a log's last entry. Voters compare it, and the greater log is more up
+    to date (Raft paper, 5.4.1)."""
 
     term: int
     index: int
@@ -22,7 +23,7 @@ class LastLog:
 
 @dataclass(frozen=True, slots=True)
 class NodeState:
-    """This node at one moment."""
+    """The facts about this node at one moment, from which the election policy decides."""
 
     now_s: float
     timeout_s: float
@@ -30,16 +31,16 @@ class NodeState:
     leads: bool
     term: int
     leader: str | None
-    """Whom this node follows, if anyone; itself when it leads."""
+    """The leader that this node follows, if any. It is the node's own id while it leads."""
     log: LastLog
     linked: tuple[str, ...]
     late_s: float = 0.0
-    """How late this step began: for so long the node itself did nothing."""
+    """How late this step of the replica began. The node itself did nothing for that long."""
     catching_up: bool = False
-    """Committed entries are still to be applied: it could win, but not lead until it has applied
-    them."""
+    """Whether committed entries are still to be applied. The node could win an election, but cannot
+    lead until it has applied them."""
     vote_s: float = 0.0
-    """How long disks may delay a vote that is requested now."""
+    """How long disk syncs may delay the answer to a vote request that is sent now."""
     reply_s: float = math.inf
     """How long others may take to answer now, disks not counted. It may be shorter than a long
     time-out: asking again deposes nobody, and shortens the time without a leader."""
@@ -52,7 +53,8 @@ class NodeState:
 
 @dataclass(frozen=True, slots=True)
 class PreVote:
-    """Would you vote for me in ``term``? ``round`` tells the answers apart."""
+    """A request that asks whether a node would vote for the sender in ``term``. ``round`` matches
+    the answers to the request."""
 
     term: int
     log: LastLog
@@ -64,18 +66,19 @@ class PreVote:
 
 @dataclass(slots=True)
 class HeldRequest:
-    """A request that waits until this node no longer believes in its leader."""
+    """A vote or pre-vote request that waits until this node no longer believes that its leader is
+    alive."""
 
     since_s: float
     log: LastLog
     ask: PreVote | None
-    """None: it is a vote request, in ``message``."""
+    """The held pre-vote. None means that a vote request is held, in ``message``."""
     message: dict[str, Any]
 
 
 @dataclass(slots=True)
 class Favourite:
-    """The candidate that this node helps at the moment, perhaps itself."""
+    """The candidate that this node supports until ``until_s``, perhaps itself."""
 
     node: str
     log: LastLog
@@ -101,14 +104,14 @@ class PreVoteRound:
 
 @dataclass(frozen=True, slots=True)
 class AskPreVotes:
-    """Send this request to all voters."""
+    """An action that sends a pre-vote request to all voters."""
 
     request: PreVote
 
 
 @dataclass(frozen=True, slots=True)
 class AnswerPreVote:
-    """Answer the pre-vote of ``node``."""
+    """An action that answers the pre-vote of ``node``."""
 
     node: str
     round: int
@@ -117,7 +120,7 @@ class AnswerPreVote:
 
 @dataclass(frozen=True, slots=True)
 class DeliverVote:
-    """Hand this vote request to the engine now."""
+    """An action that gives the vote request of ``node`` to the engine now."""
 
     node: str
     message: dict[str, Any]
@@ -125,14 +128,15 @@ class DeliverVote:
 
 @dataclass(frozen=True, slots=True)
 class Campaign:
-    """Raise the term and request votes. ``forced``: voters must not hold the request."""
+    """An action that raises the term and requests votes. With ``forced``, voters answer even while
+    they believe in a live leader."""
 
     forced: bool
 
 
 @dataclass(frozen=True, slots=True)
 class AdoptTerm:
-    """Adopt this term of another member, as a follower."""
+    """An action that makes this node a follower in another member's higher term."""
 
     term: int
 

@@ -9,8 +9,8 @@ from tracker_raft.support.structs import dataclass
 
 RECENT_S = 900.0
 FLAPPING = 4
-"""So many unplanned changes within :data:`RECENT_S` are worth a warning: trackers crash, or the
-time-out is too short for their machines."""
+"""The number of unplanned leader changes within :data:`RECENT_S` that causes a warning. Either
+trackers crash, or the time-out is too short for their machines."""
 WARN_EVERY_S = 300.0
 
 
@@ -20,9 +20,9 @@ class Reason(StrEnum):
     SILENT = "silent"
     """The leader was silent for a time-out."""
     GONE = "gone"
-    """Its process had ended."""
+    """The leader's process had ended."""
     STEPPED_DOWN = "stepped_down"
-    """It lost contact with a majority, had no room on its disk, or met a higher term."""
+    """The leader lost contact with a majority, had no room on its disk, or met a higher term."""
     HANDED_OVER = "handed_over"
     NO_LEADER = "no_leader"
     """No leader was known before."""
@@ -32,18 +32,18 @@ class Reason(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Changes:
-    """Counted since the process started."""
+    """The counts of leader changes since this process started."""
 
     total: int
     recent: int
-    """In the last :data:`RECENT_S`."""
+    """The number of leader changes in the last :data:`RECENT_S` seconds."""
     reasons: dict[str, int]
     flapping: bool
-    """At least :data:`FLAPPING` of the recent ones were no leadership transfers."""
+    """Whether at least :data:`FLAPPING` of the recent leader changes were not planned transfers."""
 
 
 class LeaderChanges:
-    """The elections after the first one that this process knows of."""
+    """Counts the leader changes: all elections that this process knows of, except the first."""
 
     def __init__(self) -> None:
         self._reasons: Counter[Reason] = Counter()

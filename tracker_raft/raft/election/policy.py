@@ -1,4 +1,4 @@
-"""When to campaign, and whom to vote for. Pure: facts in, actions out.
+"""Decides when a node campaigns, and whom it votes for. Pure: it takes facts and returns actions.
 
 PySyncObj campaigns when its time-out is over, and so deposes whoever leads. Here a node campaigns
 when :class:`Elections` says so, and votes when :class:`Elections` delivers a request. Each fact
@@ -61,16 +61,20 @@ from tracker_raft.raft.interfaces import Reconnect
 from tracker_raft.support.backoff import backoff_s
 
 HELD_TIMEOUTS = 2.0
-"""A request is held for at most so many time-outs; its candidate asks again by then."""
+"""The longest that a vote or pre-vote request is held, in election time-outs. Its candidate asks
+again by then."""
 LATE_TIMEOUTS = 1 / 8
-"""A step that begins more than so many time-outs late does not trust its clock."""
+"""How late a step must begin, in election time-outs, for the node to conclude that it was paused
+itself."""
 LOOK_AGAIN_TIMEOUTS = 1 / 3
-"""More than one heartbeat period."""
+"""How much longer a node that was paused waits for its leader, in election time-outs. It is more
+than one heartbeat period."""
 LOOKS = 2
 FAILED_ATTEMPTS_MAX = 4
-"""After so many failed attempts the pause between them is no longer doubled."""
+"""The number of failed election attempts after which the pause between them stops doubling."""
 FAVOUR_STAGGERS = 3.0
-"""A granted candidate is favoured for so many staggers."""
+"""How long a node favours a candidate to which it granted a pre-vote, in staggers. A stagger is the
+delay between two nodes in the order of campaigning."""
 
 
 def leader_is_gone(reconnect: Reconnect) -> bool:
@@ -78,45 +82,51 @@ def leader_is_gone(reconnect: Reconnect) -> bool:
 
 
 def rank(node: str, reachable: Collection[str], leader: str | None) -> int:
-    """The place of ``node`` in the order of campaigning: by node id, among itself and the members
-    it is linked to, without the lost leader. All members compute the same order from the same
-    links."""
+    """Return the place of ``node`` in the order of campaigning. The order is by node id, among
+    ``node`` and the ``reachable`` members, without the lost ``leader``. All members compute the
+    same order from the same links."""
     return sorted({node, *reachable} - {leader}).index(node)
 
 
 class Elections:
-    """What one node knows of leaders and candidates. Times in seconds of one monotonic clock."""
+    """Decides when one node campaigns, and when it answers other candidates. Times are in seconds
+    of one monotonic clock."""
 
     def __init__(self, node: str, members: int, stagger_s: float, state: NodeState) -> None:
         self._node = node
         self._members = members
         self._voters: frozenset[str] | None = None
-        """The other voters; None: every linked node counts."""
+        """The voters other than this node. None means that every linked node counts."""
         self._votes = True
-        """This node is a voter, so it may campaign."""
+        """Whether this node is a voter, and so may campaign."""
         self._stagger_s = stagger_s
         self._append_s = state.now_s
-        """When the leader's last append arrived; at the start, as if it had been just now."""
+        """When the leader's last append arrived. Until the first append, it is the time of this
+        node's start."""
         self._grace_until_s = state.now_s + state.timeout_s
-        """Until then there may be a leader that has not reached this new process yet."""
+        """The time until which a newly started node assumes that there is a leader that has not
+        reached it yet."""
         self._due_s = state.now_s if members == 1 else self._grace_until_s
         self._ranked = False
-        """``_due_s`` includes this node's place in the order of campaigning."""
+        """Whether ``_due_s``, the time to campaign, already includes the delay for this node's
+        place in the order of campaigning."""
         self._looks = LOOKS
         self._look_again_s = -math.inf
-        """Until then silence proves nothing: this node itself was paused."""
+        """The time until which the leader's silence is ignored, because this node itself was
+        paused."""
         self._silent = False
-        """The leader was silent for too long. Only an append of it undoes that."""
+        """Whether the leader was silent for too long. Only a leader's append resets it."""
         self._gone: str | None = None
         """A leader whose process is proved to be gone."""
         self._forced = False
         self.transfer_pending = False
-        """The leader of ``_leader_term`` transfers its leadership to this node."""
+        """Whether the leader of ``_leader_term`` is transferring its leadership to this node."""
         self._leader_term = 0
         self._observe = 0
         self._rounds = 0
         self._failed_attempts = 0
-        """Attempts of either kind since the last append of a leader: all failed."""
+        """The number of pre-votes and campaigns that have failed since the last append of a
+        leader."""
         self._voted_s = -math.inf
         """When this node last requested votes, or voted."""
         self._round: PreVoteRound | None = None
@@ -127,15 +137,17 @@ class Elections:
     # -- facts -------------------------------------------------------------------------------------
 
     def set_voters(self, voters: frozenset[str], *, votes: bool) -> None:
-        """Use these other voters from now on; ``votes``: this node is one as well. A node that is
-        none never campaigns. It grants votes like any other: the candidate may know newer members.
+        """Set the voters other than this node. ``votes`` says whether this node is a voter too.
+
+        A node that is no voter never campaigns. It grants votes like any other, because the
+        candidate may know newer members.
         """
         self._members, self._voters, self._votes = len(voters) + votes, voters, votes
         if not votes:
             self._round, self._forced, self.transfer_pending = None, False, False
 
     def append_received(self, now_s: float, timeout_s: float, term: int) -> None:
-        """An append of the leader of ``term`` arrived."""
+        """Restart the election time-out, because an append arrived from the leader of ``term``."""
         self._append_s = now_s
         self._due_s, self._ranked = now_s + timeout_s, False
         self._grace_until_s = self._look_again_s = -math.inf
@@ -148,31 +160,37 @@ class Elections:
         self._leader_term = term
 
     def leader_gone(self, leader: str, state: NodeState) -> None:
-        """The process of the leader this node follows is proved to be gone."""
+        """Campaign without waiting for the time-out, because the leader's process is proved to be
+        gone."""
         self._gone = leader
         self._campaign_at(state.now_s + self._wait_s(leader, state))
 
     def lost_leadership(self, state: NodeState) -> None:
-        """This node stopped leading; another one is to try first."""
+        """Record that this node stopped leading, and wait one time-out so that another campaigns
+        first."""
         self._failed_attempts, self._voted_s = 0, -math.inf
         self._postpone(state.now_s + state.timeout_s)
 
     def postpone(self, until_s: float) -> None:
-        """This node cannot keep what a leader promises before then."""
+        """Do not campaign before ``until_s``, because this node cannot do a leader's work until
+        then."""
         self._postpone(until_s)
         self._forced = self.transfer_pending = False
 
     def transferred(self) -> None:
-        """The leader transfers its leadership to this node."""
+        """Record that the leader transfers its leadership to this node, which campaigns in the next
+        step."""
         self.transfer_pending = True
 
     def term_hinted(self, term: int, *, led: bool = False) -> None:
-        """A member answered this leader that the term is ``term`` already. ``led``: and that it
-        follows the leader of that term."""
+        """Record a member's answer to this leader that the term is already ``term``. This node
+        adopts the term and campaigns, unless ``led`` says that the member follows a leader of that
+        term."""
         self._observe, self._forced = max(self._observe, term), not led
 
     def campaigned(self, state: NodeState) -> None:
-        """This node raised its term and requested votes."""
+        """Record that this node raised its term and requested votes, and schedule the next
+        attempt."""
         self._round, self._forced, self.transfer_pending = None, False, False
         self._voted_s = state.now_s
         self._favour(self._node, state)
@@ -180,27 +198,30 @@ class Elections:
         self._failed_attempts += 1
 
     def voted(self, candidate: str, state: NodeState) -> None:
-        """This node voted: it waits for the winner."""
+        """Record that this node voted for ``candidate``, and give that candidate time to win."""
         self._forced, self._voted_s = False, state.now_s
         self._favour(candidate, state)
         self._postpone(state.now_s + state.attempt_s)
 
     def link_lost(self, node: str) -> None:
-        """Drop the request that came over a broken link."""
+        """Drop the held vote or pre-vote request of ``node``, whose link broke."""
         self._held.pop(node, None)
 
     def link_up(self, state: NodeState) -> None:
-        """A link came up: an attempt may succeed now."""
+        """Retry a failed election attempt soon, because it may succeed with the link that came
+        up."""
         if self._failed_attempts and not state.leads and self._votes and not self.believes(state):
             self._failed_attempts = 0
             self._campaign_at(state.now_s + self._wait_s(state.leader, state))
 
     def pre_vote_requested(self, node: str, request: PreVote, state: NodeState) -> None:
-        """A pre-vote of ``node`` arrived. It replaces an earlier request."""
+        """Hold a pre-vote of ``node`` for :meth:`step` to answer. It replaces that node's earlier
+        request."""
         self._held[node] = HeldRequest(state.now_s, request.log, request, {})
 
     def vote_requested(self, node: str, message: dict[str, Any], state: NodeState) -> None:
-        """A vote request of ``node`` arrived. It replaces an earlier request."""
+        """Hold a vote request of ``node`` in place of its earlier request. One that is forced, or
+        not for a newer term, is delivered in the next step instead."""
         log = LastLog(message["last_log_term"], message["last_log_index"])
         if message.get("forced") is True or message["term"] <= state.term:
             self._answers.append(DeliverVote(node, message))  # the engine refuses an old term
@@ -211,7 +232,8 @@ class Elections:
     def pre_vote_answered(
         self, node: str, number: int, granted: bool, term: int, state: NodeState
     ) -> None:
-        """``node`` answered the pre-vote ``number``; its own term is ``term``."""
+        """Record the answer of ``node`` to the pre-vote round ``number``. ``term`` is that node's
+        own term."""
         if self._round is None or number != self._rounds:
             return
         if granted:
@@ -226,7 +248,7 @@ class Elections:
     # -- what follows ------------------------------------------------------------------------------
 
     def believes(self, state: NodeState) -> bool:
-        """Whether this node believes in a live leader, itself perhaps."""
+        """Return whether this node believes that a leader is alive, perhaps itself."""
         if state.leads or state.now_s < self._grace_until_s:
             return True
         return state.leader not in (None, self._gone) and not self._is_silent(state)
@@ -235,18 +257,18 @@ class Elections:
         return self._silent or state.now_s >= self._ends_s(state)
 
     def _ends_s(self, state: NodeState) -> float:
-        """When the belief in the leader ends without another append."""
+        """Return when this node will consider its leader lost, unless another append arrives."""
         return max(self._append_s + state.timeout_s, self._look_again_s)
 
     def _look_again(self, state: NodeState) -> None:
-        """Put that off if this node itself was paused."""
+        """Give a silent leader a little more time if this node itself was paused."""
         late = state.late_s > LATE_TIMEOUTS * state.timeout_s
         if late and self._looks and not self._silent and state.now_s >= self._ends_s(state):
             self._looks -= 1
             self._look_again_s = state.now_s + LOOK_AGAIN_TIMEOUTS * state.timeout_s
 
     def deadline_s(self, state: NodeState) -> float:
-        """When :meth:`step` has something to do although nothing happens."""
+        """Return when :meth:`step` must run next, even if no message arrives."""
         if self._answers or self._observe or self._forced or self.transfer_pending:
             return state.now_s
         if state.leads:
@@ -261,7 +283,8 @@ class Elections:
         return due_s
 
     def step(self, state: NodeState) -> list[Action]:
-        """What to do now."""
+        """Return the election actions that are due now, such as answering a candidate or
+        campaigning."""
         actions, self._answers = self._answers, []
         self._look_again(state)
         self._silent = self._is_silent(state)
@@ -288,7 +311,8 @@ class Elections:
                 del self._held[node]
 
     def _judge(self, node: str, held: HeldRequest, state: NodeState, actions: list[Action]) -> bool:
-        """Answer a request, or return False to hold it."""
+        """Add the answer to a held vote or pre-vote request to ``actions``, or return False to keep
+        holding it."""
         if held.ask is None:
             actions.append(DeliverVote(node, held.message))
             self._note_candidate(node, held.log, held.message["term"], state)
@@ -314,8 +338,9 @@ class Elections:
         return True
 
     def _note_candidate(self, node: str, log: LastLog, term: int, state: NodeState) -> None:
-        """A vote request goes to the engine. A candidate that cannot win still ends the wait with
-        its higher term: waiting for the time-out would only prolong the time without a leader."""
+        """Campaign soon if the candidate ``node`` has a higher term but a worse log than this node.
+        Its term deposes the leader although it cannot win, so waiting for the time-out would only
+        prolong the time without a leader."""
         if not state.leads and term > state.term and log < state.log:
             self._campaign_at(state.now_s + self._wait_s(node, state))
 
@@ -333,7 +358,7 @@ class Elections:
         if state.now_s < self._due_s:
             return
         decided_s = self._voted_s + state.attempt_s + state.vote_s
-        if state.now_s < decided_s:  # a disk took longer
+        if state.now_s < decided_s:  # the votes may still be waiting for a slow disk
             self._due_s, self._ranked = decided_s, True
             if self._favourite is not None:
                 self._favourite.until_s = self._due_s
@@ -357,7 +382,8 @@ class Elections:
     # -- parts -------------------------------------------------------------------------------------
 
     def _wait_s(self, other: str | None, state: NodeState) -> float:
-        """How long this node waits before it campaigns, ``other`` being a node that cannot win."""
+        """Return how long this node waits for its turn to campaign. ``other`` is a node that cannot
+        win, and gets no turn."""
         linked = self._of_voters(state.linked)
         place = rank(self._node, linked, other)
         if state.catching_up:
@@ -372,20 +398,22 @@ class Elections:
         self._favourite = Favourite(node, state.log, until_s)
 
     def _doubled(self) -> float:
-        """The factor for the pause before the next attempt."""
+        """Return the factor for the pause before the next election attempt. It doubles with each
+        failure."""
         return backoff_s(self._failed_attempts, 1.0, 2.0**FAILED_ATTEMPTS_MAX)
 
     def _campaign_at(self, due_s: float) -> None:
-        """Campaign then at the latest, the place in the order included."""
+        """Campaign at ``due_s`` at the latest. No delay for the order of campaigning is added."""
         if due_s < self._due_s:
             self._due_s, self._ranked = due_s, True
 
     def _postpone(self, due_s: float) -> None:
-        """Campaign then at the earliest, the place in the order included."""
+        """Campaign at ``due_s`` at the earliest. No delay for the order of campaigning is added."""
         self._due_s, self._ranked = max(due_s, self._due_s), True
 
     def _chance(self) -> float:
-        """From 0 to 1, different for each node and attempt."""
+        """Return a pseudo-random number from 0 to 1 that differs for each node and election
+        attempt."""
         return zlib.crc32(f"{self._node} {self._rounds}".encode()) / 2**32
 
     def __repr__(self) -> str:

@@ -15,17 +15,18 @@ class Election:
     term: int
     leader: str
     reason: str
-    """For people; empty when this node noticed nothing before."""
+    """Why the election was held, as text for people. It is empty if this node noticed no cause."""
     at_s: float
-    """Time of the replica's loop."""
+    """When this node learned of the result, on the clock of the replica's loop."""
 
 
 @dataclass(frozen=True, slots=True)
 class ElectionStatus:
-    """The log of this node and its leadership now."""
+    """What ``status`` reports about this node's time-outs, leader and log."""
 
     election_timeout_s: float
-    """In force now: the setting, or more while the loop, the leader or the disk is slow."""
+    """The election time-out in force: the setting, or more while the loop, the leader or the disk
+    is slow."""
     election_timeout_set_s: float
     late_s: float
     """How late the loop or the leader typically was in the last seconds."""
@@ -36,14 +37,17 @@ class ElectionStatus:
     """The last election that this process knows of."""
     election_ago_s: float | None
     leader_silent_s: float | None
-    """Since when the leader sent nothing; 0 for the leader itself, None without one."""
+    """How long the leader has sent nothing. It is 0 on the leader itself, and None without a
+    leader."""
     behind: dict[str, int] | None
-    """As the leader: how many entries each other member is not known to have. None on followers."""
+    """The number of the leader's entries that each other member is not known to have. It is None on
+    followers."""
     log_bytes: int
-    """Space of the log on the disk."""
+    """The disk space that the log takes."""
 
     def last_election(self) -> dict[str, Any] | None:
-        """The last election as ``status`` and ``/stats`` have it; None: none is known."""
+        """Return the last election in the form of ``status`` and ``/stats``, or None if none is
+        known."""
         if self.election is None:
             return None
         ago_s = self.election_ago_s

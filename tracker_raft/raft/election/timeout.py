@@ -21,10 +21,10 @@ from __future__ import annotations
 from collections import deque
 
 HEARTBEATS = 4
-"""In one time-out: three of them may be late."""
+"""The number of heartbeats in one election time-out. Three of them may be late."""
 SLOT_S = 0.25
 SLOTS = 9
-"""So many quarters that have an observation; their median counts."""
+"""The number of recent quarter seconds with an observed delay, of which the median is taken."""
 NEGLIGIBLE_S = 0.004
 LATE_FACTOR = 14.0
 """The time-out is at least a heartbeat period and this many times the median lateness."""
@@ -33,18 +33,21 @@ REPLY_FACTOR = 4.0
 TIMEOUTS_MAX = 16.0
 """Lateness raises a time-out to at most this many times its setting."""
 SYNC_FACTOR = 2.0
-"""The time-out is at least this many syncs."""
+"""The shortest election time-out, as a multiple of the typical time of a disk sync."""
 SYNCS_OF_A_VOTE = 4.0
-"""On the candidate's and the voter's disk, each behind one that is already running."""
+"""The number of disk syncs that a vote may wait for: one at the candidate and one at the voter,
+each behind a sync that is already running."""
 SYNC_MAX_S = 1.0
-"""A longer one is a fault, and a reason to elect another leader."""
+"""The longest disk sync that the time-outs allow for. A longer one is a fault, and a reason to
+elect another leader."""
 HALF_LIFE_S = 10.0
 LAST_SYNC_S = 5.0
-"""For so long the last sync predicts the next one."""
+"""How long the duration of the last disk sync serves as the estimate of the next one."""
 
 
 class Typical:
-    """The median of the recent worst cases. It rises within a second or two and fades with time."""
+    """Estimates a typical delay as the median of the recent worst cases. The estimate rises within
+    a second or two, and fades with time."""
 
     def __init__(self) -> None:
         self._worst: deque[float] = deque(maxlen=SLOTS)
@@ -53,7 +56,8 @@ class Typical:
         self._held_at_s = 0.0
 
     def observe(self, seconds: float, now_s: float) -> bool:
-        """Returns whether a new quarter began: then :meth:`value_s` may differ."""
+        """Record a delay of ``seconds``. Return whether a new quarter second began, after which
+        :meth:`value_s` may differ."""
         slot = int(now_s / SLOT_S)
         if slot == self._slot:
             self._worst[-1] = max(self._worst[-1], seconds)
@@ -76,12 +80,13 @@ class Typical:
 
 
 class ElectionTimeout:
-    """One node's. Times in seconds of one monotonic clock."""
+    """One node's election time-out, which grows with the delays that the node observes. Times are
+    in seconds of one monotonic clock."""
 
     def __init__(self, timeout_s: float) -> None:
         self.setting_s = timeout_s
         self.heartbeat_s = timeout_s / HEARTBEATS
-        """Between two heartbeats of an idle leader."""
+        """The interval between two heartbeats of an idle leader."""
         self.late_s = 0.0
         """How late the current step began."""
         self._late = Typical()
@@ -91,15 +96,17 @@ class ElectionTimeout:
         self._sync_begun_s: float | None = None
         self._timeout_s = timeout_s
         self._stale_s = 0.0
-        """From then on the time-out is computed again: each append asks for it."""
+        """When the cached time-out must be computed again. It is cached because each append asks
+        for it."""
 
     def observe(self, late_s: float, now_s: float) -> None:
-        """Something came so much later than it was due, even if still in time."""
+        """Record that a step, an append or an answer came ``late_s`` after it was due, even if
+        within the time-out."""
         if self._late.observe(late_s if late_s > NEGLIGIBLE_S else 0.0, now_s):
             self._stale_s = 0.0
 
     def sync_begun(self, now_s: float) -> None:
-        """The writer's thread begins a sync."""
+        """Record that the journal writer's thread begins a disk sync."""
         self._sync_begun_s = now_s
 
     def sync_ended(self, now_s: float) -> None:
@@ -109,17 +116,17 @@ class ElectionTimeout:
             self._syncs.observe(self._last_sync_s, now_s)
 
     def lateness_s(self, now_s: float) -> float:
-        """The typical lateness at the moment."""
+        """Return how late steps, appends and answers typically are at the moment."""
         return self._late.value_s(now_s)
 
     def sync_s(self, now_s: float) -> float:
-        """How long a sync may take now, a running one included."""
+        """Return how long a disk sync may take now, judging by recent syncs and a running one."""
         under_way_s = 0.0 if self._sync_begun_s is None else now_s - self._sync_begun_s
         last_s = self._last_sync_s if now_s < self._last_sync_at_s + LAST_SYNC_S else 0.0
         return min(max(under_way_s, last_s, self._syncs.value_s(now_s)), SYNC_MAX_S)
 
     def timeout_s(self, now_s: float) -> float:
-        """How long a leader may be silent, or a majority of its followers."""
+        """Return how long a leader, or a majority of its followers, may be silent."""
         if now_s >= self._stale_s:
             late_s = self.heartbeat_s + LATE_FACTOR * self._late.value_s(now_s)
             late_s = min(late_s, TIMEOUTS_MAX * self.setting_s)
@@ -129,9 +136,9 @@ class ElectionTimeout:
         return self._timeout_s
 
     def reply_s(self, now_s: float) -> float:
-        """How long others may take to answer now, disks not counted."""
+        """Return how long other nodes may take to answer now, not counting their disks."""
         return self.setting_s + REPLY_FACTOR * self._late.value_s(now_s)
 
     def vote_s(self, now_s: float) -> float:
-        """How long disks may delay a vote that is requested now."""
+        """Return how long disk syncs may delay the answer to a vote request that is sent now."""
         return SYNCS_OF_A_VOTE * self.sync_s(now_s)

@@ -24,15 +24,16 @@ from tracker_raft.raft.interfaces import Links
 log = logging.getLogger(__name__)
 
 HEARTBEATS_FRESH = 3.0
-"""The target must have answered within so many heartbeat periods. A paused node would campaign when
-it wakes up, long after the attempt was abandoned."""
+"""How recently the target of a leadership transfer must have answered, in heartbeat periods. A
+paused node would campaign when it wakes up, long after the attempt was abandoned."""
 
 Done = Callable[[str | None, P2PError | None], None]
-"""Called once: with the new leader, or with the reason why the attempt was abandoned."""
+"""The callback of a leadership transfer. It is called once, with the new leader or with the reason
+why the attempt was abandoned."""
 
 
 class LeadershipTransfer:
-    """At most one attempt at a time."""
+    """Transfers this node's leadership to another member, with at most one attempt at a time."""
 
     def __init__(self, engine: Engine, links: Links, heartbeat_s: float) -> None:
         self._engine = engine
@@ -52,11 +53,12 @@ class LeadershipTransfer:
 
     @property
     def waits(self) -> bool:
-        """Whether an attempt is under way."""
+        """Whether a leadership transfer is under way."""
         return bool(self._waiting)
 
     def begin(self, target: str | None, deadline_s: float, done: Done) -> None:
-        """Transfer the leadership to ``target``; None: to the member that is most up to date.
+        """Transfer the leadership to ``target``, or with None to the member that is most up to
+        date.
 
         A running attempt is joined. Raises :class:`BadRequest` for a target that is no other
         member, :class:`NoLeader` when this node does not lead.
@@ -73,7 +75,7 @@ class LeadershipTransfer:
         self._waiting.append(done)
 
     def step(self, now_s: float) -> None:
-        """Continue the attempt, in every full step."""
+        """Advance the leadership transfer, if one is under way. Every full step calls it."""
         if not self._waiting:
             return
         engine = self._engine

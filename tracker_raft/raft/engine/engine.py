@@ -38,7 +38,8 @@ INERT = frozenset({NO_OP, 2, 3, MEMBERS})
 """Kinds of entries that only advance the index: the library's own, and configurations, which are in
 force as soon as they are appended."""
 NEVER_S = 1e12
-"""The library's own election time-out."""
+"""The election time-out that PySyncObj is given. It is so long that the library never campaigns by
+itself."""
 
 
 class EngineNode(Node):  # type: ignore[misc]  # the library is untyped
@@ -64,7 +65,7 @@ class EngineNodes(dict[str, EngineNode]):
 
 
 class Role(Enum):
-    """The library's three states."""
+    """The Raft role of a node, numbered as PySyncObj numbers it."""
 
     FOLLOWER = 0
     CANDIDATE = 1
@@ -88,14 +89,14 @@ class _NoSnapshots:
 
 
 class Sender(Protocol):
-    """Where the engine's messages go."""
+    """The interface through which the engine sends messages to other nodes."""
 
     def send(self, node: str, message: Message) -> bool:
         """Queue a message; False when there is no link."""
 
 
 class EngineHost(Protocol):
-    """Whom the engine serves: the replica."""
+    """The callbacks that the Raft engine needs from its replica."""
 
     def apply(self, index: int, payload: bytes | None) -> Any:
         """Apply a committed entry; ``payload`` is None if it only advances the index. Returns what
@@ -104,7 +105,7 @@ class EngineHost(Protocol):
     def role_changed(self, old: Role, new: Role) -> None: ...
 
     def follower_lags(self, node: str) -> None:
-        """``node`` needs entries that the journal no longer has."""
+        """Handle a follower that needs entries that the journal no longer has."""
 
 
 class _EngineTransport(Transport):  # type: ignore[misc]  # the library is untyped
@@ -124,7 +125,8 @@ syncobj.monotonicTime = time.monotonic
 
 
 class Engine(LogMotion):
-    """One node's consensus."""
+    """One node's instance of PySyncObj, which keeps the role and term, counts votes and replicates
+    entries."""
 
     def __init__(
         self,
@@ -137,14 +139,16 @@ class Engine(LogMotion):
         host: EngineHost,
         applied: int = 1,
     ) -> None:
-        """``applied``: the index of the snapshot that the state begins with."""
+        """Set up PySyncObj on ``journal``. ``applied`` is the index of the snapshot that the state
+        begins with."""
         self.node = node
         self._host = host
         self._log = journal
         self._outgoing = outgoing
         self._last_index_seen = 0
         self.forced = False
-        """Receivers are not to hold the vote requests that leave now."""
+        """Whether the vote requests that leave now are forced, so that voters answer even while
+        they believe in a live leader."""
         self._asked_to_campaign = False
         conf = SyncObjConf(
             autoTick=False,
@@ -194,21 +198,24 @@ class Engine(LogMotion):
         return self._host.apply(index, command[1:] if command[0] == REGULAR else None)
 
     def _follower_lags(self, node: EngineNode) -> None:
-        """``node`` needs entries that the journal no longer has. Continue from the end: otherwise
-        the library's loop would fill the link with empty messages for a whole period. The
-        follower's answer leads back here."""
+        """Report to the host that ``node`` needs entries that the journal no longer has.
+
+        Sending continues from the end of the log. Otherwise the library's loop would fill the link
+        with empty messages for a whole period. The follower's answer leads back here.
+        """
         self._SyncObj__raftNextIndex[node] = self._log.last_index + 1
         self._host.follower_lags(str(node.id))
 
     def _SyncObj__tryLogCompaction(self) -> None:
-        """The library never compacts by itself."""
+        """Do nothing, so that PySyncObj never compacts the log by itself."""
 
     def _checkCommandsToApply(self) -> None:
-        """Nothing is ever queued in the library (:meth:`propose`)."""
+        """Do nothing, because :meth:`propose` bypasses PySyncObj's queue of commands."""
 
     def _SyncObj__onBecomeLeader(self) -> None:
-        """A node that is alone becomes leader in :meth:`lead_alone`, once its vote is durable. The
-        library would commit the no-op in this very tick."""
+        """Become leader, unless this node is the only voter. Such a node becomes leader in
+        :meth:`lead_alone`, once its vote is durable, because the library would commit the no-op in
+        this very tick."""
         if self._SyncObj__otherNodes:
             super()._SyncObj__onBecomeLeader()
 
@@ -218,8 +225,8 @@ class Engine(LogMotion):
             super()._SyncObj__onBecomeLeader()
 
     def _SyncObj__generateRaftTimeout(self) -> float:
-        """The library never campaigns by itself (:mod:`tracker_raft.raft.election.policy`
-        decides)."""
+        """Return an endless time-out, so that only :mod:`tracker_raft.raft.election.policy` starts
+        a campaign."""
         return NEVER_S
 
     # -- the members -----------------------------------------------------------------------------
@@ -252,19 +259,20 @@ class Engine(LogMotion):
 
     @property
     def leader(self) -> str | None:
-        """Id of the leader this node believes in, itself included; may be out of date."""
+        """The id of the leader as far as this node knows, perhaps its own. It may be out of
+        date."""
         node = self._getLeader()
         return None if node is None else str(node.id)
 
     @property
     def last_log(self) -> tuple[int, int]:
-        """(term, index) of the last entry. Votes are decided by it (Raft paper, 5.4.1)."""
+        """The term and index of the log's last entry, which voters compare (Raft paper, 5.4.1)."""
         return self._log[-1][2], self._log.last_index
 
     @property
     def leads(self) -> bool:
-        """It is the leader and has applied the no-op of its own term: only now may it
-        propose."""
+        """Whether this node is the leader and has applied the no-op of its own term. Only then may
+        it propose."""
         noop: int = self._SyncObj__noopIDx or 0
         return self.role is Role.LEADER and bool(self.raftLastApplied >= noop)
 
@@ -275,13 +283,14 @@ class Engine(LogMotion):
         return voted
 
     def deadline(self) -> float:
-        """When the library must act next: the heartbeat of a leader, else never. Monotonic time."""
+        """Return the monotonic time at which PySyncObj must act next: the next heartbeat on a
+        leader, else infinity."""
         if self.role is Role.LEADER:
             return float(self._SyncObj__newAppendEntriesTime)
         return math.inf
 
     def matched(self, node: EngineNode) -> int:
-        """As the leader: the log of ``node`` is known to be the same up to this index."""
+        """Return the index up to which the log of ``node`` is known to match this leader's."""
         return int(self._SyncObj__raftMatchIndex.get(node, 0))
 
     # -- what the replica does -------------------------------------------------------------------
@@ -295,21 +304,21 @@ class Engine(LogMotion):
         return self._outgoing.send(node, filters.outgoing(message, term, forced=forced))
 
     def link_up(self, node: str) -> None:
-        """A link with ``node`` came up: the library sends to it from now on."""
+        """Tell PySyncObj that ``node`` is linked, so that it sends to that node from now on."""
         self._SyncObj__transport._onNodeConnected(self.nodes[node])
 
     def link_down(self, node: str) -> None:
         self._SyncObj__transport._onNodeDisconnected(self.nodes[node])
 
     def propose(self, payload: bytes, callback: Callable[[Any, int], None]) -> int:
-        """As the leader: append an entry and return its index; the next tick sends it. ``callback``
+        """Append an entry as the leader, and return its index. The next tick sends it. ``callback``
         gets what the host returned, or the reason of a failure. It may never be called if another
         node becomes leader."""
         return self.append(_REGULAR + payload, callback)
 
     def campaign(self, *, forced: bool = False) -> None:
-        """Let the next tick raise the term and request votes. ``forced``: voters must not hold
-        them."""
+        """Let the next tick raise the term and request votes. With ``forced``, voters answer even
+        while they believe in a live leader."""
         self._SyncObj__raftElectionDeadline: float = 0.0
         self._asked_to_campaign, self.forced = True, forced
 
@@ -323,8 +332,8 @@ class Engine(LogMotion):
         return bool(campaigned)
 
     def learn_commit(self, node: str, index: int) -> None:
-        """The leader ``node`` answered an operation of the entry at ``index``, so that is
-        committed.
+        """Raise the commit index to ``index``, because the leader ``node`` has answered an
+        operation of that entry.
 
         If the entry here at that index is of the current term, it is the same one, as a term has
         one leader (Raft paper, 5.3: log matching). Otherwise nothing follows, and an append will
@@ -335,25 +344,25 @@ class Engine(LogMotion):
             self._SyncObj__raftCommitIndex = max(index, self._SyncObj__raftCommitIndex)
 
     def observe_term(self, term: int) -> None:
-        """Another member has a higher term: adopt it as a follower, whoever may lead it."""
+        """Become a follower in another member's ``term`` if it is higher, whoever may lead it."""
         if term > self.raftCurrentTerm:
             self.step_down()
             self._SyncObj__raftLeader = None
             self._SyncObj__setCurrentTerm(term, None)
 
     def set_leader_timeout(self, seconds: float) -> None:
-        """A leader stops leading when no majority answered for so long."""
+        """Set how long a leader goes on without answers from a majority before it steps down."""
         self._SyncObj__conf.leaderFallbackTimeout = seconds
 
     def discount_pause(self, seconds: float, now_s: float) -> None:
-        """As the leader: this node itself was paused for so long. Do not count that as silence of
-        the others: it sent no heartbeat meanwhile."""
+        """Take ``seconds`` off each voter's silence, because this leader itself was paused and sent
+        no heartbeat for that long."""
         responses = self._SyncObj__lastResponseTime
         for node in self.voters.values():
             responses[node] = min(responses.get(node, now_s) + seconds, now_s)
 
     def majority_silent_s(self, now_s: float) -> float:
-        """As the leader: for how long no majority answered, itself included."""
+        """Return how long this leader has had no answer from a majority, counting itself."""
         responses = sorted(
             (self.last_response_s(node) for node in self.voters.values()), reverse=True
         )
@@ -361,23 +370,25 @@ class Engine(LogMotion):
         return now_s - responses[needed - 1] if needed else 0.0
 
     def installed(self, index: int) -> None:
-        """A snapshot up to ``index`` replaced the state and the log."""
+        """Mark the entries up to ``index`` as committed and applied, because a snapshot replaced
+        the state and the log."""
         self._SyncObj__raftLastApplied = index
         self._SyncObj__raftCommitIndex = max(index, self._SyncObj__raftCommitIndex)
 
     def step_down(self) -> None:
-        """Stop leading: this node cannot keep what a leader promises. Others will campaign."""
+        """Become a follower, because this node cannot do a leader's work. Others will campaign."""
         if self.role is not Role.FOLLOWER:
             self._SyncObj__setState(Role.FOLLOWER.value)
             self._SyncObj__raftLeader = None
 
     def record_response(self, node: EngineNode) -> None:
-        """As the leader: ``node`` follows, even if a disk delays its acknowledgement."""
+        """Record on the leader that the follower ``node`` is alive, even if a disk delays its
+        acknowledgement."""
         if self.role is Role.LEADER:
             self._SyncObj__lastResponseTime[node] = syncobj.monotonicTime()
 
     def last_response_s(self, node: EngineNode) -> float:
-        """As the leader: monotonic time of the last answer of ``node``."""
+        """Return the monotonic time at which ``node`` last answered this leader."""
         return float(self._SyncObj__lastResponseTime.get(node, 0.0))
 
     def deliver(self, node: EngineNode, message: Message) -> None:

@@ -1,11 +1,11 @@
-"""How a log moves: entries in, sent, committed, applied. Every write passes here on each tracker.
+"""Appends, sends, commits and applies log entries. Every write passes here on each tracker.
 
-The library does this in its tick, among much else. A write needs only the log to move, several
+PySyncObj does this in its tick, among much else. A write needs only the log to advance, several
 times on each tracker. So this module appends, commits and applies without a tick, and calls the
 library to send. The result is that of a tick (``tests/property/test_log_motion.py``).
 
-Knows the library's private names, as :mod:`tracker_raft.raft.engine.engine` does, whose class is
-made on this one.
+This module uses the library's private names. So does :mod:`tracker_raft.raft.engine.engine`, whose
+class inherits from the one here.
 """
 
 from __future__ import annotations
@@ -20,18 +20,21 @@ from tracker_raft.raft.engine.library import SyncObj
 from tracker_raft.raft.log.journal import SegmentJournal
 
 APPLY_BYTES_MAX: Final = 64 * 1024
-"""Commands applied in one step: about 10 ms of work for the state machine."""
+"""The bytes of commands after which one step stops applying entries. That is about 10 ms of work
+for the state machine."""
 ENTRY_BYTES_LEAST: Final = 64
-"""The minimum that an entry counts for, however short its command."""
+"""The bytes that each entry counts toward :data:`APPLY_BYTES_MAX` beyond its command, however short
+that is."""
 COMMIT_TOLD_S: Final = 0.001
-"""Followers learn a new commit index after this time, or with the next append before. A message of
-its own for each entry would cost everyone as much as the entry."""
+"""The longest that the leader waits for an append to carry a new commit index to its followers. A
+separate message for each commit would cost everyone as much as the entry."""
 LEADS: Final = 2
-"""The state of a leader, in the library's words."""
+"""PySyncObj's number for the leader state."""
 
 
 class LogMotion(SyncObj):  # type: ignore[misc]  # the library is untyped
-    """The part of the engine that moves its log."""
+    """The part of the Raft engine that appends, sends, commits and applies entries without a full
+    tick of PySyncObj."""
 
     _log: SegmentJournal
     _last_index_seen: int
@@ -41,8 +44,9 @@ class LogMotion(SyncObj):  # type: ignore[misc]  # the library is untyped
         raftLastApplied: int
         raftCurrentTerm: int
         leadership: tuple[object, ...]
-        """Role, leader and term: elections depend on them."""
-    else:  # read dozens of times for each write
+        """This node's role, leader and term as one tuple, which shows any change that concerns
+        elections."""
+    else:  # attrgetter is fast, and each write reads these dozens of times
         raftCommitIndex = property(attrgetter("_SyncObj__raftCommitIndex"))
         raftLastApplied = property(attrgetter("_SyncObj__raftLastApplied"))
         raftCurrentTerm = property(attrgetter("_SyncObj__raftCurrentTerm"))
@@ -64,7 +68,8 @@ class LogMotion(SyncObj):  # type: ignore[misc]  # the library is untyped
         return bool(self._SyncObj__raftLastApplied < self._SyncObj__raftCommitIndex)
 
     def _agreed(self) -> int:
-        """The commit index that follows from the acknowledgements; on a follower the present one.
+        """Return the commit index that follows from the acknowledgements, or on a follower the
+        present one.
 
         Only an entry of the leader's own term moves it (Raft paper, 5.4.2). Without that check
         :attr:`advances` would stay true, and the loop spin, while a follower catches up on older
@@ -90,17 +95,20 @@ class LogMotion(SyncObj):  # type: ignore[misc]  # the library is untyped
 
     @property
     def has_more(self) -> bool:
-        """After a step, which commits all it can: whether another one has work at once."""
+        """Whether the last step left new entries to send or committed ones to apply. It has already
+        committed all that it could."""
         new: bool = self._log.last_index != self._last_index_seen
         return new or self._SyncObj__raftLastApplied < self._SyncObj__raftCommitIndex
 
     # -- what is asked -----------------------------------------------------------------------------
 
     def append(self, command: bytes, callback: Callable[[Any, int], None]) -> int:
-        """As the leader: append a command and return its index; the next step sends it. A
-        configuration is in force when this returns. The library would queue the command until the
-        end of a tick, and send it in the next one. ``callback`` gets what the host returned, or the
-        reason of a failure. It may never be called if another node becomes leader."""
+        """Append a command as the leader, and return its index. The next step sends it.
+
+        A configuration is in force when this returns. The library would instead queue the command
+        until the end of a tick, and send it in the next one. ``callback`` gets what the host
+        returned, or the reason of a failure. It may never be called if another node becomes leader.
+        """
         if self._SyncObj__raftState != LEADS:
             raise RuntimeError("an entry proposed by a node that does not lead")
         index, term = self._log.last_index + 1, self._SyncObj__raftCurrentTerm
@@ -109,11 +117,13 @@ class LogMotion(SyncObj):  # type: ignore[misc]  # the library is untyped
         return index
 
     def send_now(self) -> None:
-        """Let the next step of a leader send what is new, not only at the end of its period."""
+        """Make a leader send its appends in the next step, without waiting for the next
+        heartbeat."""
         self._SyncObj__newAppendEntriesTime: float = 0.0
 
     def send_what_is_new(self, now_s: float) -> None:
-        """Before a step: let it send new entries at once, and a new commit index soon."""
+        """Schedule the leader's next append before a step: at once for new entries, and soon for a
+        new commit index."""
         last = self._log.last_index
         if last != self._last_index_seen:
             self._SyncObj__newAppendEntriesTime = 0.0
@@ -123,8 +133,9 @@ class LogMotion(SyncObj):  # type: ignore[misc]  # the library is untyped
             self._SyncObj__newAppendEntriesTime = min(due_s, now_s + COMMIT_TOLD_S)
 
     def move_log(self, now_s: float) -> None:
-        """Commit, apply, send: what a tick does about the log. Elections, and the check for a
-        majority, are left to a tick."""
+        """Commit the entries that a majority has, apply committed ones, and send the appends that
+        are due. Elections, and the check that a majority still answers, are left to PySyncObj's
+        tick."""
         leads = self._SyncObj__raftState == LEADS
         if leads:
             agreed = self._agreed()
@@ -155,7 +166,8 @@ class LogMotion(SyncObj):  # type: ignore[misc]  # the library is untyped
         return False
 
     def _slice(self) -> list[tuple[bytes, int, int]]:
-        """The entries for one step: one, and more while they are small."""
+        """Return the committed entries to apply in one step: the next one, and more up to
+        :data:`APPLY_BYTES_MAX`."""
         log = self._log
         start = self._SyncObj__raftLastApplied + 1 - log.first_index
         stop = self._SyncObj__raftCommitIndex + 1 - log.first_index

@@ -30,13 +30,14 @@ from tracker_raft.protocol.entries import INDEX_MAX
 from tracker_raft.protocol.wire import Message
 
 TERM_JUMP_MAX = 2**40
-"""A term so far above this node's own is invalid: it would take centuries of elections. Accepting
-it would use up all terms, and no member could be elected any more."""
+"""The most by which a message's term may exceed this node's own. A larger jump would take centuries
+of elections. Accepting it could use up all terms, and no member could be elected any more."""
 RAFT_TYPES = frozenset(
     {"append_entries", "next_node_idx", "request_vote", "response_vote", "timeout_now"}
 )
 NEEDS_DURABLE = frozenset({"next_node_idx", "request_vote", "response_vote"})
-"""These must not leave before everything they rest on is synced (S4)."""
+"""The types of messages that must not leave before the journal records behind them are synced
+(defect S4 of PySyncObj)."""
 
 _FIELDS: dict[str, tuple[str, ...]] = {
     "append_entries": ("term", "commit_index"),
@@ -57,8 +58,9 @@ class Log(Protocol):
 
 
 class Situation(NamedTuple):
-    """The local node when a message arrives. A tuple, like :class:`Filtered`: one of each is made
-    for every message, and a frozen dataclass takes four times as long."""
+    """The local node's term, indexes and log at the arrival of a message. It is a tuple, like
+    :class:`Filtered`, because one of each is made for every message, and a frozen dataclass takes
+    four times as long."""
 
     term: int
     commit: int
@@ -71,29 +73,30 @@ class Filtered(NamedTuple):
 
     deliver: Message | None = None
     answer: Message | None = None
-    """Sent back after the delivery."""
+    """The message to send back after the delivery, if any."""
     malformed: str | None = None
-    """The sender does not follow the protocol: its link is to be closed."""
+    """How the message breaks the protocol, if it does. Its sender's link must then be closed."""
     fatal: str | None = None
-    """Continuing would be divergence."""
+    """Why accepting the message would make this replica diverge, if it would."""
 
 
 DROP = Filtered()
 
 
 def is_raft(message: Message) -> bool:
-    """Whether a message, of whatever type its ``type`` is, belongs to the engine."""
+    """Return whether a message is for the Raft engine. Its ``type`` field may hold any value."""
     kind = message.get("type")
     return type(kind) is str and kind in RAFT_TYPES
 
 
 def acknowledge(last: int) -> Message:
-    """A successful acknowledgement of everything up to ``last``, in the library's form."""
+    """Return a successful acknowledgement of all entries up to ``last``, in PySyncObj's form."""
     return {"type": "next_node_idx", "next_node_idx": last + 1, "reset": False, "success": True}
 
 
 def heartbeat(message: Message, here: Situation) -> Message:
-    """What a node without room for entries takes from an append: its sender leads."""
+    """Reduce an append to a heartbeat, which carries no entries and commits nothing new. A node
+    without room for entries still learns from it who leads."""
     commit = min(message["commit_index"], here.commit)
     return {"type": "append_entries", "term": message["term"], "commit_index": commit}
 
@@ -109,7 +112,8 @@ def outgoing(message: Message, term: int, *, forced: bool = False) -> Message:
 
 
 def incoming(message: Message, here: Situation) -> Filtered:
-    """Judge one message of :data:`RAFT_TYPES` from a member."""
+    """Check a member's message of :data:`RAFT_TYPES`, and return whether to deliver, answer or drop
+    it."""
     if problem := _malformed(message):
         return Filtered(malformed=problem)
     if message["term"] > here.term + TERM_JUMP_MAX:

@@ -14,7 +14,7 @@ from typing import Any, NoReturn
 
 
 class _NoPickle:
-    """Replaces pickle. A call is a defect, and harmless."""
+    """Replaces pickle inside PySyncObj. Any call is a bug, and raises instead of unpickling."""
 
     @staticmethod
     def _refuse(*_: object) -> NoReturn:
@@ -24,14 +24,16 @@ class _NoPickle:
 
 
 class _NoPoller:
-    """The library polls its own sockets at the end of a tick; here it has none."""
+    """A poller that does nothing. PySyncObj polls its sockets at the end of a tick, but has none
+    here."""
 
     def poll(self, timeout: float) -> None:
         return None
 
 
 class _NoResolver:
-    """Each ``SyncObj`` writes its settings into the DNS cache that all of them share."""
+    """A DNS resolver that ignores its settings. Each ``SyncObj`` would otherwise write them into
+    the cache that all of them share."""
 
     def setTimeouts(self, cache_s: float, failure_cache_s: float) -> None:
         return None

@@ -22,13 +22,14 @@ from tracker_raft.support.system.descriptors import SHORT, Spare
 from tracker_raft.support.system.durable import sync_directory
 
 FLAGS = os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC
-"""Symbolic links are not followed: the files of a directory are in that directory."""
+"""The flags with which the files of a data directory are opened. Symbolic links are not followed,
+so the files stay inside it."""
 NOT_MEASURED = -1
-"""The size of work that says nothing about the speed of a sync."""
+"""A size that marks disk work whose duration must not be recorded as that of a sync."""
 
 
 class Storage(Protocol):
-    """One directory. Offsets and sizes in bytes."""
+    """The file operations on one node's data directory. Offsets and sizes are in bytes."""
 
     def names(self) -> list[str]: ...
     def read(self, name: str) -> bytes: ...
@@ -52,7 +53,7 @@ OPEN_MAX = 8
 
 
 class Directory:
-    """A real directory. Used by one thread at a time."""
+    """The :class:`Storage` of a real directory on disk. Only one thread may use it at a time."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -160,7 +161,7 @@ Done = Callable[[OSError | None], None]
 
 
 class DiskWriter(Protocol):
-    """Does work on a storage, one piece at a time, in order."""
+    """Runs disk operations for the event loop, one at a time and in order."""
 
     def run(self, work: Work, done: Done) -> None:
         """Do ``work`` beside the loop. Then call ``done`` on the loop, with the error that was
@@ -175,9 +176,9 @@ class DiskWriter(Protocol):
 
 
 class ThreadWriter:
-    """One thread, so that a slow disk does not stop heartbeats. While the disk is fast the loop
-    syncs by itself (:mod:`tracker_raft.raft.log.inline_sync`): switching threads twice takes longer
-    than the sync.
+    """A disk writer with its own thread, so that a slow disk does not stop heartbeats. While the
+    disk is fast the loop syncs by itself (:mod:`tracker_raft.raft.log.inline_sync`), because
+    switching threads twice takes longer than the sync.
 
     The loop does so only while the thread is idle: a storage is used by one thread at a time, and
     in order.
@@ -189,7 +190,8 @@ class ThreadWriter:
         trust: DiskTrust | None = None,
         now: Callable[[], float] = time.monotonic,
     ) -> None:
-        """``trust`` None: the thread does everything."""
+        """Start the writer's thread. Without ``trust``, the thread does every sync and the loop
+        none."""
         self.syncs = Histogram()
         """Durations of all syncs of the journal."""
         self._call_threadsafe = call_threadsafe
@@ -199,7 +201,7 @@ class ThreadWriter:
         # as long as everything else on the way.
         self._orders: SimpleQueue[tuple[Work, int, Done] | None] = SimpleQueue()
         self._under_way = 0
-        """Work of the thread that is not reported yet."""
+        """The number of jobs that the thread was given and has not reported as done."""
         self._closed = False
         self._thread = threading.Thread(target=self._serve, name="journal", daemon=True)
         self._thread.start()
@@ -239,7 +241,8 @@ class ThreadWriter:
                     self._call_threadsafe(self._report, size, took_s, done, error)
 
     def _report(self, size: int, took_s: float, done: Done, error: OSError | None) -> None:
-        """On the loop: the thread finished a piece of work."""
+        """Record the duration of a job that the thread finished, and call ``done``. This runs on
+        the loop."""
         self._under_way -= 1
         if size != NOT_MEASURED:
             self.syncs.observe(took_s)

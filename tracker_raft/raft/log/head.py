@@ -1,4 +1,5 @@
-"""Which segment of a journal is the newest, kept beside the segments, so that a lost one is missed.
+"""The *head*: a file that names a journal's newest segment, so that the loss of that segment is
+noticed.
 
 Each segment has the CRC of the one before. So a gap shows, and so does an older segment that was
 cut short. But no segment names its successor: without this file, a lost or shortened last segment
@@ -48,28 +49,29 @@ ADVICE = (
     "cluster and add a new node in its place ('remove-node', 'add-node'); a cluster of one is "
     "restored from its backup"
 )
-"""What is said of each damaged journal."""
+"""The advice that ends the error message about a damaged journal."""
 _CRC = struct.Struct(">I")
 
 
 @dataclass(frozen=True, slots=True)
 class Head:
-    """The newest segment of a journal."""
+    """The contents of the head file, which names the newest segment of a journal."""
 
     storage_id: str
     segment: int
     size: int
-    """Bytes the segment was made with."""
+    """The length in bytes with which the segment was allocated."""
 
 
 def read(storage: Storage) -> Head | None:
-    """The head; None when the directory has none. Raises :class:`Damaged`, :class:`Unsupported`,
-    ``OSError``."""
+    """Read the head file, which names the newest segment, or return None if there is none. Raises
+    :class:`Damaged`, :class:`Unsupported` or ``OSError``."""
     return _unpack(storage.read(NAME)) if NAME in storage.names() else None
 
 
 def prepare(storage: Storage, head: Head) -> None:
-    """Write ``head`` under its other name, durably. Raises ``OSError``."""
+    """Write ``head`` durably to a temporary file, which :func:`put_in_place` renames. Raises
+    ``OSError``."""
     if NAME_NEW in storage.names():
         storage.delete(NAME_NEW)
     storage.write(NAME_NEW, 0, _pack(head))

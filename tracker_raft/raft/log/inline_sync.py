@@ -1,4 +1,5 @@
-"""May the loop itself wait for a sync? Yes, while the disk is fast. Pure.
+"""Decides whether the event loop may sync the journal itself, which it does while the disk is fast.
+Pure.
 
 A sync in another thread costs two switches between threads. On a fast disk that is more than the
 sync itself, and a single write pays it on each tracker. A sync on the loop costs its own time: the
@@ -26,26 +27,31 @@ from __future__ import annotations
 from tracker_raft.support.backoff import backoff_s
 
 BYTES_MAX = 128 * 1024
-"""A larger batch is always written by the thread, and says nothing about the next small one."""
+"""The largest batch that the loop may sync itself. The thread writes any larger one, whose duration
+says nothing about the next small one."""
 FAST_S = 0.002
 SLOW_SHARE = 0.25
-"""At most this share of the recent syncs may take longer."""
+"""The largest share of recent syncs that may exceed :data:`FAST_S` while the loop syncs by
+itself."""
 RECENT = 32
-"""About so many syncs count as recent."""
+"""The approximate number of recent syncs over which the share of slow ones is averaged."""
 STALL_S = 0.02
-"""Less than half a heartbeat period. On a busy machine a process sometimes waits half as long for a
-processor, whatever its disk."""
+"""The duration from which a sync counts as a stall. It is less than half a heartbeat period. On a
+busy machine a process sometimes waits half as long for a processor, whatever its disk."""
 RUN_MIN = 32
 AWAY_MIN_S = 1.0
 AWAY_MAX_S = 300.0
 AWAY_SLOW_MAX_S = 8.0
-"""Slow syncs are usually caused by a busy machine, and end with it."""
+"""The longest time for which slow syncs keep the loop from syncing by itself. They are usually
+caused by a busy machine, and end with its load."""
 OFTEN = 64
-"""A failure within so many times the last pause counts as a repeat."""
+"""The window in which another stall or slow run counts as a repeat, as a multiple of the last
+pause."""
 
 
 class _Pause:
-    """The time after a failure in which the thread does all syncs."""
+    """A back-off period after a stall or slow syncs, in which the writer's thread does all
+    syncs."""
 
     def __init__(self, max_s: float) -> None:
         self._max_s = max_s
@@ -55,7 +61,8 @@ class _Pause:
         self.until_s = 0.0
 
     def begin(self, now_s: float) -> None:
-        """Something failed. During a pause that pause starts again, with the same length."""
+        """Begin a pause, which is longer if the last one was recent. A running pause starts again
+        with the same length."""
         if now_s >= self.until_s:
             often = now_s < self.until_s + OFTEN * self.seconds
             self._repeats = self._repeats + 1 if often else 0
@@ -67,13 +74,14 @@ class _Pause:
 
 
 class DiskTrust:
-    """What the syncs of one directory have shown. Times in seconds of one monotonic clock."""
+    """Judges from past syncs whether a disk is fast enough for the loop to sync it itself. Times
+    are in seconds of one monotonic clock."""
 
     def __init__(self) -> None:
         self._slow = 0.0
         """The share of slow ones among the recent syncs."""
         self._run = 0
-        """Syncs since the last stall."""
+        """The number of syncs since the last one that stalled."""
         self._stalled = _Pause(AWAY_MAX_S)
         self._was_slow = _Pause(AWAY_SLOW_MAX_S)
 
@@ -88,7 +96,7 @@ class DiskTrust:
         )
 
     def took(self, seconds: float, size: int, now_s: float) -> None:
-        """A sync of ``size`` bytes took so long, on the loop or in the thread."""
+        """Record that a sync of ``size`` bytes took ``seconds``, on the loop or in the thread."""
         if size > BYTES_MAX:
             return
         trusted = self.allows(size, now_s)

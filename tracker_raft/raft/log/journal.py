@@ -41,16 +41,18 @@ from tracker_raft.raft.log.segments import (
 
 SEGMENT_BYTES = 16 * 1024 * 1024
 BATCH_BYTES_MAX = 8 * 1024 * 1024
-"""Of one batch; more waits for the next."""
+"""The size at which a batch of journal records is closed. Further records wait for the next
+sync."""
 NO_OP = b"\x01"
 """The library's no-op command. It replaces the entry at the index of a snapshot."""
 
 LogEntry = tuple[bytes, int, int]
-"""(command, index, term): the form in which PySyncObj keeps its log."""
+"""A log entry as PySyncObj keeps it: ``(command, index, term)``."""
 
 
 def failed(error: OSError) -> LocalError:
-    """The error after which the contents of the disk are unknown."""
+    """Return the fatal error for a failed write or sync of the journal, after which the contents of
+    the disk are unknown."""
     return LocalError(f"the journal failed: {error}; this node cannot go on")
 
 
@@ -72,15 +74,15 @@ class SegmentJournal:
         """Open a journal, or begin one in an empty directory.
 
         ``identity.storage_id`` is used for a new directory only; an existing one keeps its own.
-        ``snapshot``: the index of one that was made from this journal, which then must be there.
-        Raises :class:`Damaged`, :class:`Unsupported`, :class:`LocalError` (another node's
-        directory).
+        ``snapshot`` is the index of a snapshot that was made from this journal, if any. The journal
+        must then exist. Raises :class:`Damaged`, :class:`Unsupported`, or :class:`LocalError` for
+        another node's directory.
         """
         self.syncs = 0
         self.full = False
-        """There is no room for the next segment; :meth:`flush` tries again."""
+        """Whether there is no room for the next segment. :meth:`flush` tries again."""
         self.lacks_descriptors = False
-        """:attr:`full` is about file descriptors, not the disk."""
+        """Whether the journal is :attr:`full` for lack of file descriptors, not of disk space."""
         self._files = SegmentFiles(storage, identity, segment_bytes)
         self.entries: list[LogEntry] = []
         """The log in memory, oldest first. Read only. This and the next two are attributes, not
@@ -96,16 +98,16 @@ class SegmentJournal:
         """Bytes added since the journal was opened."""
         self.durable = 0
         self.durable_index = 0
-        """Every entry up to here is durable as it is in the log."""
+        """The index up to which all entries of the current log are on disk."""
         self._flushing = False
         self._cuts: deque[tuple[int, int]] = deque()
-        """(position, index that the log was cut back to) of each truncation that is not durable
-        yet."""
+        """The truncations that are not durable yet, each as its record's position and the index
+        that the log was cut back to."""
         self._failed: OSError | None = None
         self.added: Callable[[LogEntry], None] = lambda entry: None
-        """Called after an entry was appended."""
+        """The callback that gets each entry after it was appended."""
         self.cut: Callable[[int], None] = lambda index: None
-        """Called after the log was truncated from ``index`` on."""
+        """The callback that gets the first removed index after the log was truncated."""
         try:
             self._files.recover(self._replay, snapshot)
         except OSError as error:
@@ -131,7 +133,7 @@ class SegmentJournal:
 
     @property
     def writing(self) -> bool:
-        """The writer's thread has a batch."""
+        """Whether the writer's thread is writing a batch of records."""
         return self._flushing
 
     @property
@@ -141,7 +143,8 @@ class SegmentJournal:
 
     @property
     def headless(self) -> bool:
-        """A release that did not note its newest segment wrote it, and none opened it since."""
+        """Whether the journal lacked the head file that names its newest segment, because only
+        releases before 0.2.0 had opened it."""
         return self._files.headless
 
     @property
@@ -150,7 +153,7 @@ class SegmentJournal:
 
     @property
     def disk_bytes(self) -> int:
-        """Minimum space on disk: each segment is reserved as a whole."""
+        """The least space that the journal takes on disk, where each segment is reserved whole."""
         return self._files.disk_bytes
 
     def term_at(self, index: int) -> int | None:
@@ -190,7 +193,8 @@ class SegmentJournal:
         return at_once
 
     def sync(self) -> None:
-        """Do all of that now, in this thread. Raises :class:`LocalError`: failed, or no room."""
+        """Write and sync all pending records now, in this thread. Raises :class:`LocalError` if
+        that fails or the disk is full."""
         while self._pending:
             if self._flushing:
                 raise LocalError("the journal is being written; nothing was done")
@@ -272,7 +276,8 @@ class SegmentJournal:
         self.last_index = self.entries[-1][1] if self.entries else 0
 
     def restart_at(self, index: int, term: int) -> None:
-        """A snapshot up to ``index``, an entry of ``term``, replaces the whole log."""
+        """Discard the whole log, and restart it at a snapshot whose last entry has ``index`` and
+        ``term``."""
         self._drop_from(1)
         self._start_at(index, term)
         self._add(records.reset(index, term))
@@ -337,13 +342,13 @@ class SegmentJournal:
         return self._vote[1]
 
     def setRaftCommitIndex(self, raftCommitIndex: int) -> None:
-        """Not stored: a restarted node learns the commit index from a leader."""
+        """Ignore the commit index, because a restarted node learns it from a leader."""
 
     def getRaftCommitIndex(self) -> int:
         return 1
 
     def onOneSecondTimer(self) -> None:
-        """Nothing is left to a timer."""
+        """Do nothing on PySyncObj's timer, because this journal has no periodic work."""
 
     def __repr__(self) -> str:
         return (

@@ -1,4 +1,4 @@
-"""The journal on disk: records, batches, segments. Bytes in, bytes out. Pure.
+"""Encodes and decodes the journal's format on disk: records, batches and segments. Pure.
 
 Format (integers big-endian), :data:`FORMAT`::
 
@@ -39,7 +39,8 @@ from tracker_raft.support.structs import dataclass
 
 FORMAT = 1
 RECORD_BYTES_MAX = 4 * 1024 * 1024
-"""Of a payload. A longer one would not be read back, so it must not be written."""
+"""The largest payload of a journal record. A longer one would not be read back, so it must not be
+written."""
 BATCH_MASK = 0xFFFFFFFF
 _FRAME = struct.Struct(">II")
 _START = struct.Struct(">BI")
@@ -58,7 +59,7 @@ class RecordKind(IntEnum):
 
 
 class Record(NamedTuple):
-    """One record, decoded as far as its kind."""
+    """A journal record as it was read, with its body still encoded."""
 
     kind: int
     batch: int
@@ -67,7 +68,8 @@ class Record(NamedTuple):
 
 
 class Body(NamedTuple):
-    """A record to be written. It gets its batch and its CRC then."""
+    """A journal record that waits to be written. It gets its batch number and CRC when it is
+    packed."""
 
     kind: RecordKind
     data: bytes
@@ -94,7 +96,7 @@ def reset(index: int, term: int) -> Body:
 
 
 def read_header(body: memoryview) -> dict[str, Any]:
-    """Fields of a header. Raises ``ValueError`` when the record is none."""
+    """Decode the fields of a segment's header. Raises ``ValueError`` if the record is no header."""
     fields = msgpack.unpackb(body)
     if type(fields) is not dict:
         raise ValueError(f"a header that is {type(fields).__name__}")
@@ -102,13 +104,14 @@ def read_header(body: memoryview) -> dict[str, Any]:
 
 
 def read_entry(body: memoryview) -> tuple[bytes, int, int]:
-    """(command, index, term): the form in which PySyncObj keeps its log."""
+    """Decode an entry record into ``(command, index, term)``, the form in which PySyncObj keeps its
+    log."""
     index, term = _ENTRY.unpack_from(body)
     return bytes(body[_ENTRY.size :]), index, term
 
 
 def read_index(body: memoryview) -> int:
-    """The index of a truncate record, the term of a vote record."""
+    """Return the index of a truncate record, or the term of a vote record."""
     return int(_INDEX.unpack_from(body)[0])
 
 
@@ -127,8 +130,8 @@ def read_reset(body: memoryview) -> tuple[int, int]:
 
 
 def pack_batch(bodies: Iterable[Body], batch: int, chain: int) -> tuple[bytes, int]:
-    """The bytes of one batch after a record whose CRC is ``chain``, and the CRC of its
-    last record."""
+    """Encode one batch to follow a record whose CRC is ``chain``. Return the bytes and the CRC of
+    the batch's last record."""
     rows = list(bodies)
     out = bytearray()
     for number, (kind, data) in enumerate(rows):
@@ -142,18 +145,21 @@ def pack_batch(bodies: Iterable[Body], batch: int, chain: int) -> tuple[bytes, i
 
 @dataclass(slots=True)
 class Scan:
-    """The contents of a segment."""
+    """The result of reading a journal segment: its valid records, and how it ends."""
 
     records: list[tuple[int, Record]]
-    """(offset behind it, record), in order, up to the end of the last whole batch."""
+    """The records up to the end of the last whole batch, in order, each with the offset at which it
+    ends."""
     end: int
-    """Offset behind the last whole batch."""
+    """The offset at which the last whole batch ends."""
     chain: int
-    """CRC of its last record."""
+    """The CRC of the last record of the last whole batch."""
     torn_bytes: int
-    """Length of what follows up to the final zeros; 0 for a clean segment."""
+    """The number of bytes between the last whole batch and the final zeros. It is 0 for a clean
+    segment."""
     damaged: bool
-    """What follows had been durable."""
+    """Whether the unreadable bytes had been durable, so that they are damage and not a torn
+    write."""
 
 
 def scan(data: memoryview, batch: int) -> Scan:
@@ -173,15 +179,17 @@ def scan(data: memoryview, batch: int) -> Scan:
 
 
 def may_be_begun(data: memoryview, batch: int) -> bool:
-    """Whether a segment without a whole batch is what writing its first one, number ``batch``,
-    may have left: a sector comes whole or not at all, so its first one is blank or says so."""
+    """Return whether a segment without a whole batch may stem from a crash while its first batch,
+    number ``batch``, was written. A sector is written whole or not at all, so the first one must be
+    blank or begin that batch's header."""
     said = bytes(data[_FRAME.size : _FRAME.size + _START.size]).rstrip(b"\0")
     ways = (_START.pack(RecordKind.HEADER | flag, batch & BATCH_MASK) for flag in (0, _LAST))
     return not any(data[:1]) and any(way.startswith(said) for way in ways)
 
 
 def _record_at(data: memoryview, offset: int, chain: int) -> tuple[int, int, Record] | None:
-    """(offset behind it, its CRC, the record) if there is a valid record at ``offset``."""
+    """Return the end offset, the CRC and the contents of the record at ``offset``, or None if no
+    valid record is there."""
     start = offset + _FRAME.size
     if start > len(data):
         return None
@@ -197,12 +205,13 @@ def _record_at(data: memoryview, offset: int, chain: int) -> tuple[int, int, Rec
 
 
 def _later_batch_follows(data: memoryview, bad: int, chain: int, batch: int) -> bool:
-    """Whether behind the bad record at ``bad``, of number ``batch``, one of a later batch stands.
+    """Return whether a valid record of a batch after ``batch`` follows the bad record at offset
+    ``bad``.
 
-    Where the next record begins is not known, the length may be what was damaged; so every offset
-    is tried. What it is chained to is one of three: the CRC the bad record carries (its payload or
-    length was damaged), the CRC of the bytes up to here as its payload (its head was; ``chain`` is
-    the CRC before), or, for a record further on, what the intact record in between carries.
+    The bad record's length may be damaged, so every offset is tried. The later record is chained to
+    one of three CRCs. If the bad record's payload or length was damaged, it is the CRC that this
+    record carries. If its head was damaged, it is the CRC of the bytes in between, seeded with
+    ``chain``. For a record further on, it is the CRC that the intact record before it carries.
     """
     text = bytes(data).rstrip(b"\0")
     start = hashed = bad + _FRAME.size
@@ -223,7 +232,8 @@ def _later_batch_follows(data: memoryview, bad: int, chain: int, batch: int) -> 
 
 
 def _place_behind(data: memoryview, start: int) -> int | None:
-    """Offset behind a possible record at ``start``; only its CRC tells whether it is one."""
+    """Return the offset at which a record at ``start`` would end, or None if its length is
+    impossible. The CRC is not checked."""
     if start + _FRAME.size > len(data):
         return None
     length, _ = _FRAME.unpack_from(data, start)

@@ -24,7 +24,7 @@ RECORD_OVERHEAD_BYTES = 32
 NO_ROOM = (errno.ENOSPC, errno.EDQUOT, errno.EMFILE, errno.ENFILE)
 
 Vote = tuple[int, str | None]
-"""(term, node voted for in it)."""
+"""A term, and the node that this one voted for in it, if any."""
 
 _HEADER_TYPES: dict[str, tuple[type, ...]] = {
     "cluster": (str,),
@@ -35,13 +35,14 @@ _HEADER_TYPES: dict[str, tuple[type, ...]] = {
     "term": (int,),
     "voted_for": (str, type(None)),
 }
-"""What a header contains beside its format, and beside ``head`` since 0.2.0."""
+"""The required fields of a segment's header, and their types. A header also has ``format``, and
+since 0.2.0 ``head``."""
 
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """Whose journal it is. ``storage_id`` is drawn once, when the directory is made. A member that
-    returns with another one has lost its data."""
+    """The cluster, node and directory that a journal belongs to. ``storage_id`` is drawn once, when
+    the directory is made. A member that returns with another one has lost its data."""
 
     cluster: str
     node: str
@@ -52,7 +53,7 @@ class Identity:
 class Segment:
     number: int
     last_index: int = 0
-    """The highest index any entry in it ever had."""
+    """The highest index that any entry in this segment ever had."""
 
     @property
     def name(self) -> str:
@@ -75,8 +76,8 @@ class Batch:
     allocated: bool = False
 
     def write(self) -> None:
-        """Make it durable. Raises ``OSError``. :mod:`tracker_raft.raft.log.head` explains the order
-        in which a segment begins."""
+        """Write and sync the batch. Raises ``OSError``. :mod:`tracker_raft.raft.log.head` explains
+        the order in which a segment begins."""
         name = self.segment.name
         if self.allocate:
             head = Head(self.storage_id, self.segment.number, self.allocate)
@@ -94,21 +95,22 @@ class SegmentFiles:
 
     def __init__(self, storage: Storage, identity: Identity, segment_bytes: int) -> None:
         self.identity = identity
-        """With the storage id that was found, once :meth:`recover` has run."""
+        """The journal's owner. After :meth:`recover` it has the storage id that was found on
+        disk."""
         self.segments: list[Segment] = []
         self.vote: Vote = (0, None)
-        """The durable vote."""
+        """The latest term and vote that are on disk."""
         self.bytes_cut = 0
         self.headless = False
-        """A release before 0.2.0 wrote it, so it is not known whether its last segment was the
-        newest."""
+        """Whether the journal had no head file, because a release before 0.2.0 wrote it. It is then
+        unknown whether its last segment was the newest."""
         self._head: Head | None = None
         self._had_head = False
-        """The last segment was begun with a head."""
+        """Whether the last segment's header says that a head file was written with it."""
         self._storage = storage
         self._segment_bytes = segment_bytes
         self._reserved = 0
-        """Bytes of the last segment."""
+        """The allocated size of the last segment, in bytes."""
         self._offset = 0
         self._chain = 0
         self._batch = 0
@@ -120,11 +122,13 @@ class SegmentFiles:
     # -- opening ---------------------------------------------------------------------------------
 
     def recover(self, replay: Callable[[Record], None], snapshot: int = 0) -> None:
-        """Give every durable record except headers to ``replay``, in order; cut a torn tail.
+        """Give every durable record except headers to ``replay``, in order, and cut off a torn
+        tail.
 
-        ``snapshot``: the index of one that was made from this log, so that the log must be there; 0
-        for none. A header sets :attr:`vote`. Raises :class:`Damaged`, :class:`Unsupported` and
-        :class:`LocalError`. A ``ValueError`` of ``replay`` counts as damage.
+        ``snapshot`` is the index of a snapshot that was made from this log, or 0. With a snapshot,
+        the log must exist. A header sets :attr:`vote`. Raises :class:`Damaged`,
+        :class:`Unsupported` and :class:`LocalError`. A ``ValueError`` of ``replay`` counts as
+        damage.
         """
         names = [name for name in self._storage.names() if name.startswith(PREFIX)]
         self._head = journal_head.read(self._storage)
@@ -208,7 +212,7 @@ class SegmentFiles:
             )
 
     def _keep_head(self) -> None:
-        """Name the newest segment, which is whole, unless the head does already."""
+        """Make the head file name the newest whole segment, unless it does already."""
         head = Head(self.identity.storage_id, self._number, self._reserved)
         if self._head is not None and self._head.segment == head.segment:
             return
@@ -271,7 +275,8 @@ class SegmentFiles:
     # -- filling ---------------------------------------------------------------------------------
 
     def begin(self, bodies: list[Body]) -> Batch:
-        """The batch that makes ``bodies`` durable; one at a time, ended by :meth:`ended`."""
+        """Pack ``bodies`` into the next batch to write. Call :meth:`ended` for it before beginning
+        another."""
         size = sum(len(body.data) + RECORD_OVERHEAD_BYTES for body in bodies)
         if self.segments and self._is_reserved(self._offset + size):
             data, chain = records.pack_batch(bodies, self._batch + 1, self._chain)
@@ -314,7 +319,7 @@ class SegmentFiles:
         )
 
     def ended(self, batch: Batch) -> None:
-        """``batch`` is durable."""
+        """Advance the write position past ``batch``, which has become durable."""
         if batch.allocate:
             self.segments.append(batch.segment)
             self._reserved = batch.allocate

@@ -1,4 +1,4 @@
-"""Who the members are, and which nodes are believed. Pure.
+"""Tracks who the cluster's members are, and which other nodes are trusted. Pure.
 
 * :mod:`configuration`: a list of members, and the log entry that holds it
 * :mod:`members`: the configuration in force, read from the log as it grows

@@ -38,13 +38,15 @@ from tracker_raft.support.structs import dataclass
 
 SEAL_BYTES = 16
 BYTES_MAX = 64 * 1024
-"""Of the frame. 15 members with long addresses and 64 removed ones take 14 KiB."""
+"""The largest frame that carries a sealed member list. 15 members with long addresses and 64
+removed ones take 14 KiB."""
 TEXT_MAX = 300
 
 
 @dataclass(frozen=True, slots=True)
 class Attested:
-    """Such a list as it was read. All storage ids in ``configuration`` are empty."""
+    """A sealed member list that another node sent. All storage ids in ``configuration`` are
+    empty."""
 
     index: int
     settled: bool
@@ -58,15 +60,16 @@ class Attested:
         return self.member(node, storage_id) is not None or self._retires(node, storage_id)
 
     def member(self, node: str, storage_id: str) -> ClusterMember | None:
-        """The member with that very directory."""
+        """Return the member ``node`` if its seal matches ``storage_id``, else None."""
         for member, seal in zip(self.configuration.members, self.seals, strict=False):
             if member.node == node and self._fits(storage_id, seal):
                 return member
         return None
 
     def retires(self, node: str, storage_id: str, *, founding: bool) -> bool:
-        """Whether that directory was a member and is none any more. ``founding``: it may be one
-        that was removed before anybody knew its storage id."""
+        """Return whether the list says that ``node`` with ``storage_id`` was removed. ``founding``
+        says that it may be a founding member that was removed before anybody knew its storage
+        id."""
         if self.member(node, storage_id) is not None:
             return False
         unknown = founding and any(
@@ -93,7 +96,8 @@ class Attested:
 
 
 def attest(cluster: str, index: int, configuration: Configuration, *, settled: bool) -> Message:
-    """The message that shows ``configuration``, the entry at ``index``."""
+    """Return the sealed message that shows other nodes ``configuration``, which is the log entry at
+    ``index``."""
     rows = [[s.node, s.incarnation, s.raft, s.endpoint, s.votes] for s in configuration.members]
     retired = [[node, incarnation] for node, incarnation, _ in configuration.retired]
     body = _body(cluster, index, settled, rows, retired)
@@ -112,7 +116,7 @@ def attest(cluster: str, index: int, configuration: Configuration, *, settled: b
 
 
 def read(cluster: str, message: Message) -> Attested:
-    """Raises :class:`BadRequest` for a malformed message."""
+    """Decode a sealed member list. Raises :class:`BadRequest` for a malformed message."""
     index, settled = message.get("index"), message.get("settled")
     rows, retired, seals = (message.get(key) for key in ("list", "retired", "seals"))
     if type(index) is not int or not 1 <= index <= INDEX_MAX or type(settled) is not bool:

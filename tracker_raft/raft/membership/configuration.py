@@ -37,20 +37,22 @@ KIND = b"\x10"
 """First byte of a configuration entry. The library's own kinds are 0 to 3."""
 VERSION = 1
 CLUSTER_MEMBERS_MAX = 15
-"""A client remembers 16 trackers."""
+"""The most members that a cluster may have. A client remembers 16 trackers."""
 RETIRED_MAX = 64
-"""Members retired before these are still none, and are refused without a reason."""
+"""The most removed members that a configuration lists. Those removed earlier are still refused, but
+are not told of their removal."""
 
 
 @dataclass(frozen=True, slots=True)
 class NodeFacts:
-    """What a node reported about itself; empty where it is not known."""
+    """The storage id and addresses that a node reported about itself. Unknown ones are empty."""
 
     storage_id: str = ""
     raft: str = ""
     endpoint: str = ""
     present: bool = True
-    """It is linked now, as the intended member. Otherwise this is its last report."""
+    """Whether the node is linked now, as the intended member. Otherwise these facts are from its
+    last report."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,11 +62,12 @@ class ClusterMember:
     node: str
     incarnation: int
     storage_id: str
-    """Of its directory; empty for a founding member that nobody has met yet."""
+    """The storage id of the member's data directory. It is empty for a founding member that nobody
+    has met yet."""
     raft: str
-    """``host:port`` for the other trackers."""
+    """The ``host:port`` at which other trackers reach the member."""
     endpoint: str
-    """``host:port`` for clients; empty while it is not known."""
+    """The ``host:port`` at which clients reach the member. It is empty while unknown."""
     votes: bool
 
     def is_of(self, storage_id: str) -> bool:
@@ -72,7 +75,8 @@ class ClusterMember:
         return self.storage_id in ("", storage_id)
 
     def completed(self, fact: NodeFacts) -> ClusterMember:
-        """With what is known of its node filled in."""
+        """Return this member with its storage id and addresses filled in from what its node
+        reported."""
         raft, endpoint = self.raft or fact.raft, self.endpoint or fact.endpoint
         if fact.present:
             raft, endpoint = fact.raft or raft, fact.endpoint or endpoint
@@ -84,11 +88,11 @@ class ClusterMember:
 
 @dataclass(frozen=True, slots=True)
 class Configuration:
-    """All members, by node id in order."""
+    """The list of all members of a cluster, sorted by node id."""
 
     members: tuple[ClusterMember, ...] = ()
     retired: tuple[tuple[str, int, str], ...] = ()
-    """(node, incarnation, storage id), oldest first."""
+    """The removed members as ``(node, incarnation, storage id)``, oldest first."""
 
     @property
     def voters(self) -> tuple[str, ...]:
@@ -106,15 +110,16 @@ class Configuration:
         return next((member for member in self.members if member.node == node), None)
 
     def is_retired(self, node: str, storage_id: str, *, founding: bool = False) -> bool:
-        """Whether the directory with that storage id was a member and was removed. ``founding``: it
-        may be a founding member whose storage id nobody knew."""
+        """Return whether ``node`` with ``storage_id`` was a member and was removed. ``founding``
+        says that it may be a founding member whose storage id nobody knew."""
         storage_ids = (storage_id, "") if founding else (storage_id,)
         return any(was == node and born in storage_ids for was, _, born in self.retired)
 
     # -- changes: each returns another one -------------------------------------------------------
 
     def with_learner(self, node: str, storage_id: str, raft: str, endpoint: str) -> Configuration:
-        """Raises :class:`BadRequest` for an id that is in use, :class:`LimitReached`."""
+        """Return this configuration with ``node`` added as a learner. Raises :class:`BadRequest` if
+        the id is in use, and :class:`LimitReached` if the cluster is full."""
         taken = self.member(node)
         if taken is not None:
             raise BadRequest(
@@ -129,19 +134,22 @@ class Configuration:
         return self._with(ClusterMember(node, before + 1, storage_id, raft, endpoint, votes=False))
 
     def with_voter(self, node: str) -> Configuration:
-        """The learner ``node`` becomes a voter. Raises :class:`NotFound`."""
+        """Return this configuration with the learner ``node`` made a voter. Raises
+        :class:`NotFound` if it is no member."""
         return self._with(replace(self._member(node), votes=True))
 
     def without(self, node: str) -> Configuration:
-        """Raises :class:`NotFound` for a node that is no member."""
+        """Return this configuration with ``node`` removed. Raises :class:`NotFound` if it is no
+        member."""
         gone = self._member(node)
         members = tuple(member for member in self.members if member is not gone)
         retired = (*self.retired, (gone.node, gone.incarnation, gone.storage_id))
         return Configuration(members, retired[-RETIRED_MAX:])
 
     def completed(self, facts: Callable[[str], NodeFacts]) -> Configuration:
-        """With what is known of its nodes now. A known storage id stays; an address stays until its
-        node is linked and reports another one."""
+        """Return this configuration with the members' storage ids and addresses filled in from
+        ``facts``. A known storage id stays. An address stays until its node is linked and reports
+        another one."""
         return replace(
             self, members=tuple(member.completed(facts(member.node)) for member in self.members)
         )
@@ -174,7 +182,8 @@ class Configuration:
 
     @classmethod
     def from_wire(cls, message: Any) -> Configuration:
-        """Raises :class:`Unsupported` for a newer version, :class:`BadRequest` for garbage."""
+        """Decode a configuration. Raises :class:`Unsupported` for a newer format, and
+        :class:`BadRequest` for a malformed one."""
         try:
             version = message["v"]
             if type(version) is int and version > VERSION:
@@ -186,7 +195,7 @@ class Configuration:
         return cls(tuple(sorted(members, key=lambda member: member.node)), retired)
 
     def command(self) -> bytes:
-        """The log entry."""
+        """Encode this configuration as the command of a log entry."""
         packed: bytes = msgpack.packb(self.to_wire())
         return KIND + packed
 
@@ -205,7 +214,8 @@ FINGERPRINT = "sha256:"
 
 
 def fingerprint(storage_id: str) -> str:
-    """What anybody may know of a storage id: enough to recognise it, not to pose as its node."""
+    """Return a public hash of a storage id, which is enough to recognise it but not to pose as its
+    node."""
     return FINGERPRINT + hashlib.sha256(storage_id.encode()).hexdigest()[:32]
 
 
@@ -214,8 +224,8 @@ def is_members(command: bytes) -> bool:
 
 
 def read_command(command: bytes) -> Configuration:
-    """Raises :class:`Unsupported` or :class:`BadRequest`. Then the node must stop: it no longer
-    knows who the voters are."""
+    """Decode the configuration in a log entry. Raises :class:`Unsupported` or :class:`BadRequest`.
+    The node must then stop, because it no longer knows who the voters are."""
     try:
         message = msgpack.unpackb(command[1:])
     except (ValueError, msgpack.UnpackException) as error:

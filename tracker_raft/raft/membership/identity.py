@@ -10,8 +10,8 @@ from tracker_raft.support.structs import dataclass
 from tracker_raft.versions import NEWEST, OLDEST, SOFTWARE
 
 NOT_SAID = "-"
-"""Replaces a storage id that must stay secret: in the answer to a probe, and in a removal notice to
-an address where any node may be by now."""
+"""The placeholder for a storage id that must stay secret: in the answer to a probe, and in a
+removal notice to an address where any node may be by now."""
 TEXT_MAX = 300
 MEMBERS_MAX = 64
 VERSION_MAX = 2**31
@@ -19,28 +19,30 @@ VERSION_MAX = 2**31
 
 @dataclass(frozen=True, slots=True)
 class NodeHello:
-    """Who is at the other end."""
+    """The first message on a link between trackers, in which a node introduces itself."""
 
     node: str
     boot: str
     endpoint: str
     """The client address that the node advertises."""
     storage_id: str
-    """The storage id of its directory (:mod:`tracker_raft.raft.membership.known_identities`)."""
+    """The storage id of the sender's directory
+    (:mod:`tracker_raft.raft.membership.known_identities`)."""
     members: tuple[str, ...]
     """Ids of all voters as the node knows them, in order."""
     probe: bool = False
-    """The sender only asks which run answers, and hangs up."""
+    """Whether the sender only checks which process of the node answers, and then hangs up."""
     software: str = SOFTWARE
-    """Its release; empty for a release before 0.2.0."""
+    """The sender's software release. It is empty for a release before 0.2.0."""
     newest: int = NEWEST
-    """The newest cluster version that it supports."""
+    """The newest cluster version that the sender supports."""
     index: int = 0
-    """Of the entry that holds the node's configuration; 0: its settings do."""
+    """The log index of the sender's configuration. 0 means that the configuration comes from its
+    settings."""
     joining: bool = False
-    """The node waits to become a member."""
+    """Whether the sender waits to become a member."""
     raft: str = ""
-    """Its address for the other trackers, as it reports it."""
+    """The address at which other trackers reach the sender, as the sender reports it."""
 
     def to_wire(self, cluster: str) -> Message:
         return {
@@ -62,7 +64,8 @@ class NodeHello:
 
     @classmethod
     def from_wire(cls, message: Message, cluster: str) -> NodeHello:
-        """Raises :class:`BadRequest` for another protocol, another cluster or a malformed hello."""
+        """Decode a hello. Raises :class:`BadRequest` for another protocol, another cluster or a
+        malformed hello."""
         if message.get("type") != "hello":
             raise BadRequest("the first frame is no hello")
         protocol = message.get("protocol")

@@ -39,11 +39,13 @@ class KnownIdentities:
     """The storage ids of the other nodes, as far as they were ever met."""
 
     founding: tuple[str, ...]
-    """``id=host:port`` of each founding member; empty until this node met another one."""
+    """The ``id=host:port`` of each founding member. It is empty until this node has met another
+    one."""
 
     def __init__(self, storage: Storage) -> None:
-        """Raises :class:`Damaged` for a damaged file, :class:`Unsupported` when a newer version
-        wrote it, :class:`LocalError` when it cannot be read."""
+        """Load the known storage ids from their file. Raises :class:`Damaged` if it is damaged,
+        :class:`Unsupported` if a newer version wrote it, and :class:`LocalError` if it cannot be
+        read."""
         self._storage = storage
         try:
             self.storage_ids, self.founding = (

@@ -1,4 +1,5 @@
-"""Which configuration is in force here, and which nodes may be linked. Follows the log. Pure.
+"""Follows the log to decide which member list is in force here, and which nodes may be linked.
+Pure.
 
 Rules (PySyncObj's defect S14)
 ------------------------------
@@ -52,7 +53,8 @@ from tracker_raft.support.structs import dataclass
 
 @dataclass(frozen=True, slots=True)
 class IndexedConfiguration:
-    """A configuration and the index of its entry; 0: it is that of the settings."""
+    """A member list and the index of its log entry. Index 0 means that the list comes from the
+    settings."""
 
     index: int
     configuration: Configuration
@@ -64,7 +66,7 @@ class Refusal:
 
     reason: str
     removed: bool = False
-    """The refused node was a member once, and is to stop."""
+    """Whether the refused node was removed from the cluster, and must stop."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,9 +77,10 @@ class AllowedNodes:
     in_force: IndexedConfiguration
     settled: IndexedConfiguration
     shown: tuple[Attested, ...]
-    """Configurations that are vouched for: the newest settled one, and one that is not settled."""
+    """The newer member lists that other nodes sent and voters vouch for: the newest committed one,
+    and one that is not known to be committed."""
     joining: bool
-    """This node is no member yet."""
+    """Whether this node is still waiting to become a member."""
     gone: tuple[ClusterMember, ...] = ()
     """Members that were removed and may not know it."""
 
@@ -92,8 +95,9 @@ class AllowedNodes:
         return None
 
     def places(self, node: str) -> list[str]:
-        """The Raft addresses of ``node`` in all configurations, newest first. A node that lags
-        behind may find a leader that moved only through a shown one."""
+        """Return the Raft addresses of ``node`` in all configurations, newest first. A node that
+        lags behind may find a leader that moved only through a configuration that another node
+        showed it."""
         lists = (*(one.configuration for one in self.shown), *self._placed)
         members = (configuration.member(node) for configuration in lists)
         return [member.raft for member in members if member is not None]
@@ -106,12 +110,14 @@ class AllowedNodes:
         return tuple(member for member in members if member is not None)
 
     def is_shown(self, node: str, storage_id: str) -> bool:
-        """Whether that very directory is a member in a shown configuration."""
+        """Return whether ``node`` with ``storage_id`` is a member in a newer configuration that
+        another node showed."""
         return any(one.member(node, storage_id) is not None for one in self.shown)
 
     def judge(self, hello: NodeHello) -> Refusal | None:
-        """Why the node that sent ``hello`` is not to be linked, or None. The caller still checks
-        whether a founding member is the known one, and whom a node that waits to join trusts."""
+        """Return why the node that sent ``hello`` must not be linked, or None. The caller still
+        checks whether a founding member is the known one, and whom a node that waits to join
+        trusts."""
         members = [
             s
             for configuration in self._placed
@@ -131,7 +137,8 @@ class AllowedNodes:
         return Refusal(f"node {hello.node!r} is not a member; 'add-node' makes it one")
 
     def _judge_list(self, hello: NodeHello) -> Refusal | None:
-        """Two nodes without a logged configuration must have been started with the same members."""
+        """Return a refusal if this node and the sender were started with different members, and
+        neither has a logged configuration."""
         if self.joining or hello.joining or self.in_force.index or hello.index:
             return None
         own = self.in_force.configuration.voters
@@ -144,9 +151,11 @@ class AllowedNodes:
 
 
 class TrustedNodes:
-    """Which linked nodes are believed. Made anew when any of its inputs changes.
+    """The linked nodes that count as members, may campaign or may lead. It is rebuilt when any
+    input changes.
 
-    ``storage_ids``: of the directories linked as each node; ``met``: of founding members.
+    ``storage_ids`` has the storage id of each linked node, and ``met`` the remembered ones of the
+    founding members.
     """
 
     def __init__(
@@ -172,12 +181,12 @@ class TrustedNodes:
         self.leaders = self.candidates | {
             node for node in storage_ids if allowed.joining or is_member(settled, node, votes=True)
         }
-        """They may lead. That includes a voter whose removal is not committed yet. A node that
-        waits to join accepts any node that it is linked with."""
+        """The linked nodes that may lead. They include a voter whose removal is not committed yet.
+        A node that waits to join accepts any node that it is linked with."""
 
 
 def lost_memory(node: str) -> Refusal:
-    """The refusal of a directory that is not the one known under that id."""
+    """Return the refusal for a ``node`` that came back with a new data directory."""
     return Refusal(
         f"node {node!r} has lost its memory: its directory was made anew, and is not the one that "
         f"is known here. It must not vote; remove it and add a new member"
@@ -185,13 +194,13 @@ def lost_memory(node: str) -> Refusal:
 
 
 class Membership:
-    """What one node knows of the members. It is notified of each change of the log."""
+    """One node's view of the cluster's members. It is notified of each change of the log."""
 
     def __init__(
         self, config: NodeConfig, storage_id: str, start: IndexedConfiguration | None = None
     ) -> None:
-        """``storage_id``: of this node's directory; ``start``: the configuration of the
-        snapshot."""
+        """Begin with the snapshot's configuration ``start``, or else with that of the settings.
+        ``storage_id`` identifies this node's directory."""
         self._node = config.node
         self._storage_id = storage_id
         self._joining = config.joining
@@ -203,16 +212,18 @@ class Membership:
         self._settled = self._placed[0]
         self._listed = tuple(one.node for one in config.members if one.node != config.node)
         self._shown: Attested | None = None
-        """The newest settled configuration that was shown, if it is newer than the settled one
-        here."""
+        """The newest committed configuration that another node showed, if it is newer than the
+        committed one here."""
         self._open: Attested | None = None
-        """A configuration that was shown and is not settled."""
+        """The newest configuration that another node showed and that is not known to be
+        committed."""
         self._gone: dict[tuple[str, int], ClusterMember] = {}
 
     # -- the log ---------------------------------------------------------------------------------
 
     def added(self, entry: LogEntry) -> bool:
-        """An entry was appended. Returns whether it changed the configuration in force."""
+        """Take note of an appended entry, and return whether it changed the configuration in
+        force."""
         command, index, _ = entry
         if not is_members(command) or index <= self._placed[-1].index:
             return False
@@ -220,21 +231,22 @@ class Membership:
         return True
 
     def cut(self, index: int) -> bool:
-        """The log was truncated from ``index`` on. Returns whether the configuration in force
-        changed."""
+        """Drop the configurations from ``index`` on, where the log was truncated. Return whether
+        the configuration in force changed."""
         keep = [placed for placed in self._placed if placed.index < index] or self._placed[:1]
         changed, self._placed = len(keep) != len(self._placed), keep
         return changed
 
     def restarted(self, start: IndexedConfiguration | None) -> None:
-        """A snapshot replaced the whole log."""
+        """Start again from the configuration ``start``, because a snapshot replaced the whole
+        log."""
         self._placed = [start or self._founding]
         self._settled = self._placed[0]
         self._forget_shown()
 
     def committed(self, index: int, applied: int) -> bool:
-        """All entries up to ``index`` are committed. Returns whether the settled configuration
-        changed.
+        """Record that all entries up to ``index`` are committed. Return whether the newest
+        committed configuration changed.
 
         Configurations before ``applied`` are forgotten: no snapshot needs them any more.
         """
@@ -251,7 +263,7 @@ class Membership:
         return changed
 
     def _note_gone(self, index: int) -> None:
-        """Note the members that the entries committed now removed."""
+        """Remember the members that were removed by the newly committed entries up to ``index``."""
         settled = [one for one in self._placed if self._settled.index < one.index <= index]
         for before, after in zip([self._settled, *settled], settled, strict=False):
             kept = {(member.node, member.incarnation) for member in after.configuration.members}
@@ -264,11 +276,12 @@ class Membership:
     # -- what others show ------------------------------------------------------------------------
 
     def shown(self, newer: Attested, met: Callable[[str], str], *, asked: bool = False) -> bool:
-        """A node shows a configuration. Returns whether it is new and vouched for.
+        """Keep a configuration that another node sent, if it is new and voters vouch for it. Return
+        whether it was kept.
 
-        ``met``: the storage id of a founding member, or of a node that answered at an address of
-        the settings; empty if there was none. ``asked``: the configuration came from such an
-        address.
+        ``met`` returns the storage id of a founding member, or of a node that answered at an
+        address of the settings, or else an empty string. ``asked`` says that the configuration came
+        from such an address.
         """
         newest = self._shown if newer.settled else self._open
         if newer.index <= max(self._settled.index, 0 if newest is None else newest.index):
@@ -301,7 +314,7 @@ class Membership:
         return for_it > 0 and for_it >= min(majority, len(others))
 
     def _forget_shown(self) -> None:
-        """Forget shown configurations that the own log has caught up with."""
+        """Forget the configurations from other nodes that this node's log has caught up with."""
         if self._shown is not None and self._shown.index <= self._settled.index:
             self._shown = None
         if self._open is not None and self._open.index <= self._settled.index:
@@ -315,7 +328,7 @@ class Membership:
 
     @property
     def index(self) -> int:
-        """Of the configuration in force."""
+        """The log index of the configuration in force."""
         return self._placed[-1].index
 
     @property
@@ -328,16 +341,19 @@ class Membership:
         return self._placed[-1] is self._settled
 
     def at(self, index: int) -> IndexedConfiguration:
-        """The configuration as of entry ``index``, which is not before what is applied."""
+        """Return the configuration as of entry ``index``, which must not be before the last applied
+        entry."""
         return [placed for placed in self._placed if placed.index <= index or not placed.index][-1]
 
     def for_snapshot(self, index: int) -> IndexedConfiguration | None:
-        """The same; None while only the settings have one."""
+        """Return the configuration to store in a snapshot at ``index``, or None while it still
+        comes from the settings."""
         placed = self.at(index)
         return placed if placed.index else None
 
     def own(self, configuration: Configuration) -> ClusterMember | None:
-        """This very directory, as a member."""
+        """Return this node's entry in ``configuration``, or None if there is none for its data
+        directory."""
         member = configuration.member(self._node)
         if member is None or (
             member.storage_id != self._storage_id and (member.storage_id or self._joining)
@@ -357,7 +373,8 @@ class Membership:
 
     @property
     def removed(self) -> str | None:
-        """Why this node must stop: it was a member and is none any more."""
+        """The message that says why this node must stop, if it was removed from the cluster.
+        Otherwise None."""
         newer = self._shown
         if newer is not None and newer.retires(
             self._node, self._storage_id, founding=not self._joining
@@ -379,7 +396,7 @@ class Membership:
         return AllowedNodes(self._node, self._placed[-1], self._settled, shown, joining, gone)
 
     def hello(self, me: NodeHello) -> NodeHello:
-        """How this node introduces itself now."""
+        """Return the hello ``me``, updated with this node's current view of the members."""
         joining = self._joining and self.own(self.in_force) is None
         return replace(me, members=self.in_force.voters, index=self.index, joining=joining)
 
@@ -399,7 +416,8 @@ def membership_at_start(
 
 
 def removal(node: str, source: str) -> str:
-    """Why a removed node stops."""
+    """Return the message with which a removed node stops. ``source`` names the evidence of its
+    removal."""
     return (
         f"node {node!r} was removed from the cluster (says {source}). Its directory is of no use "
         f"to it any more: to come back it needs an empty one, --join, and 'add-node'"

@@ -20,9 +20,11 @@ from __future__ import annotations
 from tracker_raft.errors import Busy
 
 QUEUE_S = 0.25
-"""What is under way is answered within this time: well above one sync, well below any deadline."""
+"""The time within which the log should answer all admitted operations. It is well above one sync,
+and well below any deadline."""
 LEAST = 1_000
-"""So many may always be under way: for a burst after a quiet time, or a slow disk."""
+"""The lowest that the measured rate sets the limit on operations under way. It allows for a burst
+after a quiet time, or a slow disk."""
 WINDOW_S = 0.1
 RATE_START_PER_S = 1_000.0
 RETRY_MIN_S, RETRY_MAX_S = 0.05, 2.0
@@ -32,7 +34,8 @@ class AdmissionControl:
     """Counts the operations that one tracker took in, answered and refused."""
 
     def __init__(self, most: int) -> None:
-        """``most``: upper bound of the limit, whatever the rate."""
+        """Start counting. The limit on operations under way never exceeds ``most``, whatever the
+        rate."""
         self.under_way = 0
         self.rate_per_s = RATE_START_PER_S
         """Operations that the log answers in a second, as far as known."""
@@ -55,7 +58,8 @@ class AdmissionControl:
         self.under_way += count
 
     def answered(self, count: int = 1, *, logged: bool) -> None:
-        """``logged``: the state machine answered, not this tracker alone."""
+        """Count ``count`` operations as answered. ``logged`` says that the state machine answered
+        them, not this tracker alone."""
         self.under_way -= count
         if logged:
             self._logged += count
@@ -68,7 +72,8 @@ class AdmissionControl:
         return self._logged_before + self._logged
 
     def refusal(self, most: int) -> Busy:
-        """The refusal while ``most`` are under way; the same object for a while."""
+        """Count one refusal, and return the :class:`Busy` error for the limit ``most``. The error
+        object is reused for a while."""
         self._refused += 1
         self.refused += 1
         if most != self.limit:
@@ -89,7 +94,7 @@ class AdmissionControl:
         return min(max(returning / self.rate_per_s, RETRY_MIN_S), RETRY_MAX_S)
 
     def pass_time(self, now_s: float) -> None:
-        """Time passed; a window may end here."""
+        """Update the measured rate and the limit, if a measuring window has ended."""
         if self._begun_s is None:
             self._begun_s = now_s
         elapsed_s = now_s - self._begun_s

@@ -1,4 +1,4 @@
-"""What trackers ask of each other beside Raft: log operations, grant a read, confirm a term.
+"""Handles the messages with which trackers forward writes, request a read index and confirm a term.
 
 The bookkeeping is in :mod:`tracker_raft.raft.proposals.queue` and
 :mod:`tracker_raft.raft.proposals.read_index`.
@@ -45,7 +45,8 @@ from tracker_raft.support.boundary import Boundary
 from tracker_raft.versions import NEWEST, OLDEST, RAISE_VERSION
 
 PACKED_SINCE: Final = 2
-"""Software that supports this cluster version gets its replies packed (``answered``)."""
+"""The cluster version that a follower's software must support to get its replies packed, in an
+``answered`` message."""
 PACE_S = 0.01
 """Pause before a leader that answered "I do not lead" is asked again."""
 
@@ -78,8 +79,9 @@ def check_forwarded(*packed: Any) -> str:
 
 
 def check_run(index: object, positions: Any, replies: Any) -> None:
-    """Raises :class:`BadRequest` or :class:`TypeError` unless this is a :data:`Run`. Packed replies
-    are not decoded: the leader vouches for them."""
+    """Check that the arguments form a :data:`Run`, the leader's answers from one entry. Raises
+    :class:`BadRequest` or :class:`TypeError`. Packed replies are not decoded, because the leader
+    vouches for them."""
     check_int("index", index, 0, INTEGER_MAX)
     if len(positions) != len(replies) or not {*map(type, positions)} <= {int}:
         raise BadRequest("positions")
@@ -90,8 +92,8 @@ def check_run(index: object, positions: Any, replies: Any) -> None:
 
 
 def pieces(operations: Sequence[object], bytes_max: int) -> Iterator[tuple[int, int]]:
-    """(start, end) of the operations that are taken in together: up to ``bytes_max``, or a single
-    one."""
+    """Split ``operations`` into groups of up to ``bytes_max`` bytes, or of one operation, and yield
+    the start and end of each."""
     start = size = 0
     for place, packed in enumerate(operations):
         more = len(packed) if isinstance(packed, bytes) else 0
@@ -106,8 +108,8 @@ def pieces(operations: Sequence[object], bytes_max: int) -> Iterator[tuple[int, 
 def runs_of(
     replies: Sequence[Reply], index: int, positions: Sequence[At]
 ) -> Iterator[tuple[int, Run]]:
-    """The answers from entry ``index`` as runs, each with its place among them. An operation that
-    ran in an earlier entry is a run of its own."""
+    """Group the answers from entry ``index`` into runs, and yield each with its offset in
+    ``replies``. An operation that ran in an earlier entry is a run of its own."""
     start = 0
     for place, at in enumerate(positions):
         if isinstance(at, tuple):
@@ -130,7 +132,7 @@ class BatchReplies:
     def answer(
         self, place: int, replies: Sequence[Reply], index: int, positions: Sequence[At]
     ) -> None:
-        """Answers of the operations from ``place`` on."""
+        """Record the answers to the batch's operations from offset ``place`` on."""
         for start, run in runs_of(replies, index, positions):
             self._runs[place + start] = run
         self._left -= len(replies)
@@ -139,7 +141,7 @@ class BatchReplies:
 
 
 class Forwarding:
-    """This tracker's side of those conversations."""
+    """Forwards a follower's writes and reads to the leader, and answers them on the leader."""
 
     def __init__(
         self,
@@ -155,8 +157,9 @@ class Forwarding:
         leaderless_s: float,
         silence_s: float,
     ) -> None:
-        """``leaderless_s``: after so long without a leader, what waits goes back to its clients.
-        ``silence_s``: a healthy majority never leaves a leader without an answer for so long."""
+        """Set up forwarding. After ``leaderless_s`` without a leader, waiting requests go back to
+        their clients. ``silence_s`` is longer than a healthy majority ever leaves a leader without
+        an answer."""
         self._engine = engine
         self._queue = queue
         self._barrier = barrier
@@ -172,7 +175,7 @@ class Forwarding:
         self._led_term = -1
         self._silence_max_s = silence_s
         self._leads = False
-        """As of the last step."""
+        """Whether this node was the leader in the last step."""
         self._links_lost = Counter[str]()
         """How many links to each node broke so far."""
         self._handlers: dict[str, Callable[[str, Message], None]] = {
@@ -194,8 +197,8 @@ class Forwarding:
         return None
 
     def received(self, node: str, message: Message) -> bool:
-        """Handle a message about operations or reads; False: it is about something else. A
-        malformed one costs its sender the link."""
+        """Handle a message about operations or reads, or return False for any other. A malformed
+        one closes its sender's link."""
         kind = message.get("type")
         handler = self._handlers.get(kind) if isinstance(kind, str) else None
         if handler is None:
@@ -210,16 +213,18 @@ class Forwarding:
         return True
 
     def link_lost(self, node: str) -> None:
-        """Answer nothing that was asked over this link."""
+        """Record that the link to ``node`` broke, so that no request that came over it is
+        answered."""
         self._links_lost[node] += 1
 
     # -- asking ----------------------------------------------------------------------------------
 
     def ask_leader(self, leader: str | None, batch_bytes_max: int) -> None:
-        """Forward the operations and reads that wait here, in messages of up to that size.
+        """Forward the waiting operations and reads to ``leader``, in messages of up to
+        ``batch_bytes_max``.
 
-        None: no leader is reachable, so they wait. What an earlier leader did not answer is asked
-        again.
+        None means that no leader is reachable, so they keep waiting. What an earlier leader did not
+        answer is asked again.
         """
         self._queue.leader_is(leader)
         self._barrier.leader_is(leader)
@@ -251,9 +256,13 @@ class Forwarding:
             self._links.send(leader, {"type": "read", "number": number})
 
     def _without_leader(self, now_s: float) -> None:
-        """An election takes less than ``leaderless_s``. After that this tracker is cut off, or
-        there is no majority, and its clients are to try others. A node that led the current term
-        has been without its followers for a time-out already, and they elect another leader."""
+        """Return the waiting requests to their clients once there has been no leader for
+        ``leaderless_s``.
+
+        An election takes less time, so this tracker is cut off or there is no majority, and clients
+        should try others. A node that led the current term does not wait: it has been without its
+        followers for a time-out already, and they elect another leader.
+        """
         if self._leaderless_from_s is None:
             led = self._engine.raftCurrentTerm == self._led_term
             self._leaderless_from_s = now_s - self._leaderless_max_s if led else now_s
@@ -265,7 +274,8 @@ class Forwarding:
         self._barrier.return_to_clients()
 
     def ask_term(self, members: tuple[str, ...], round_after_s: float) -> None:
-        """As the leader: have the term confirmed for the reads that wait here.
+        """Ask ``members`` to confirm that this node still leads, so that the waiting reads can be
+        answered.
 
         Rounds that began more than ``round_after_s`` ago are repeated.
         """
@@ -308,8 +318,8 @@ class Forwarding:
         times_s: tuple[float, float],
         batch: BatchReplies,
     ) -> None:
-        """Take in the operations from ``start`` up to ``end`` together, or else one by one.
-        ``times_s``: their arrival and their deadline."""
+        """Queue the forwarded operations from ``start`` up to ``end`` as one batch, or one by one
+        if that is refused. ``times_s`` holds their arrival and their deadline."""
         some = operations[start:end]
         try:
             op = check_forwarded(*some)

@@ -12,19 +12,21 @@ STEP_MAX_S = 1.0
 
 
 class LogicalClock:
-    """Returns the stamp of the next entry in whole milliseconds, never going back."""
+    """The leader's clock, which stamps log entries with whole milliseconds and never goes back."""
 
     def __init__(self) -> None:
         self._time_ms = 0.0
         self._read_s = 0.0
 
     def lead(self, machine_time_ms: int, monotonic_s: float) -> None:
-        """Begin: this node's no-op was just applied at ``machine_time_ms``."""
+        """Start the clock at ``machine_time_ms``, the time at which this new leader's no-op was
+        just applied."""
         self._time_ms = float(machine_time_ms)  # as seconds it would round to one less
         self._read_s = monotonic_s
 
     def stamp_ms(self, monotonic_s: float) -> int:
-        """The time now. Call it in every full step, so that an idle leader's time advances."""
+        """Advance the logical time and return it. Call this in every full step, so that an idle
+        leader's time advances."""
         step_s = min(max(monotonic_s - self._read_s, 0.0), STEP_MAX_S)
         self._read_s = monotonic_s
         self._time_ms += step_s * 1000
@@ -41,7 +43,8 @@ class ReadingClock:
         self._since_s = 0.0
 
     def read_ms(self, machine_time_ms: int, monotonic_s: float) -> int:
-        """The time now. Call it in every full step, so that it notices new stamps."""
+        """Return the logical time now. Call this in every full step, so that the clock notices new
+        stamps."""
         if machine_time_ms != self._stamp_ms:
             self._stamp_ms, self._since_s = machine_time_ms, monotonic_s
         return machine_time_ms + int(max(monotonic_s - self._since_s, 0.0) * 1000)

@@ -14,21 +14,23 @@ from tracker_raft.raft.proposals.admission import AdmissionControl
 from tracker_raft.support.boundary import Boundary
 
 Reply = dict[str, Any] | bytes
-"""``{"ok": ...}`` or ``{"error": ...}``. A reply of the log may be the packed value of its ``ok``:
-it travels from the leader to the client's frame without being decoded."""
+"""The reply to an operation: ``{"ok": ...}`` or ``{"error": ...}``. A reply of the log may be the
+packed value of its ``ok``, which travels from the leader to the client's frame without being
+decoded."""
 Position = tuple[int, int]
 NOWHERE: Position = (0, 0)
 """The position of a reply that came from no log entry: a refusal of this tracker."""
 ReplyCallback = Callable[[Reply, Position], None]
-"""Gets the one answer of an operation, and its position."""
+"""A callback that gets the one reply to an operation, and the operation's position in the log."""
 At = int | Position
 """The position of an operation in its entry; or the place where it ran before, in another entry."""
 BatchCallback = Callable[[Sequence[Reply], int, Sequence[At]], None]
-"""Gets the answers of all operations of a batch, their index and their positions there."""
+"""A callback that gets the replies to all operations of a batch, the index of their entry and their
+positions in it."""
 
 
 def opened(reply: Reply) -> dict[str, Any]:
-    """A reply as a map, whatever its form."""
+    """Return a reply as a map, decoding it if it is packed."""
     return {"ok": wire.decode(reply)} if isinstance(reply, bytes) else reply
 
 
@@ -39,11 +41,11 @@ def error_reply(error: P2PError, packed: bytes) -> dict[str, Any]:
 
 
 def _ignore(reply: Reply, at: Position) -> None:
-    """Replaces the callback of an operation that was answered."""
+    """Do nothing. This replaces the callback of an operation that was answered."""
 
 
 def _ignore_batch(replies: Sequence[Reply], index: int, positions: Sequence[At]) -> None:
-    """The same for a batch."""
+    """Do nothing. This replaces the callback of a batch that was answered."""
 
 
 class PendingOperation:
@@ -62,9 +64,9 @@ class PendingOperation:
         "unknown",
     )
     count = 1
-    """Operations in ``packed``."""
+    """The number of operations in ``packed``."""
     remote = False
-    """It came from another tracker, which retries by itself."""
+    """Whether the operation came from another tracker, which retries by itself."""
 
     def __init__(
         self,
@@ -76,14 +78,16 @@ class PendingOperation:
         boundary: Boundary,
         since_s: float = math.inf,
     ) -> None:
-        """``since_s``: when this tracker received it; infinite: it is not to be logged as slow."""
+        """Hold an operation until ``done`` gets its answer. ``since_s`` is when this tracker
+        received it. Infinity means that it is never logged as slow."""
         self.packed = packed
         self.deadline_s = deadline_s
         self.since_s = since_s
         self.op = op
         self.handed_on = False
         self.unknown = False
-        """It was handed on and lost: it may have run."""
+        """Whether an attempt was proposed or forwarded and then lost, so that the operation may
+        have run."""
         self.answered = False
         self._done = done
         self._admission = admission
@@ -109,7 +113,7 @@ class PendingOperation:
     def settle(
         self, replies: Sequence[Reply], index: int, positions: Sequence[At], first: int
     ) -> None:
-        """Entry ``index`` was applied; this operation's answer is the one at ``first``."""
+        """Answer this operation with ``replies[first]``, now that entry ``index`` was applied."""
         at = positions[first]
         self.answer(replies[first], at if isinstance(at, tuple) else (index, at))
 
@@ -143,7 +147,7 @@ class PendingBatch(PendingOperation):
         self.answer(error.to_wire(), NOWHERE)
 
     def answer(self, reply: Reply, at: Position) -> None:
-        """Give this answer to all of them."""
+        """Give the same ``reply`` to all operations of the batch."""
         self._give([reply] * self.count, at[0], [at[1]] * self.count)
 
     def settle(
@@ -162,5 +166,5 @@ class PendingBatch(PendingOperation):
 
 
 def error_of(reply: Reply) -> str | None:
-    """The error code of a reply; None: it is no error."""
+    """Return the error code of a reply, or None if it is no error."""
     return None if isinstance(reply, bytes) else reply.get("error")

@@ -28,8 +28,11 @@ log = logging.getLogger(__name__)
 
 
 class Proposals:
-    """``queue`` and ``reads`` take operations and reads in; ``forwarding`` takes the messages of
-    other trackers."""
+    """Carries one replica's writes and reads from their arrival to their answers.
+
+    Writes enter through ``queue``, reads through ``reads``, and the messages of other trackers
+    through ``forwarding``.
+    """
 
     def __init__(
         self,
@@ -66,12 +69,13 @@ class Proposals:
         self._together_bytes = timing.together_bytes
         self._round_after_s = 4 * timing.heartbeat_s
         self._leading = False
-        """The no-op of this leader's own term is applied, and logical time continues from there."""
+        """Whether this node leads and has applied the no-op of its term, from which logical time
+        continues."""
 
     # -- in each step ------------------------------------------------------------------------------
 
     def expire(self, now_s: float) -> None:
-        """A step begins: answer whatever is over its deadline."""
+        """Fail the operations and reads whose deadline has passed. Each step begins with this."""
         self._proposer.step_s = now_s
         self.queue.expire(now_s)
         self._barrier.expire(now_s)
@@ -83,11 +87,12 @@ class Proposals:
 
     @property
     def waiting(self) -> bool:
-        """Whether something waits to be handed on."""
+        """Whether an operation or a read waits to be proposed, confirmed or forwarded."""
         return bool(self.queue.waiting or self._barrier.waiting)
 
     def hand_on(self, now_s: float) -> None:
-        """Propose what waits, forward it to the leader, or leave it waiting for one."""
+        """Propose the waiting operations if this node leads, or else forward them to the leader.
+        Without a leader they keep waiting."""
         if self._engine.leads and self._leading:
             if not (self._transfer.paused or self._proposer.gathers(now_s)):
                 self._proposer.propose(now_s)
@@ -104,8 +109,8 @@ class Proposals:
         return self._engine.leads and not self._proposer.gathers(now_s)
 
     def note_leadership(self, now_s: float, *, full: bool) -> None:
-        """After entries were applied: begin to propose once the no-op of this term is among them.
-        ``full``: time may have passed without an entry."""
+        """Begin to propose once this leader has applied the no-op of its term. In a ``full`` step,
+        also advance logical time, which may have passed without an entry."""
         engine = self._engine
         if engine.leads and not self._leading:
             self._leading = True
@@ -117,7 +122,8 @@ class Proposals:
             self._proposer.pass_time(now_s)
 
     def due_s(self, due_s: float, now_s: float) -> float:
-        """When the next log step is due, ``due_s`` at the latest."""
+        """Return when the waiting operations and reads next need a step of the replica, ``due_s``
+        at the latest."""
         if (deadline_s := self.queue.next_deadline_s()) is not None:
             due_s = min(due_s, deadline_s)
         if self.queue.waiting or len(self.reads):
@@ -129,7 +135,7 @@ class Proposals:
     # -- what changes ------------------------------------------------------------------------------
 
     def members_changed(self, membership: Membership) -> None:
-        """Other members are in force."""
+        """Use the voters of the new ``membership`` to confirm reads."""
         self._barrier.set_voters(membership.other_voters)
 
     def lost_leadership(self) -> None:
@@ -139,12 +145,13 @@ class Proposals:
         self._barrier.lost_leadership()
 
     def link_lost(self, node: str) -> None:
-        """Ask again what was asked over this link, and do not answer what came over it."""
+        """Repeat the requests that were sent over the broken link to ``node``, and answer none that
+        came over it."""
         self.forwarding.link_lost(node)
         self.queue.link_lost(node)
         self._barrier.link_lost(node)
 
     def refuse_all(self, error: P2PError) -> None:
-        """This tracker stops: answer everything."""
+        """Fail all waiting operations and reads with ``error``, because this tracker stops."""
         self.queue.refuse_all(error)
         self.reads.refuse_all(error)

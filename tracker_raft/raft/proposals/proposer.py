@@ -21,11 +21,12 @@ from tracker_raft.versions import META_SINCE, NEWEST, RAISE_VERSION
 log = logging.getLogger(__name__)
 
 GATHER_S = 0.006
-"""While an entry is under way, new operations gather for the next one until this long after the
-last entry. An entry costs every tracker as much as a dozen operations. Where an entry takes longer
-than this, on links across a country, gathering adds only a fraction."""
+"""How long the leader collects operations for one entry. While an entry is under way, new
+operations gather for the next one until this long after the last entry. An entry costs every
+tracker as much as a dozen operations. Where an entry takes longer than this, on links across a
+country, gathering adds only a fraction."""
 GATHER_MAX = 512
-"""So many operations do not wait."""
+"""The number of waiting operations at which the leader proposes them without collecting more."""
 EXPIRY_PERIOD_MS = 200
 """Minimum pause between entries that only advance the time, so that something expires."""
 EXPIRY_LOOK_MS = 20
@@ -60,33 +61,38 @@ class Proposer:
         self._host = host
         self._links = links
         self._raising = False
-        """An entry that raises the cluster version is under way."""
+        """Whether an entry that raises the cluster version is under way."""
         self._together_bytes = together_bytes
         self._clock = LogicalClock()
         self._expiry_from_ms = 0
-        """From then on, check again whether something expires."""
+        """The logical time at which to check again whether anything in the state machine
+        expires."""
         self._under_way: dict[int, tuple[float, Batch]] = {}
-        """By number, the entries that are not settled yet, with the time when they were proposed.
-        Of this term."""
+        """The entries of this term that are neither applied nor discarded yet, by number, each with
+        the time when it was proposed."""
         self.step_s = 0.0
         """When the present step began."""
         self.commits = Histogram()
         """Durations from proposing an entry to applying it."""
         self.gathered_s = 0.0
-        """Operations gather until then; :meth:`gathers` may end it earlier."""
+        """The time until which operations are collected for the next entry. :meth:`gathers` may end
+        that earlier."""
 
     def begin(self, now_s: float) -> None:
-        """The no-op of this leader's term was just applied: time continues from there."""
+        """Start proposing for a new term, whose no-op was just applied. Logical time continues from
+        there."""
         self._clock.lead(self._host.machine.time_ms, now_s)
         self._raising = False
         self._under_way.clear()
 
     def pass_time(self, now_s: float) -> None:
-        """A step passed. At most a second of it counts, so call this in every full step."""
+        """Advance logical time to ``now_s``. One call counts at most a second, so call this in
+        every full step."""
         self._clock.stamp_ms(now_s)
 
     def gathers(self, now_s: float) -> bool:
-        """Whether what waits is to wait for more."""
+        """Return whether the waiting operations should wait for more, so that they share one
+        entry."""
         if not self._under_way or now_s >= self.gathered_s:
             return False
         return len(self._queue.waiting) < GATHER_MAX
@@ -127,7 +133,8 @@ class Proposer:
         self._raising = False
 
     def _settled(self, number: int, result: tuple[int, Applied] | None, reason: int) -> None:
-        """The engine applied a proposed entry, or discarded it."""
+        """Pass the outcome of the proposed entry ``number`` to the queue, once the engine has
+        applied or discarded it."""
         if (entry := self._under_way.pop(number, None)) is not None:
             (proposed_s, batch), now_s = entry, self._time()
             self.commits.observe(now_s - proposed_s)

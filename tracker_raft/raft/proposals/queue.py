@@ -57,12 +57,13 @@ class ProposalQueue:
         self.admission = AdmissionControl(pending_max)
         self.operation_bytes_max = operation_bytes_max
         self.waiting: deque[PendingOperation] = deque()
-        """What waits to be handed on, including answered ones not yet removed. Read only."""
+        """The operations that wait to be proposed or forwarded, including answered ones that are
+        not removed yet. Callers must not change it."""
         self._due: deque[PendingOperation] = deque()
         """All operations in the order of their deadlines, which is nearly always that of arrival.
         """
         self._due_early: list[tuple[float, int, PendingOperation]] = []
-        """A heap of those that arrived behind one with a later deadline."""
+        """A heap of the operations that arrived after one with a later deadline."""
         self._count = 0
         self._proposed: dict[int, Batch] = {}
         self._forwarded: dict[int, tuple[str, Batch]] = {}
@@ -78,11 +79,10 @@ class ProposalQueue:
         op: str = "",
         since_s: float = math.inf,
     ) -> None:
-        """Take in one operation. Raises :class:`Busy` or :class:`TooLarge`; then it was not taken
-        in.
+        """Queue one operation, or raise :class:`Busy` or :class:`TooLarge`.
 
-        ``own``: this tracker's own operation. They are few and important, so no load keeps them
-        out. ``since_s`` as for :class:`PendingOperation`.
+        ``own`` marks this tracker's own operation. Those are few and important, so no load keeps
+        them out. ``since_s`` is the time of arrival, as in :class:`PendingOperation`.
         """
         if len(packed) > self.operation_bytes_max:
             raise TooLarge(
@@ -127,14 +127,15 @@ class ProposalQueue:
             heapq.heappush(self._due_early, (pending.deadline_s, self._count, pending))
 
     def refusal(self, count: int = 1, *, unless_full: bool = False) -> Busy | None:
-        """Why ``count`` operations are not taken in now; None: they are. Counts as one refusal."""
+        """Return a :class:`Busy` error if the queue has no room for ``count`` operations now, else
+        None. An error is counted as one refusal."""
         admission = self.admission
         most = self.pending_max if unless_full else admission.limit
         return admission.refusal(most) if admission.under_way + count > most else None
 
     def take(self, bytes_max: int, version: int = versions.NEWEST) -> Batch:
-        """The next operations that fit into ``bytes_max`` together, oldest first. Operations that a
-        cluster at ``version`` does not allow are refused."""
+        """Remove and return the oldest waiting operations that fit into ``bytes_max`` together.
+        Operations that a cluster at ``version`` does not allow are refused."""
         batch: Batch = []
         size, waiting = 0, self.waiting
         while waiting:
@@ -153,7 +154,8 @@ class ProposalQueue:
     # -- proposed by this node -------------------------------------------------------------------
 
     def proposed(self, batch: Batch) -> int:
-        """Remember a batch that entered this node's log; the returned number settles it."""
+        """Remember a batch that entered this node's log. Return the number under which to report
+        its outcome."""
         self._numbers += 1
         self._proposed[self._numbers] = batch
         return self._numbers
@@ -165,7 +167,8 @@ class ProposalQueue:
         replies: Sequence[Reply],
         positions: Sequence[At] | None = None,
     ) -> None:
-        """``positions``: where the operations stand in their entry; None: 0, 1, 2..."""
+        """Answer the proposed batch ``number``, which was applied as entry ``index``. ``positions``
+        says where the operations stand in that entry. None means 0, 1, 2 and so on."""
         places = list(range(len(replies))) if positions is None else positions
         first = 0
         for pending in self._proposed.pop(number, []):
@@ -173,23 +176,25 @@ class ProposalQueue:
             first += pending.count
 
     def discarded(self, number: int) -> None:
-        """Another entry took the index of this one: it certainly did not happen."""
+        """Requeue the proposed batch ``number``. Another entry took its index, so it certainly did
+        not run."""
         self._put_back(self._proposed.pop(number, []), unknown=False)
 
     def lost_leadership(self) -> None:
-        """What was proposed and not committed may or may not be in the next leader's log."""
+        """Requeue all uncommitted proposals with an unknown outcome, because the next leader's log
+        may or may not have them."""
         for number in list(self._proposed):
             self._put_back(self._proposed.pop(number), unknown=True)
         self.refuse_remote()
 
     def refuse_remote(self) -> None:
-        """This node does not lead: return the operations of other trackers to them."""
+        """Refuse the operations that other trackers forwarded, because this node does not lead."""
         for pending in [p for p in self.waiting if p.remote]:
             pending.refuse(NoLeader("this tracker does not lead; not run"))
 
     def return_to_clients(self) -> None:
-        """No leader has been reachable for some time. Clients know other trackers that may reach
-        one, so answer them."""
+        """Fail all waiting operations, because no leader has been reachable for some time. Their
+        clients know other trackers that may reach one."""
         for pending in list(self.waiting):
             if pending.handed_on or pending.unknown:
                 pending.refuse(
@@ -201,7 +206,8 @@ class ProposalQueue:
     # -- forwarded to the leader -----------------------------------------------------------------
 
     def forwarded(self, batch: Batch, leader: str) -> int:
-        """Remember a batch that was sent to ``leader``; the returned number settles it."""
+        """Remember a batch that was sent to ``leader``. Return the number that the leader's answer
+        will carry."""
         self._numbers += 1
         self._forwarded[self._numbers] = leader, batch
         return self._numbers
@@ -213,8 +219,11 @@ class ProposalQueue:
         node: str,
         now_s: float = 0.0,
     ) -> bool:
-        """The answers of ``node``. False: it refused some for now, so do not ask again at once.
-        Answers of a node that was not asked are ignored."""
+        """Deliver the replies of ``node`` to the forwarded batch ``number``.
+
+        Return False if the node refused some operations for now, so that it is not asked again at
+        once. Replies from a node that was not asked are ignored.
+        """
         if self._forwarded.get(number, ("", []))[0] != node:
             return True
         _, batch = self._forwarded.pop(number)
@@ -233,14 +242,14 @@ class ProposalQueue:
         return not again
 
     def leader_is(self, leader: str | None) -> None:
-        """Try again what was forwarded to any other node: its answer is lost or too late. None: no
-        leader is reachable."""
+        """Requeue what was forwarded to any node but ``leader``, because that answer is lost or too
+        late. None means that no leader is reachable."""
         if self._forwarded:
             for asked in {asked for asked, _ in self._forwarded.values()} - {leader}:
                 self.link_lost(asked)
 
     def link_lost(self, node: str) -> None:
-        """The link to ``node`` broke: try again what was forwarded over it."""
+        """Requeue the operations that were forwarded to ``node``, whose link broke."""
         for number, (asked, batch) in list(self._forwarded.items()):
             if asked == node:
                 del self._forwarded[number]
@@ -249,7 +258,8 @@ class ProposalQueue:
     # -- answers without the log -----------------------------------------------------------------
 
     def expire(self, now_s: float) -> None:
-        """Answer every operation whose deadline is over, by what is known of it."""
+        """Fail every operation whose deadline has passed, with an error that says whether it may
+        have run."""
         self.admission.pass_time(now_s)
         due, early = self._due, self._due_early
         while due and (due[0].answered or due[0].deadline_s <= now_s):
@@ -276,7 +286,8 @@ class ProposalQueue:
         return min(early_s, self._due[0].deadline_s) if self._due else early_s
 
     def refuse_all(self, error: P2PError) -> None:
-        """This tracker stops: answer everything. What was handed on has an unknown outcome."""
+        """Fail all operations with ``error``, because this tracker stops. Those that were proposed
+        or forwarded get an unknown outcome instead."""
         for pending in self._all():
             if pending.handed_on or pending.unknown:
                 pending.refuse(OutcomeUnknown("the tracker stopped before the log answered"))

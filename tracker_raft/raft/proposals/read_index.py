@@ -26,27 +26,31 @@ from tracker_raft.support.net.budgets import Reservation, Reservations
 from tracker_raft.support.structs import dataclass
 
 READS_RETRY_S = 0.1
-"""One round answers all reads that wait, so there is room soon or not at all."""
+"""How long a client should wait before it repeats a read that was refused as busy. One round
+answers all reads that wait, so there is room soon or not at all."""
 
 GONE_MIN = 64
-"""So many answered reads may stay in the heap, however few others wait."""
+"""The number of answered reads that may stay in the heap of waiting reads, however few others
+wait."""
 
 Granted = Callable[[int | None, P2PError | None], None]
-"""Called once: with the index to wait for, or with the reason why there is none."""
+"""The callback of a linearizable read. It is called once, with the log index to wait for or with
+the reason why there is none."""
 
 
 ReadDone = Callable[[P2PError | None], None]
-"""Called once: without an error when the machine may be queried."""
+"""The callback of a read. It is called once: with None when the state machine may be queried, or
+with an error."""
 
 
 @dataclass(slots=True)
 class Waiter:
-    """One read that waits for its index."""
+    """A linearizable read that waits to learn the log index at which it may be answered."""
 
     deadline_s: float
     granted: Granted
     remote: bool = False
-    """Another tracker asked; it retries by itself."""
+    """Whether the read came from another tracker, which retries by itself."""
     answered: bool = False
 
     def answer(self, index: int | None, error: P2PError | None = None) -> None:
@@ -64,20 +68,22 @@ class _Round:
 
 
 class ReadBarrier:
-    """All linearizable reads of one tracker that have no index yet."""
+    """Holds a tracker's linearizable reads until the leader confirms the log index at which they
+    may be answered."""
 
     def __init__(self, members: int) -> None:
         self.members = members
         self._voters: frozenset[str] | None = None
-        """The other voters; None: every node that confirms counts."""
+        """The voters other than this node. None means that every node that confirms counts."""
         self.waiting: list[Waiter] = []
-        """Read only."""
+        """The reads for which no confirmation has been requested yet. Callers must not change
+        it."""
         self._rounds: dict[int, _Round] = {}
         self._asked: dict[int, tuple[str, list[Waiter]]] = {}
         self._numbers = 0
 
     def set_voters(self, voters: frozenset[str]) -> None:
-        """Use these other voters from now on."""
+        """Set the voters other than this node, whose confirmations count toward a majority."""
         self.members, self._voters = len(voters) + 1, voters
         for number in list(self._rounds):
             self._settle(number)
@@ -88,8 +94,9 @@ class ReadBarrier:
     # -- on the leader ---------------------------------------------------------------------------
 
     def begin_round(self, commit: int, now_s: float) -> int | None:
-        """Start a round for all that wait. Returns its number for the probes; None: no probe is
-        needed."""
+        """Start a round that confirms this node's leadership for all waiting reads, at index
+        ``commit``. Return the round's number for the probes, or None if this node is alone and
+        needs none."""
         waiters, self.waiting = self.waiting, []
         if self.members == 1:
             for waiter in waiters:
@@ -100,7 +107,7 @@ class ReadBarrier:
         return self._numbers
 
     def confirmed(self, number: int, node: str) -> None:
-        """``node`` confirmed the term this leader asked about in round ``number``."""
+        """Count the confirmation of this leader's term that ``node`` gave in round ``number``."""
         found = self._rounds.get(number)
         if found is None:
             return
@@ -116,7 +123,8 @@ class ReadBarrier:
                 waiter.answer(found.index)
 
     def retry_rounds(self, asked_before_s: float) -> None:
-        """Repeat rounds that began before then: their probes were lost with a link."""
+        """Repeat the confirmation rounds that began before ``asked_before_s``, because their probes
+        were lost with a link."""
         for number in [n for n, r in self._rounds.items() if r.asked_s < asked_before_s]:
             self.waiting.extend(self._rounds.pop(number).waiters)
 
@@ -129,7 +137,7 @@ class ReadBarrier:
         self.waiting = [waiter for waiter in self.waiting if not waiter.answered]
 
     def return_to_clients(self) -> None:
-        """No leader has been reachable for some time: refuse what waits."""
+        """Refuse all waiting reads, because no leader has been reachable for some time."""
         waiting, self.waiting = self.waiting, []
         for waiter in waiting:
             waiter.answer(None, NoLeader("no leader is reachable from here"))
@@ -137,15 +145,18 @@ class ReadBarrier:
     # -- on a follower ---------------------------------------------------------------------------
 
     def ask_leader(self, leader: str) -> int:
-        """Remember all that wait as one question to ``leader``. Returns its number."""
+        """Group all waiting reads into one request to ``leader``, and return its number."""
         self._numbers += 1
         self._asked[self._numbers] = leader, self.waiting
         self.waiting = []
         return self._numbers
 
     def index_received(self, number: int, index: int | None, node: str) -> bool:
-        """The answer of ``node``; None: it does not lead. False: do not ask again at once. Answers
-        of a node that was not asked are ignored."""
+        """Give the reads of request ``number`` the ``index`` with which ``node`` answered.
+
+        None means that the node does not lead. The result is then False, so that it is not asked
+        again at once. Answers of a node that was not asked are ignored.
+        """
         if self._asked.get(number, ("", []))[0] != node:
             return True
         _, waiters = self._asked.pop(number)
@@ -157,13 +168,14 @@ class ReadBarrier:
         return True
 
     def leader_is(self, leader: str | None) -> None:
-        """Ask again what any other node was asked. None: no leader is reachable."""
+        """Requeue the reads that were sent to any node but ``leader``. None means that no leader is
+        reachable."""
         if self._asked:
             for asked in {asked for asked, _ in self._asked.values()} - {leader}:
                 self.link_lost(asked)
 
     def link_lost(self, node: str) -> None:
-        """The link to ``node`` broke: ask again what was asked over it."""
+        """Requeue the reads that were sent to ``node``, whose link broke."""
         for number, (asked, waiters) in list(self._asked.items()):
             if asked == node:
                 del self._asked[number]
@@ -195,7 +207,7 @@ class ReadBarrier:
 
 
 class AppliedLog(Protocol):
-    """The engine, as far as reads need it."""
+    """The part of the Raft engine that reads need: the index of the last applied entry."""
 
     @property
     def raftLastApplied(self) -> int: ...
@@ -207,14 +219,15 @@ class AppliedWaiters:
     def __init__(self) -> None:
         self._heap: list[tuple[int, int, float, ReadDone]] = []
         self._gone: set[ReadDone] = set()
-        """Those that :meth:`forget` removed, still in the heap."""
+        """The callbacks that :meth:`forget` cancelled and that are still in the heap."""
         self._numbers = 0
 
     def __len__(self) -> int:
         return len(self._heap) - len(self._gone)
 
     def forget(self, done: ReadDone) -> None:
-        """``done`` needs no answer any more, and ignores one."""
+        """Cancel the waiting read whose callback is ``done``. The callback may still be called, and
+        must ignore that."""
         self._gone.add(done)
         if len(self._gone) > GONE_MIN and 2 * len(self._gone) > len(self._heap):
             self._heap = [waiter for waiter in self._heap if waiter[3] not in self._gone]
@@ -249,18 +262,18 @@ class AppliedWaiters:
 
 
 class _Asked:
-    """One read that waits, with its claim to a place."""
+    """A waiting read, which holds one of the tracker's limited slots for reads."""
 
     __slots__ = ("applying", "claim", "done", "reads", "waiter")
 
     def __init__(self, reads: Reads, owner: str, holder: Hashable, done: ReadDone) -> None:
-        """Raises :class:`Busy`."""
+        """Reserve a slot for the read. Raises :class:`Busy` if none is free."""
         self.reads = reads
         self.done: ReadDone | None = done
         self.waiter: Waiter | None = None
-        """While it waits for an index."""
+        """The read's entry in the :class:`ReadBarrier`, while it waits for a log index."""
         self.applying = False
-        """It has an index and waits until that is applied."""
+        """Whether the read has its log index and waits until that entry is applied."""
         self.claim: Reservation | None = reads.places.take(owner, holder, self.give_up)
 
     def answer(self, error: P2PError | None) -> None:
@@ -273,7 +286,7 @@ class _Asked:
             self.reads.boundary.guard("read", done, error)
 
     def give_up(self, error: P2PError) -> None:
-        """Another read takes its place."""
+        """Fail this read with ``error``, because another read takes its slot."""
         if self.waiter is not None:
             self.waiter.answered = True
         if self.applying:
@@ -301,7 +314,7 @@ class Reads:
         kick: Callable[[], None],
         boundary: Boundary | None = None,
     ) -> None:
-        """``kick()`` asks for a step that moves the log."""
+        """Begin without reads. ``kick()`` asks the replica for a step that advances the log."""
         self.boundary = boundary or Boundary()
         self.barrier = ReadBarrier(len(config.members))
         self.places = Reservations("reads wait", config.limits.reads_max)
@@ -312,11 +325,11 @@ class Reads:
 
     @property
     def under_way(self) -> int:
-        """Reads that are not answered yet."""
+        """The number of reads that are not answered yet."""
         return self.places.held
 
     def __len__(self) -> int:
-        """Reads that wait for an index, or for an entry to arrive here."""
+        """Return the number of reads that wait for a log index, or for an entry to arrive here."""
         return len(self.barrier.waiting) + len(self._waiters)
 
     def read(
@@ -329,11 +342,11 @@ class Reads:
         owner: str = "",
         holder: Hashable = "",
     ) -> None:
-        """Call ``done`` once: when the machine may be queried at ``level``, or with an error.
+        """Call ``done`` once: when the state machine may be queried at ``level``, or with an error.
 
-        ``seen``: the newest index the client has seen, for the level ``session``. ``deadline_s`` is
-        a time of the replica's loop. ``holder``: the connection that asks, of ``owner``; empty:
-        this tracker.
+        ``seen`` is the newest index that the client has seen, for the level ``session``.
+        ``deadline_s`` is a time of the replica's loop. ``holder`` is the connection that asks, and
+        ``owner`` is whose it is. Empty values stand for this tracker.
         """
         if self._refusal is not None:
             done(self._refusal)
@@ -362,7 +375,8 @@ class Reads:
             self._kick()
 
     def forget(self, asked: _Asked) -> None:
-        """It was answered before its index arrived."""
+        """Stop waiting for the log index of ``asked``, a read that was answered before that entry
+        arrived."""
         self._waiters.forget(asked.answer)
 
     def wake(self, now_s: float) -> None:

@@ -19,14 +19,16 @@ from tracker_raft.support.boundary import Boundary
 log = logging.getLogger(__name__)
 
 SLOW_S: Final = 0.5
-"""From the arrival of a write at a tracker to its answer."""
+"""The time from a write's arrival at a tracker to its answer, from which the write is logged as
+slow."""
 LINES_MAX: Final = 20
 EVERY_S: Final = 1.0
-"""At most :data:`LINES_MAX` lines are written in this time."""
+"""The interval in which at most :data:`LINES_MAX` lines about slow writes are logged."""
 
 
 class WriteLog:
-    """Writes the lines, and counts what is left out. An error here must not end a tracker."""
+    """Logs slow and unanswered writes at a limited rate, and counts those that it leaves out. An
+    error here must not end a tracker."""
 
     def __init__(self, boundary: Boundary) -> None:
         self._boundary = boundary
@@ -40,8 +42,8 @@ class WriteLog:
         how: str,
         steps: Sequence[tuple[str, float]] = (),
     ) -> None:
-        """The log answers ``batch`` now; the first of it has waited for :data:`SLOW_S` or more.
-        ``steps``: what was done, and when each was over."""
+        """Log the writes of ``batch``, which is being answered, that took :data:`SLOW_S` or more.
+        ``steps`` has the name and the end time of each stage."""
         slow = [one for one in batch if not one.answered and now_s - one.since_s >= SLOW_S]
         if not slow:  # their deadlines have passed
             return
@@ -54,7 +56,7 @@ class WriteLog:
         self._add(slow, now_s, f"{text}: {', '.join(parts)}" if parts else text)
 
     def unanswered(self, forwarded: PendingOperation, now_s: float) -> None:
-        """This leader did not commit in time what another tracker forwarded."""
+        """Log that this leader did not commit a forwarded operation within its deadline."""
         self._add([forwarded], now_s, "was not committed by this leader within its deadline")
 
     def _add(self, batch: Sequence[PendingOperation], now_s: float, text: str) -> None:

@@ -28,15 +28,15 @@ log = logging.getLogger(__name__)
 
 
 class MembershipListener(Protocol):
-    """A part that depends on who the members are."""
+    """A part of the replica that must be notified when the cluster's members change."""
 
     def members_changed(self, membership: Membership) -> None:
-        """Other members are in force."""
+        """Adopt the members that are now in force."""
 
 
 class ConfigurationApplier:
-    """Of one replica. ``listeners`` are called at once, and again whenever the members in force
-    change."""
+    """Passes each change of the members from one replica's log to its engine, links and
+    ``listeners``. The listeners are also called once at construction."""
 
     def __init__(
         self,
@@ -72,13 +72,13 @@ class ConfigurationApplier:
             self._changed()
 
     def restarted(self, start: IndexedConfiguration | None) -> None:
-        """A snapshot replaced the log."""
+        """Put the configuration ``start`` into force, because its snapshot replaced the log."""
         self.membership.restarted(start)
         self._changed()
         self._stop_if_removed()
 
     def _changed(self) -> None:
-        """Another configuration is in force."""
+        """Tell the engine, the listeners and the links which configuration is now in force."""
         membership = self.membership
         learners = set(membership.in_force.learners) - {membership.allowed().node}
         self._engine.set_members(membership.other_voters, learners)
@@ -90,8 +90,8 @@ class ConfigurationApplier:
                 self._show(node)
 
     def step(self) -> None:
-        """In every step that applied something: note what was committed. Raises
-        :class:`Removed`."""
+        """Act on a configuration that has become committed. Every step that applied something calls
+        this. Raises :class:`Removed` if this node is no member any more."""
         engine = self._engine
         if self.membership.committed(engine.raftCommitIndex, engine.raftLastApplied):
             log.info("members are settled: %r", self.membership)
@@ -111,7 +111,8 @@ class ConfigurationApplier:
         self._show(node)
 
     def _show(self, node: str) -> None:
-        """Show the settled configuration, and the one in force if that is not settled."""
+        """Send ``node`` the newest committed configuration, and the one in force if that is not
+        committed yet."""
         membership = self.membership
         lists = [(membership.settled, True)]
         if not membership.is_settled:
@@ -125,20 +126,21 @@ class ConfigurationApplier:
         self._links.flush()
 
     def received(self, node: str, message: Message) -> bool:
-        """Handle a shown configuration; False: the message is about something else. Raises
-        :class:`BadRequest` for a malformed one, and :class:`Removed`."""
+        """Handle a member list from ``node``, or return False for any other message. Raises
+        :class:`BadRequest` for a malformed one, and :class:`Removed` if it proves this node's
+        removal."""
         if message.get("type") != "members":
             return False
         self.shown(self.read(message))
         return True
 
     def read(self, message: Message) -> Attested:
-        """Raises :class:`BadRequest`."""
+        """Decode a sealed member list. Raises :class:`BadRequest` if it is malformed."""
         return attested.read(self._cluster, message)
 
     def shown(self, newer: Attested, *, asked: bool = False) -> bool:
-        """A node shows a configuration. Returns whether it is new and vouched for. Raises
-        :class:`Removed`."""
+        """Accept another node's member list if it is new and voters vouch for it, and return
+        whether it was accepted. Raises :class:`Removed` if it proves this node's removal."""
         is_new = self.membership.shown(newer, self._links.known_storage_id, asked=asked)
         if is_new:
             log.debug(

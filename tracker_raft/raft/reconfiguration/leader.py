@@ -52,28 +52,33 @@ from tracker_raft.versions import MEMBERS
 log = logging.getLogger(__name__)
 
 LIVE_TIMEOUTS = 2.0
-"""A member that answered within so many election time-outs counts as live."""
+"""How recently a member must have answered to count as live, in election time-outs."""
 RETRY_S = 0.05
-"""By then another change is usually done."""
+"""How long a client should wait before it repeats a membership change that was refused as busy. The
+other change is usually done by then."""
 LOOK_S = 0.5
 """How often a leader compares the members' addresses with the log."""
 MOVED_S = 2.0
-"""Addresses must be stable for so long: a node that moves back and forth does not fill the log."""
+"""How long a member's new address must be stable before the leader logs it. So a node that moves
+back and forth does not fill the log."""
 
 Done = Callable[[dict[str, Any] | None, P2PError | None], None]
-"""Called once: with the reply, or with the reason why there is none."""
+"""The callback of a membership change. It is called once, with the reply or with the reason why
+there is none."""
 
 
 @dataclass(slots=True)
 class CatchUp:
-    """Rounds of one learner. Each lasts until it has what the leader had when the round began."""
+    """Tracks in rounds how a learner catches up. A round lasts until the learner has all that the
+    leader had when the round began."""
 
     until: int
     since_s: float
     caught_up: bool = False
 
     def look(self, matched: int, last: int, now_s: float, timeout_s: float) -> bool:
-        """Returns whether it has caught up."""
+        """Record the learner's progress, and return whether it has caught up: its last round took
+        less than ``timeout_s``."""
         if matched >= self.until:
             self.caught_up = now_s - self.since_s < timeout_s
             self.until, self.since_s = last, now_s
@@ -101,7 +106,7 @@ class Reconfiguration:
         host: MachineHost,
         now: Callable[[], float],
     ) -> None:
-        """``now()`` gives the time of the loop in seconds."""
+        """Begin with no change under way. ``now()`` gives the time of the loop in seconds."""
         self._engine = engine
         self._host = host
         self._membership = membership
@@ -183,7 +188,7 @@ class Reconfiguration:
     # -- may it be -------------------------------------------------------------------------------
 
     def _require_allowed(self) -> None:
-        """Raise whatever forbids a change now."""
+        """Raise :class:`NoLeader` or :class:`Busy` if the members cannot be changed now."""
         if self._engine.role is not Role.LEADER:
             raise NoLeader("this tracker does not lead; nothing was done")
         if refusal := self._not_now():
@@ -249,7 +254,8 @@ class Reconfiguration:
         log.info("entry %d: %s; voters are %s", index, text, ", ".join(new.voters))
 
     def step(self, now_s: float) -> None:
-        """In every full step, on leaders and followers."""
+        """Expire overdue membership changes. On the leader, also promote learners and log new
+        addresses. Every full step calls this."""
         for waiting in [one for one in self._waiting if one.deadline_s <= now_s]:
             self._give_up(waiting, "was not committed in time")
         configuration = self._membership.in_force
@@ -281,8 +287,9 @@ class Reconfiguration:
     def _elsewhere(
         self, configuration: Configuration, new: Configuration
     ) -> dict[str, tuple[str, str]]:
-        """The members with other addresses in ``new``. While only the settings have a
-        configuration, client addresses are logged nowhere, and are no reason to begin with it."""
+        """Return the members whose addresses differ in ``new``, with their new addresses. Until the
+        log has a configuration, a different client address alone is no reason to log the first
+        one."""
         logged = self._membership.index > 0
         return {
             after.node: (after.raft, after.endpoint)
@@ -318,13 +325,15 @@ class Reconfiguration:
         return min((one.deadline_s for one in self._waiting), default=None)
 
     def lost_leadership(self) -> None:
-        """What was logged and not committed may or may not take effect."""
+        """Fail the uncommitted membership changes with an unknown outcome, because they may still
+        take effect."""
         self._moved = {}, 0.0
         for waiting in list(self._waiting):
             self._give_up(waiting, "was not committed before the leader changed")
 
     def refuse_all(self, error: P2PError) -> None:
-        """This tracker stops."""
+        """Fail the pending membership changes with an unknown outcome, because this tracker
+        stops."""
         waiting, self._waiting = self._waiting, []
         for one in waiting:
             one.done(None, OutcomeUnknown(f"the change may or may not be made: {error.message}"))

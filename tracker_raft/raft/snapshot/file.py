@@ -55,15 +55,16 @@ class Snapshot:
     index: int
     term: int
     size: int
-    """Bytes of the file."""
+    """The size of the snapshot file in bytes."""
     sha256: bytes
-    """Its last 32 bytes: the hash of all before."""
+    """The file's last 32 bytes, which are the SHA-256 of all before them."""
     members: IndexedConfiguration | None = field(default=None, compare=False)
-    """The configuration; None while only the settings have one."""
+    """The member list as of the snapshot. It is None while the members still come from the
+    settings."""
 
 
 SnapshotDone = Callable[[Snapshot | None, P2PError | None], None]
-"""Called once: with a durable snapshot, or with the reason why there is none."""
+"""A callback that is called once, with a durable snapshot or with the reason why there is none."""
 
 
 class SnapshotWaiters:
@@ -79,7 +80,8 @@ class SnapshotWaiters:
         self._waiting.append((index, done))
 
     def notify(self, durable: Snapshot | None, error: P2PError | None = None) -> None:
-        """Answer those whose entry is in ``durable``, and with ``error`` also all others."""
+        """Answer the callers whose entry is in the snapshot ``durable``. If there is an ``error``,
+        fail all others with it."""
         waiting, self._waiting = self._waiting, []
         for index, done in waiting:
             if durable is not None and durable.index >= index:
@@ -91,7 +93,7 @@ class SnapshotWaiters:
 
 
 def head(cluster: str, index: int, term: int, members: IndexedConfiguration | None = None) -> bytes:
-    """The beginning of a snapshot file."""
+    """Encode the header of a snapshot file."""
     said: dict[str, Any] = {"format": FORMAT, "cluster": cluster, "index": index, "term": term}
     if members is not None:
         said["members"] = [members.index, members.configuration.to_wire()]
@@ -100,8 +102,8 @@ def head(cluster: str, index: int, term: int, members: IndexedConfiguration | No
 
 
 def read_head(data: memoryview, cluster: str) -> tuple[int, dict[str, Any]]:
-    """(offset behind the head, its fields). Raises :class:`Damaged`, :class:`Unsupported`,
-    :class:`LocalError` when it is of another cluster."""
+    """Decode a snapshot's header, and return its end offset and its fields. Raises
+    :class:`Damaged`, :class:`Unsupported`, or :class:`LocalError` if it is of another cluster."""
     try:
         (length,) = _LENGTH.unpack_from(data)
         end = _LENGTH.size + length
@@ -205,8 +207,8 @@ class IncomingSnapshot:
         self._in_body = False
 
     def feed(self, data: bytes) -> None:
-        """Take the next part. Raises :class:`Damaged`, :class:`Unsupported`, :class:`LocalError`
-        (of another cluster)."""
+        """Take the next part of the snapshot. Raises :class:`Damaged`, :class:`Unsupported`, or
+        :class:`LocalError` if it is of another cluster."""
         if self.offset + len(data) > self.offer.size:
             raise Damaged(f"the snapshot offered with {self.offer.size} bytes goes on behind them")
         inside = data[: max(0, self.offer.size - HASH_BYTES - self.offset)]
@@ -237,8 +239,8 @@ class IncomingSnapshot:
         return self.offset == self.offer.size
 
     def finish(self) -> TrackerMachine:
-        """The machine, once :attr:`complete`. Raises :class:`Damaged` unless everything
-        is correct."""
+        """Return the restored state machine, once the snapshot is :attr:`complete`. Raises
+        :class:`Damaged` if it fails verification."""
         if not self._hash.digest() == self._tail == self.offer.sha256:
             raise Damaged("the snapshot that came does not have the hash that was offered")
         machine = self._restoring.finish()

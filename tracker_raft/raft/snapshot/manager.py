@@ -52,7 +52,7 @@ class SnapshotHost(Protocol):
         """Replace log and state by a snapshot that is durable here."""
 
     def fail(self, failure: LocalError) -> None:
-        """The disk failed: the node cannot go on."""
+        """Stop the node, because its disk failed."""
 
 
 class _Making:
@@ -66,7 +66,8 @@ class _Making:
 
 
 class SnapshotManager:
-    """All snapshots of one node. ``durable`` is the newest one on disk, or None."""
+    """Takes, sends, receives and installs the snapshots of one node. ``durable`` is the newest one
+    on disk, or None."""
 
     def __init__(
         self,
@@ -95,7 +96,8 @@ class SnapshotManager:
         found = sum(len(command) for command, index, _ in journal[:] if index > start)
         self._bytes_at_last = journal.bytes_added - found
         self._replayed_from = journal.last_index
-        """No snapshot is due before the entries that were found in the log are applied."""
+        """The last index that the log had at the start. No snapshot is due before that entry is
+        applied."""
         self._making: _Making | None = None
         self._coming: file.IncomingSnapshot | None = None
         self._unsupported: Snapshot | None = None
@@ -114,7 +116,8 @@ class SnapshotManager:
             self._clear(name)
 
     def close(self) -> None:
-        """Begin nothing more. The writer finishes its current work."""
+        """Abandon the snapshot that is being taken, and begin no other. The writer finishes its
+        current work."""
         self._closed = True
         if self._making is not None:
             self._making.cursor.close()
@@ -256,15 +259,15 @@ class SnapshotManager:
                 self._writer.run(partial(self._delete, names), partial(self._deleted, names))
 
     def _delete(self, names: list[str]) -> None:
-        """Delete the oldest first, each durably before the next. So a crash or an error leaves no
-        gap."""
+        """Delete the log files ``names``, oldest first and each durably before the next. So a crash
+        or an error leaves no gap."""
         for name in names:
             self._storage.delete(name)
             self._storage.sync_names()
 
     def _deleted(self, names: list[str], error: OSError | None) -> None:
-        """Try again next time, oldest first: a deleted later file would look like a gap
-        in the log."""
+        """Keep the log files that could not be deleted for the next attempt. They go first then,
+        because deleting a later file would leave a gap in the log."""
         if error is not None:
             log.warning("old log files stay for now: %s", error)
             there = self._storage.names()
@@ -273,8 +276,8 @@ class SnapshotManager:
     # -- serving ---------------------------------------------------------------------------------
 
     def offer(self, node: str) -> None:
-        """The log no longer has the entries that ``node`` needs: offer the snapshot, at
-        intervals."""
+        """Offer the snapshot to ``node``, which needs entries that the log no longer has. Offers
+        are repeated only at intervals."""
         now_s = self._scheduler.time()
         durable = self.durable
         if durable is None or now_s < self._offered_s.get(node, 0.0):
@@ -314,7 +317,7 @@ class SnapshotManager:
     # -- receiving -------------------------------------------------------------------------------
 
     def received(self, node: str, message: Message) -> bool:
-        """Handle a message about snapshots; False: it is about something else."""
+        """Handle a message about snapshots, or return False for any other."""
         kind = message.get("type")
         handler = self._handlers.get(kind) if isinstance(kind, str) else None
         if handler is not None:
@@ -397,7 +400,8 @@ class SnapshotManager:
 
 
 def _whole(message: Message, key: str) -> int:
-    """A whole number of a message. Raises ``KeyError``, ``ValueError``."""
+    """Return the non-negative integer under ``key`` in ``message``. Raises ``KeyError`` or
+    ``ValueError``."""
     value = message[key]
     if type(value) is not int or not 0 <= value < 2**62:
         raise ValueError(key)

@@ -32,10 +32,12 @@ from tracker_raft.raft.startup.verify import ReadOnly, identity_of
 from tracker_raft.support.structs import dataclass
 
 ERA_BITS = 36
-"""2**36 entries: two years at a thousand a second. The old cluster may have continued for so long
-after this state."""
+"""The size of an *era*, a range of log indexes that a restored cluster skips, as a power of two.
+2**36 entries are two years at a thousand a second. The old cluster may have continued that long
+after the restored state."""
 ERAS_SKIPPED = 128
-"""Two clusters made from one state begin in the same era with a chance of one in so many."""
+"""The number of eras (ranges of log indexes) among which a restored cluster's name chooses. Two
+clusters made from one state begin in the same era with a chance of one in this number."""
 
 
 def next_era(index: int, cluster: str) -> int:
@@ -62,18 +64,18 @@ class LastState:
     identity: Identity
     machine: TrackerMachine
     index: int
-    """Of the last entry."""
+    """The index of the log's last entry."""
     term: int
-    """Of the last entry."""
+    """The term of the log's last entry."""
     current_term: int
     """The highest term the node has seen."""
     snapshot: int
-    """Entries up to here are known to be committed; 0 for none. The directory does not say whether
-    later ones were."""
+    """The index of the snapshot, or 0 without one. Entries up to it are known to be committed. The
+    directory does not say whether later ones were."""
 
     @property
     def uncertain(self) -> int:
-        """Entries that are not known to be committed."""
+        """The number of entries that are not known to be committed."""
         return self.index - max(self.snapshot, 1)
 
     def better_than(self, other: LastState) -> bool:

@@ -1,4 +1,4 @@
-"""What a node starts with: its snapshot, its log, and a check that they fit.
+"""Loads a node's snapshot and log at its start, and checks that they fit.
 
 The log may end before the snapshot does: entries are applied once a majority has them, perhaps
 before they are durable here, and the snapshot includes them. The log must not begin after the
@@ -29,7 +29,7 @@ class LoadedState:
 
     @property
     def members(self) -> IndexedConfiguration | None:
-        """The snapshot's configuration; None while only the settings have one."""
+        """The snapshot's member list. It is None while the members still come from the settings."""
         return None if self.snapshot is None else self.snapshot.members
 
 

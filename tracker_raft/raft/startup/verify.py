@@ -14,7 +14,8 @@ from tracker_raft.support.structs import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Findings:
-    """What a directory holds. ``problem``: why a node would not start with it, or None."""
+    """The result of verifying a data directory. ``problem`` says why a node would not start with
+    it, or is None."""
 
     cluster: str = ""
     node: str = ""
@@ -28,13 +29,13 @@ class Findings:
     """Bytes that were being written when the machine stopped. They were never acknowledged, and a
     start cuts them off."""
     headless: bool = False
-    """It is not known whether the newest segment is there: a release before 0.2.0 wrote it, and no
-    later one has opened it yet."""
+    """Whether the directory lacks the file that names its newest segment, so that a loss of that
+    segment would not show. A release before 0.2.0 wrote it, and no later one has opened it yet."""
     problem: str | None = None
 
 
 class ReadOnly:
-    """A storage that is never changed."""
+    """A view of a storage that passes reads on and ignores all writes."""
 
     def __init__(self, storage: Storage) -> None:
         self._storage = storage
@@ -86,7 +87,8 @@ def verify(storage: Storage) -> Findings:
 
 
 def identity_of(storage: Storage) -> Identity | None:
-    """Whose directory it is, as far as it says; None when no node ever ran in it.
+    """Return the cluster, node and storage id that a data directory names, or None if no node ever
+    ran in it.
 
     Until the first batch of the log is whole, only a snapshot says anything: the cluster. Without
     one, all fields are empty.

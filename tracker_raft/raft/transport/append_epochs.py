@@ -1,4 +1,5 @@
-"""Which answers of a follower belong to what the leader is sending it now. Pure bookkeeping.
+"""Numbers a leader's appends, so that a follower's outdated requests to resend are ignored. Pure
+bookkeeping.
 
 The library sends ahead: many appends are on their way to a follower at once. When one of them does
 not fit, the follower asks to continue from another index. It asks again, for other indexes, in
@@ -21,7 +22,8 @@ from tracker_raft.protocol.wire import Message
 
 
 class AppendEpochs:
-    """The epochs of one node: those it sends, and the one it answers at the moment."""
+    """Tracks the *epoch* numbers that match acknowledgements to appends: the one sent to each
+    follower, and the one that this node echoes to its leader."""
 
     def __init__(self) -> None:
         self._sending: Counter[str] = Counter()
@@ -37,12 +39,12 @@ class AppendEpochs:
         return message
 
     def answering(self, append: Message) -> None:
-        """From now on, what is sent to the sender of this append answers it."""
+        """Remember the epoch of ``append``, so that the next acknowledgements echo it."""
         self._answering = append.get("flight", 0)
 
     def current(self, node: str, acknowledgement: Message) -> Message:
-        """Take the request to continue elsewhere off an acknowledgement of an older epoch; one of
-        the current epoch ends that epoch."""
+        """Return ``acknowledgement``, without its request to resend from another index if it is of
+        an older epoch. Such a request in the current epoch begins a new one."""
         if acknowledgement["reset"]:
             if acknowledgement.get("flight", 0) != self._sending[node]:
                 return {**acknowledgement, "reset": False}

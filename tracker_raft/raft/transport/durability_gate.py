@@ -1,4 +1,5 @@
-"""What waits for the disk: promises on their way out, acknowledgements on their way in.
+"""Holds back outgoing votes and acknowledgements (*promises*), and incoming acknowledgements, until
+the journal is durable.
 
 Bookkeeping only. Two rules (PySyncObj's defects S4 and S5):
 
@@ -25,18 +26,20 @@ class _Promise(NamedTuple):
 
 
 class DurabilityGate:
-    """Both queues of one node."""
+    """Holds a node's outgoing votes and acknowledgements, and its followers' acknowledgements,
+    until its journal is on disk."""
 
     def __init__(self) -> None:
         self._promises: deque[_Promise] = deque()
         self._acknowledged: dict[str, deque[Message]] = {}
 
     def hold(self, position: int, node: str, message: Message) -> None:
-        """Keep a promise to ``node`` until ``position`` of the journal is durable."""
+        """Hold a ``message`` to ``node`` until the journal is durable up to ``position``."""
         self._promises.append(_Promise(position, node, message))
 
     def promises(self, durable: int) -> Iterable[tuple[str, Message]]:
-        """Take out what may leave now, in order."""
+        """Remove and return, in order, the held messages that may leave now that the journal is on
+        disk up to ``durable``."""
         return self._leaving(durable) if self._promises else ()
 
     def _leaving(self, durable: int) -> Iterator[tuple[str, Message]]:
@@ -45,7 +48,8 @@ class DurabilityGate:
             yield node, message
 
     def must_wait(self, node: str, message: Message, durable_index: int) -> bool:
-        """Whether this acknowledgement waits; if so :meth:`acknowledgements` returns it later."""
+        """Hold a follower's acknowledgement if it must wait for this leader's own disk, and return
+        whether it does. :meth:`acknowledgements` releases it later."""
         waiting = self._acknowledged.get(node)
         if waiting is None and not _is_above(message, durable_index):
             return False

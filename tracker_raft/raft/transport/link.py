@@ -30,34 +30,37 @@ from tracker_raft.support.output.rare_log import RareLog
 log = logging.getLogger(__name__)
 
 HELLO_BYTES_MAX = 4096
-"""Of the first frame: a node that has not sent its hello gets no more room."""
+"""The largest first frame of a connection. A node that has not sent its hello gets no more room."""
 ROUTINE = frozenset({"append_entries", "next_node_idx", "ping"})
-"""These are answered at once, or are not urgent. The kernel acknowledges their segments when it
-likes."""
+"""The types of messages that need no immediate TCP acknowledgement, because they are answered at
+once or are not urgent."""
 SHORT_BYTES = 1024
 REASON_CHARS_MAX = 300
-"""Of the reason in the log why a link was closed: it may quote what was sent."""
+"""The most characters that are logged of the reason why a link was closed. The reason may quote
+what was sent."""
 
 
 class LinkOwner(Protocol):
-    """Who is notified of links and their messages: the replica."""
+    """The callbacks through which the replica learns of links and their messages."""
 
     def link_up(self, node: str, *, other_run: bool) -> None: ...
     def link_down(self, node: str) -> None: ...
     def link_message(self, node: str, message: Message) -> None: ...
 
     def link_read(self, node: str) -> None:
-        """All messages that came in one read have been handed over."""
+        """Act on the messages of ``node``, now that all of one socket read have been delivered."""
 
     def list_shown(self, message: Message, *, asked: bool = False) -> bool:
-        """A node, perhaps no member, shows a configuration
-        (:mod:`tracker_raft.raft.membership.attested`). Returns whether it is new and vouched for.
-        ``asked``: it came from an address in the settings of this node, which waits to join. Raises
-        :class:`BadRequest` for a malformed one."""
+        """Take a sealed member list (:mod:`tracker_raft.raft.membership.attested`) from a node that
+        may be no member. Return whether it is new and voters vouch for it.
+
+        ``asked`` says that it came from an address in the settings of this node, which waits to
+        join. Raises :class:`BadRequest` for a malformed one.
+        """
 
 
 class LinkHost(ProbeHost, Protocol):
-    """All links of one tracker, as far as one of them needs them."""
+    """What a single link needs from the object that manages all links of a tracker."""
 
     owner: LinkOwner
     loop: asyncio.AbstractEventLoop
@@ -65,16 +68,16 @@ class LinkHost(ProbeHost, Protocol):
     boundary: Boundary
     rare_log: RareLog
     buffer: memoryview
-    """Received data. Shared by all links, which copy it before the next read."""
+    """The receive buffer. All links share it, and copy their data out before the next read."""
 
     @property
     def others(self) -> Collection[str]: ...
 
     on_authorities: Callable[[Message], None]
-    """Takes the keys of new authorities from a linked tracker."""
+    """The callback that takes the keys of new certificate authorities from a linked tracker."""
 
     on_ping: Callable[[str, Message], None]
-    """Takes the pings of linked trackers."""
+    """The callback that takes the pings of linked trackers."""
 
     def judge(self, hello: NodeHello, *, dialled: bool = False) -> Refusal | None: ...
     def linked(self, node: str) -> bool: ...
@@ -87,16 +90,18 @@ class LinkHost(ProbeHost, Protocol):
 
 
 class TrackerLink(asyncio.BufferedProtocol):
-    """One connection: outgoing (``expected`` names the member) or accepted."""
+    """One connection to another tracker. ``expected`` names the member that was dialled, and is
+    None for an accepted connection."""
 
     def __init__(self, links: LinkHost, expected: str | None, place: Place | None = None) -> None:
-        """``place``: what an accepted connection holds at the port."""
+        """Prepare for the hello. ``place`` is the slot that an accepted connection holds at the
+        Raft port."""
         self.links = links
         self.place = place
         self.expected = expected
         self.hello: NodeHello | None = None
         self.done = links.loop.create_future()
-        """Resolved when the connection is over."""
+        """A future that is resolved when the connection has closed."""
         self.received_s = links.loop.time()
         # A node that this one dialled may answer with a refusal that contains its configuration.
         first_max = HELLO_BYTES_MAX if expected is None else attested.BYTES_MAX
@@ -105,7 +110,7 @@ class TrackerLink(asyncio.BufferedProtocol):
         """The hello of a refused node that was asked to show its configuration."""
         self._list_sent = False
         self._ignoring = False
-        """The link is refused: further messages are ignored."""
+        """Whether the link was refused, so that further messages are ignored."""
         self._ignored_bytes = 0
         self._out: list[bytes] = []
         self._timer: asyncio.TimerHandle | None = None
@@ -144,14 +149,14 @@ class TrackerLink(asyncio.BufferedProtocol):
         self.flush()
 
     def idle_since_s(self) -> float | None:
-        """A member is never idle."""
+        """Return None, because a link between members is never closed as idle."""
         return None
 
     def has_asked(self) -> bool:
         return True
 
     def give_up(self, error: P2PError) -> None:
-        """Another connection gets its place."""
+        """Close this connection, because another one takes its slot at the port."""
         self.close(str(error))
 
     def get_buffer(self, sizehint: int) -> memoryview:
@@ -243,11 +248,12 @@ class TrackerLink(asyncio.BufferedProtocol):
 
     @property
     def is_secure(self) -> bool:
-        """Whether it uses TLS."""
+        """Whether the connection uses TLS."""
         return self._transport is not None and is_secure(self._transport)
 
     def is_current(self) -> bool:
-        """Whether a new link would be no better (:meth:`LinkTls.is_current`)."""
+        """Return whether the link's TLS state is up to date, so that it need not be replaced
+        (:meth:`LinkTls.is_current`)."""
         if self._transport is None or self.hello is None:
             return True
         return self.links.tls.is_current(self._transport, self.hello.node)

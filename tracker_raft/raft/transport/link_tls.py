@@ -1,4 +1,4 @@
-"""Who may link with this tracker, by certificate: the trackers of its cluster, each as itself.
+"""Checks the certificates on links. Only the cluster's trackers may link, each under its own id.
 
 While identity is only offered, links are with or without TLS. Each is replaced by one with TLS as
 soon as the log has the certificates of both sides.
@@ -27,13 +27,14 @@ class LinkTls:
         is_revoked: Callable[[str], bool] = lambda key: False,
         has_certificate: Callable[[str], bool] = lambda node: False,
     ) -> None:
-        """``is_revoked`` takes the key of a principal, ``has_certificate`` the id of a tracker."""
+        """Use this tracker's credentials in ``own``. ``is_revoked`` takes the key of a principal,
+        and ``has_certificate`` the id of a tracker."""
         self._own = own or Protection()
         self._is_revoked = is_revoked
         self._has_certificate = has_certificate
 
     def accept(self) -> ssl.SSLContext | None:
-        """To accept links and probes with."""
+        """Return the TLS context for accepting links and probes, or None without credentials."""
         own = self._own.credentials
         return None if own is None else own.server(Trust.TRACKERS, offers=(RAFT_PROTOCOL,))
 
@@ -42,8 +43,9 @@ class LinkTls:
         return self._own.accepts_clear
 
     def dial(self, node: str, attempt: int = 0) -> ssl.SSLContext | None:
-        """To connect to ``node``; None: without TLS. If both may be right, ``attempt`` selects one,
-        the more probable one for 0."""
+        """Return the TLS context for connecting to ``node``, or None to connect without TLS. If
+        either may be right, ``attempt`` alternates between them, and 0 selects the more probable
+        one."""
         own = self._own.credentials
         if own is None:
             return None
@@ -63,8 +65,8 @@ class LinkTls:
             raise BadRequest(f"the certificate of {other} was revoked")
 
     def is_current(self, transport: asyncio.BaseTransport, node: str) -> bool:
-        """Whether a new link with ``node`` would be no better: all authorities still count that
-        counted when this one was made, and it has TLS if both sides can."""
+        """Return whether the link with ``node`` can stay. It can if all authorities that were
+        trusted when it was made still are, and it uses TLS if both sides can."""
         own = self._own.credentials
         if own is None:
             return True

@@ -59,7 +59,8 @@ SILENCE_MAX_S = 4.0
 REASON_MAX = 500
 RECEIVE_BYTES = 256 * 1024
 ALONE_S = 10.0
-"""Without any link for so long a warning is logged, and again each time that has doubled."""
+"""How long a tracker may have no link before it logs a warning. It warns again each time that
+duration has doubled."""
 
 
 class TcpLinks:
@@ -90,11 +91,12 @@ class TcpLinks:
         self._shown_list: Message | None = None
         self._removal_notices = probes.RemovalNotices(self, self.loop.time)
         self._vouched: dict[str, str] = {}
-        """While this node waits to join: storage ids of the nodes that answered at addresses of its
-        settings."""
+        """The storage ids of the nodes that answered at the addresses in the settings, while this
+        node waits to join."""
         self._settings = {one.node: one.raft for one in config.members if one is not own}
         self.refused: dict[str, str] = {}
-        """Why a member does not link with this node, in its own words or in ours, until it does."""
+        """The reason why each unlinked member refuses this node or is refused by it. It is kept
+        until they link."""
         self._known = known
         self.others: dict[str, None] = dict.fromkeys(self._settings)
         """Ids of the nodes that this one links with, as far as it knows them."""
@@ -117,13 +119,13 @@ class TcpLinks:
         self._strangers: set[TrackerLink] = set()
         self._tasks: set[asyncio.Task[None]] = set()
         self._wanted: dict[str, asyncio.Event] = {}
-        """For each member: set when it shows that it runs, to dial it now."""
+        """An event for each member, which is set to dial it at once when it shows that it runs."""
         self.on_authorities: Callable[[Message], None] = lambda message: None
-        """Takes the keys of new authorities from a linked tracker."""
+        """The callback that takes the keys of new certificate authorities from a linked tracker."""
         self.pings: Callable[[str], Message] = lambda node: {}
-        """What a ping to a node has beside its type."""
+        """The callback that returns the fields of a ping to a node, other than its type."""
         self.on_ping: Callable[[str, Message], None] = lambda node, message: None
-        """Takes the pings of linked trackers."""
+        """The callback that takes the pings of linked trackers."""
         self._update_trusted()
         self._port = RaftPort(config, lambda place: TrackerLink(self, None, place), self.tls)
 
@@ -145,8 +147,8 @@ class TcpLinks:
             self._wanted.pop(node)
 
     def _announce_self(self) -> None:
-        """Probe the unlinked nodes whose dial has precedence. They learn that it runs,
-        and where, and dial now. All known addresses are tried: both may have moved."""
+        """Probe the unlinked nodes whose dial has precedence, so that they learn where this node
+        runs and dial it now. All known addresses are tried, because both nodes may have moved."""
         for node in self.others:
             if node > self.config.node and node not in self._live:
                 self._look_for(node)
@@ -255,7 +257,7 @@ class TcpLinks:
                 table.pop(node)
 
     def identity(self, node: str) -> NodeFacts:
-        """What is known of ``node``, this one included."""
+        """Return the known storage id and addresses of ``node``, which may be this node."""
         said = self.me if node == self.config.node else self._hellos.get(node)
         if said is None:
             return NodeFacts(storage_id=self._known.storage_ids.get(node, ""))
@@ -263,15 +265,16 @@ class TcpLinks:
         return NodeFacts(said.storage_id, said.raft, said.endpoint, present)
 
     def is_member(self, node: str) -> bool:
-        """Whether the node linked as ``node`` is that very member: its votes count."""
+        """Return whether the process linked as ``node`` has that member's data directory, so that
+        its votes count."""
         return node in self._trusted.members
 
     def may_lead(self, node: str) -> bool:
-        """Whether it may lead, as far as this node can tell."""
+        """Return whether ``node`` may lead, as far as this node can tell."""
         return node in self._trusted.leaders
 
     def may_campaign(self, node: str) -> bool:
-        """Whether it may request votes, as far as this node can tell."""
+        """Return whether ``node`` may request votes, as far as this node can tell."""
         return node in self._trusted.candidates
 
     def _update_trusted(self) -> None:
@@ -284,8 +287,8 @@ class TcpLinks:
         return self._vouched.get(node) or self._known.storage_ids.get(node, "")
 
     def shown_list(self) -> Message | None:
-        """The configuration for nodes that do not know it; None while only the settings
-        have one."""
+        """Return the sealed message that shows other nodes the committed member list, or None while
+        the members still come from the settings."""
         settled = self.allowed.settled
         if self._shown_list is None and settled.index:
             cluster = self.config.cluster
@@ -311,7 +314,8 @@ class TcpLinks:
         self._strangers.add(link)
 
     def gives_way(self, hello: NodeHello, *, dialled: bool) -> bool:
-        """Whether the connection that brought ``hello`` loses to the link with its sender."""
+        """Return whether the new connection that brought ``hello`` must close in favour of the
+        existing link with its sender."""
         own, held = self.config.node, self._live.get(hello.node)
         if held is None or held.hello is None:
             return False
@@ -321,8 +325,8 @@ class TcpLinks:
         )
 
     def adopt(self, link: TrackerLink) -> None:
-        """A member sent its hello, and its link replaces an older one. That one delivers nothing
-        more, and the owner drops what waited for it before it learns of the new one."""
+        """Make ``link``, whose member has sent its hello, the link with that member. An older link
+        delivers nothing more, and the owner learns of its end before it learns of the new one."""
         assert link.hello is not None
         self._port.adopted(link.place)
         node = link.hello.node
@@ -351,10 +355,10 @@ class TcpLinks:
                 link.flush()
 
     def judge(self, hello: NodeHello, *, dialled: bool = False) -> Refusal | None:
-        """Why the node that sent ``hello`` is not to be linked. Remembers the storage id of a
-        founding member.
+        """Return why the node that sent ``hello`` must not be linked, or None. Remember the storage
+        id of a founding member.
 
-        ``dialled``: it answered at an address of that node.
+        ``dialled`` says that the sender answered at an address of that node.
         """
         node, storage_id = hello.node, hello.storage_id
         if (refusal := self.allowed.judge(hello)) is not None or self.allowed.is_shown(
@@ -381,8 +385,8 @@ class TcpLinks:
         return None
 
     def _judge_for_joining(self, hello: NodeHello, *, dialled: bool) -> Refusal | None:
-        """While this node waits to join, its settings say where the members are, and nothing else
-        does."""
+        """Return why this node, which waits to join, refuses the sender of ``hello``, or None. It
+        trusts only the nodes that answer at the addresses in its settings."""
         if hello.node not in self._settings:
             return Refusal(
                 f"{self.me.node!r} waits to join, and its settings do not name {hello.node!r}"
@@ -395,7 +399,7 @@ class TcpLinks:
         return Refusal(f"{self.me.node!r} waits to join, and looks for {hello.node!r} itself")
 
     def refused_by(self, node: str, message: Message) -> None:
-        """``node``, or another process at its address, refuses this node and gives the reason."""
+        """Record the reason why ``node``, or another process at its address, refuses this node."""
         reason = plain(message.get("reason"))
         joins = message.get("joining") is True
         self.note_refusal(node, f"{node} refuses this node: {reason}", joins=joins)
@@ -404,10 +408,11 @@ class TcpLinks:
             self.owner.list_shown(shown, asked=asked)
 
     def note_refusal(self, node: str, reason: str, *, joins: bool = False) -> None:
-        """Keep the reason why there is no link with ``node``, for people. Log it when it
+        """Keep the reason why there is no link with ``node`` for operators, and log it when it
         changes.
 
-        ``joins``: ``node`` waits to join. Until it or this node has joined, refusals are normal.
+        ``joins`` says that ``node`` waits to join. Until it or this node has joined, refusals are
+        normal.
         """
         if node in self.others and self.refused.get(node) != reason:
             self.refused[node] = reason
@@ -418,13 +423,13 @@ class TcpLinks:
                 log.warning("no link with %s: %s%s", node, reason, more)
 
     def report_problem(self, node: str, reason: str) -> None:
-        """A message of ``node`` cannot be accepted; its link stays."""
+        """Record and log why a message of ``node`` cannot be accepted. Its link stays open."""
         self.refused[node] = reason
         if (more := self.rare_log.due(f"complaint {node}")) is not None:
             log.error("%s: %s%s", node, reason, more)
 
     def probed_by(self, hello: NodeHello) -> None:
-        """A member without a link to this node sent a probe."""
+        """Note the address of a member that sent a probe, and dial it now if it is not linked."""
         node, member = hello.node, self.allowed.in_force.configuration.member(hello.node)
         known = (
             self.known_storage_id(node)
@@ -504,7 +509,8 @@ class TcpLinks:
                     await self._wanted[node].wait()
 
     def reconnect(self, node: str, done: Callable[[Reconnect], None]) -> None:
-        """Try once to reach the process of ``node``: is it the run that was known?"""
+        """Try once to reach ``node``, and tell ``done`` whether the same process still runs
+        there."""
         address = next(iter(self._addresses(node)), None)
         self._run("probing", self._probe(node, address, done))
 
@@ -559,7 +565,8 @@ class TcpLinks:
 
     @property
     def alone_s(self) -> float | None:
-        """For how long no other node has been linked; None: one is, or there is none."""
+        """How long this node has been without any link. It is None if a node is linked, or there
+        are no others."""
         return None if self._alone_s is None else self.loop.time() - self._alone_s
 
     def _report_alone(self, now_s: float) -> None:
@@ -579,5 +586,5 @@ class TcpLinks:
 
 
 def plain(text: object) -> str:
-    """Text of another node, fit for a log."""
+    """Return another node's text, shortened and without unprintable characters, for the log."""
     return "".join(c if c.isprintable() else "?" for c in str(text)[:REASON_MAX])

@@ -1,4 +1,5 @@
-"""What one node sends for consensus: messages at once, promises once the disk has what they say.
+"""Sends one node's Raft messages. Votes and acknowledgements (*promises*) wait until the journal is
+durable, and all others leave at once.
 
 The order is the safety argument (S4, S5 of the library's defects). :meth:`Outgoing.flush` first
 sends what promises nothing. It then gives new journal records to the disk, because a sync holds
@@ -35,20 +36,22 @@ Acknowledged = tuple[int, int, int]
 
 
 class DurabilityListener(Protocol):
-    """Who is notified of what the disk did: the replica."""
+    """The callbacks through which the replica learns of the journal's progress on disk."""
 
     def acknowledgement_released(self, node: str, message: Message) -> None:
-        """A follower's acknowledgement waited for this node's own disk, and counts now."""
+        """Count a follower's acknowledgement that had waited for this node's own disk."""
 
     def log_durable(self) -> None:
-        """More of the journal became durable; the acknowledgements it held back were released."""
+        """Continue after more of the journal became durable, and the acknowledgements that waited
+        for it were released."""
 
     def disk_full(self) -> None:
-        """The disk has no room for the next segment. Called again by each flush until it has."""
+        """Handle a disk that has no room for the next segment. Each flush calls this again until
+        there is room."""
 
 
 class Outgoing:
-    """The way out of one node.
+    """Sends the engine's messages, and syncs the journal before those that rely on it.
 
     An acknowledgement that repeats the last one over the same link is left out for half a
     heartbeat period: a leader sends each new commit index soon after the entry, and a follower
@@ -65,7 +68,7 @@ class Outgoing:
         timeout: ElectionTimeout,
         listener: DurabilityListener,
     ) -> None:
-        """``timeout`` learns how long the disk takes."""
+        """Begin with an empty queue. The durations of disk syncs are reported to ``timeout``."""
         self.gate = DurabilityGate()
         self.epochs = AppendEpochs()
         self._links = links
@@ -97,8 +100,8 @@ class Outgoing:
         self.gate.link_lost(node)
 
     def flush(self) -> None:
-        """Send what is queued, promises once the journal is durable. Raises :class:`LocalError`
-        when the journal failed."""
+        """Send the queued messages and sync the journal. Votes and acknowledgements leave only once
+        it is durable. Raises :class:`LocalError` when the journal failed."""
         journal, queue = self._journal, self._queue
         while queue:
             node, message = queue.popleft()
@@ -118,7 +121,8 @@ class Outgoing:
             self._listener.disk_full()
 
     def _send_promises(self) -> None:
-        """Send the promises whose journal records are durable, and all that the links queued."""
+        """Send the held votes and acknowledgements whose journal records are durable, and all that
+        the links queued."""
         for node, message in self.gate.promises(self._journal.durable):
             if message["type"] == "next_node_idx" and message["success"]:
                 self._acknowledge(node, message)
@@ -143,7 +147,8 @@ class Outgoing:
     # -- what the writer reports -------------------------------------------------------------------
 
     def _written(self, failure: LocalError | None) -> None:
-        """The writer finished a batch, or the journal failed."""
+        """Continue sending after the writer finished a batch, or stop the replica on
+        ``failure``."""
         self._steps.guarded(self._go_on, failure)
 
     def _go_on(self, failure: LocalError | None) -> None:

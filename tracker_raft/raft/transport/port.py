@@ -16,13 +16,15 @@ from tracker_raft.support.net.admission import Admission, AdmissionLimits, Place
 from tracker_raft.support.net.raft_port import CLIENT_PORT_KEY
 
 NODES_MAX = 4 * CLUSTER_MEMBERS_MAX
-"""Nodes known at a time: members, former members, and nodes that know a newer configuration."""
+"""The most nodes that the Raft port expects at a time: members, former members, and nodes that know
+a newer configuration."""
 REFUSAL_BYTES_MAX = 4096
 
 
 def refusal(client_port: int, error: P2PError) -> bytes:
-    """The frame for a connection without TLS, if the port needs it: a tracker reads the reason, a
-    client the error. Other connections are closed without a word."""
+    """Return the frame that refuses a connection without TLS at a port that needs it. A tracker
+    reads its reason, and a client its error. For other errors the result is empty, and the
+    connection is just closed."""
     if not isinstance(error, Forbidden):
         return b""
     error = Forbidden(
@@ -33,7 +35,8 @@ def refusal(client_port: int, error: P2PError) -> bytes:
 
 
 class RaftPort:
-    """``factory`` makes the link for an accepted connection and its place."""
+    """Listens for other trackers, and keeps slots free for members. ``factory`` makes the link for
+    an accepted connection and its slot."""
 
     def __init__(
         self,
@@ -60,7 +63,8 @@ class RaftPort:
         )
 
     async def listen(self) -> None:
-        """Raises :class:`LocalError` when the port is not available."""
+        """Begin to listen on the Raft address. Raises :class:`LocalError` when the port is not
+        available."""
         try:
             await self._acceptor.listen(self._bind)
         except OSError as error:
@@ -71,8 +75,8 @@ class RaftPort:
             ) from error
 
     def adopted(self, place: Place | None) -> None:
-        """The connection at ``place`` belongs to a member; None: this tracker dialled. Raises
-        :class:`Busy`."""
+        """Record that the accepted connection in the slot ``place`` belongs to a member. None means
+        that this tracker dialled. Raises :class:`Busy`."""
         if place is not None:
             self._acceptor.greet(place)
             if len(self._members) >= NODES_MAX:

@@ -10,20 +10,22 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 HEAD_START_S: Final = 0.1
-"""The lesser id waits this long before each dial, so that connections rarely cross."""
+"""How long the member with the lesser id waits before each dial, so that two members rarely dial
+each other at once."""
 
 
 class Contender(NamedTuple):
-    """One connection, as one of its ends sees it."""
+    """One of two competing connections between the same members, as one end sees it."""
 
     dialler: str
-    """The id of the member that opened it."""
+    """The id of the member that opened the connection."""
     boot: str
-    """The run of the member at the other end."""
+    """The random id of the process at the other end, which changes at each restart."""
 
 
 def head_start_s(own: str, other: str) -> float:
-    """How long the member ``own`` leaves the dialling to ``other``."""
+    """Return how long the member ``own`` waits before it dials ``other``, so that their connections
+    rarely cross."""
     return HEAD_START_S if own < other else 0.0
 
 

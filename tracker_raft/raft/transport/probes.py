@@ -30,7 +30,7 @@ WAITED_SHARE = 0.25
 
 
 class ProbeHost(Protocol):
-    """The links of this tracker, as far as probes need them."""
+    """What probes and removal notices need from the object that manages a tracker's links."""
 
     config: NodeConfig
     me: NodeHello
@@ -43,8 +43,8 @@ class ProbeHost(Protocol):
 async def reconnect(
     links: ProbeHost, node: str, address: Address
 ) -> tuple[Reconnect, NodeHello | None]:
-    """Try once to reach the process of ``node``. Returns the result and the answer; the caller
-    compares the answer's boot with the known one."""
+    """Try once to reach the process of ``node``. Return the outcome, and its hello if it answered.
+    The caller compares the hello's boot id with the known one to detect a restart."""
     try:
         async with asyncio.timeout(PROBE_TIMEOUT_S):
             said = await _ask(links, node, address, replace(links.me, probe=True))
@@ -82,13 +82,15 @@ async def _ask(links: ProbeHost, node: str, address: Address, me: NodeHello) -> 
 
 
 class RemovalNotices:
-    """Whom to notify of their removal, as long as this process runs."""
+    """Tells removed members of their removal, at growing intervals for as long as this process
+    runs."""
 
     def __init__(self, links: ProbeHost, now: Callable[[], float]) -> None:
         self._links = links
         self._now = now
         self._gone: dict[tuple[str, int], tuple[ClusterMember, float, float]] = {}
-        """(member, since when, next attempt)."""
+        """The removed members by node id and incarnation, each with the time when its removal was
+        noted and the time of the next notice."""
 
     def update(self, gone: tuple[ClusterMember, ...]) -> None:
         now_s = self._now()
@@ -109,7 +111,8 @@ class RemovalNotices:
         return due
 
     async def send(self, member: ClusterMember) -> None:
-        """One attempt. Another node at that address learns nothing that is not public."""
+        """Try once to tell ``member`` that it was removed. Another node at its address learns
+        nothing that is not public."""
         me = replace(self._links.me, probe=True, storage_id=NOT_SAID)
         try:
             address = Address.parse(member.raft)

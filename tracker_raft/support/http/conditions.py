@@ -19,14 +19,15 @@ class Outcome(Enum):
     IGNORE_RANGE = auto()
     """The client has a part of another version: send the whole document."""
     NOT_MODIFIED = auto()
-    """Status 304."""
+    """The client has the present version: send status 304."""
     FAILED = auto()
-    """Status 412."""
+    """The client's precondition has failed: send status 412."""
 
 
 def evaluate(headers: Mapping[str, str], tag: str) -> Outcome:
-    """What to do for a document that exists. ``headers``: by lower-case name, repeated ones joined
-    with commas. ``tag``: the document's strong entity tag, with its quotes."""
+    """Decide how to answer a conditional request for a document that exists. ``headers`` are by
+    lower-case name, with repeated ones joined by commas. ``tag`` is the document's strong entity
+    tag, with its quotes."""
     if "if-match" in headers and not _lists(headers["if-match"], {tag}):
         return Outcome.FAILED
     if "if-none-match" in headers and _lists(headers["if-none-match"], {tag, f"W/{tag}"}):

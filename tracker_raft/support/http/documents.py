@@ -1,4 +1,4 @@
-"""A document that is made at most once in a while, whoever asks for it."""
+"""Caches a generated document for a second, however many clients ask for it."""
 
 from __future__ import annotations
 
@@ -12,7 +12,8 @@ T = TypeVar("T")
 
 
 class Document(Generic[T]):
-    """``make`` returns it. Whoever asks meanwhile gets the same one."""
+    """A briefly cached result of ``make``. Callers that ask while it is being made share that
+    result."""
 
     def __init__(self, make: Callable[[], Awaitable[T]]) -> None:
         self._make = make
@@ -28,7 +29,7 @@ class Document(Generic[T]):
         return await self.make()
 
     async def make(self) -> T:
-        """Make it now, or wait for the one that is being made."""
+        """Make the document now, or wait for the one that is being made."""
         if self._making is None:
             self._making = self._loop.create_task(self._run())
         return await asyncio.shield(self._making)

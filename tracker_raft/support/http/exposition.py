@@ -35,11 +35,12 @@ PROCESS: Final[tuple[Metric[psutil.Process], ...]] = (
     Metric("process_max_fds", "how many it may open", lambda own: descriptors.limit()),
     Metric("process_start_time_seconds", "when it started", lambda own: own.create_time()),
 )
-"""What every client library of Prometheus tells of a process."""
+"""The standard metrics of a process, which every client library of Prometheus reports."""
 
 
 def render(metrics: Sequence[Metric[State]], state: State) -> bytes:
-    """The body of ``/metrics``, with those of this process."""
+    """Return the body of ``/metrics``: ``metrics`` as read from ``state``, and the standard metrics
+    of this process."""
     lines = [line for one in metrics for line in _lines(one, one.read(state))]
     lines += [line for one in PROCESS for line in _lines(one, one.read(_PROCESS))]
     return ("\n".join(lines) + "\n").encode()

@@ -37,7 +37,7 @@ _POLICY: Final = (
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """One request."""
+    """One decoded HTTP request."""
 
     path: str
     query: Mapping[str, list[str]] = field(default_factory=dict, repr=False)
@@ -46,14 +46,16 @@ class Request:
     origin: str = ""
     """The server whose page asks, as a browser reports it: ``http://HOST:PORT``."""
     site: str = ""
-    """Whether that is another site, as a browser reports it (``Sec-Fetch-Site``)."""
+    """The header ``Sec-Fetch-Site``, in which a browser says whether a page of another site sends
+    the request."""
     range: str = ""
     """The part of the document that is wanted; see :func:`part_of`."""
     method: str = "GET"
     target: str = field(default="", repr=False)
     """The path and the query as they were sent, still percent-encoded."""
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)
-    """By lower-case name; repeated ones are joined with commas. They may hold a token."""
+    """The request's headers by lower-case name. Repeated ones are joined with commas. They may hold
+    a token."""
     body: bytes = field(default=b"", repr=False)
     source: str = ""
     """The client's address, for :func:`tracker_raft.support.net.local_users.is_own_user`."""
@@ -80,8 +82,9 @@ def _nothing() -> None: ...
 
 @dataclass(frozen=True, slots=True)
 class Response:
-    """``stream``: the body goes on with its events, and never ends. ``parts``: it goes on with
-    these, as they are made; ``length`` is their size, if that is known."""
+    """An HTTP response. With ``stream``, the body continues with that stream's events and never
+    ends. With ``parts``, it continues with those as they are made, and ``length`` is their size if
+    that is known."""
 
     status: int
     body: bytes = field(default=b"", repr=False)
@@ -91,12 +94,13 @@ class Response:
     parts: AsyncGenerator[Part, None] | None = None
     length: int | None = None
     end: Callable[[], object] = _nothing
-    """Called once it was sent, or could not be."""
+    """A function that is called once the response was sent, or could not be."""
     connects: tuple[str, ...] = ()
-    """Other servers that a page may ask: ``http://HOST:PORT``."""
+    """The other servers, as ``http://HOST:PORT``, that the Content-Security-Policy lets this page
+    connect to."""
 
     def all_headers(self) -> list[tuple[str, str]]:
-        """With those that are always sent."""
+        """Return the response's own headers together with those that are always sent."""
         policy = " ".join((_POLICY, *self.connects))
         headers = [("Content-Type", self.kind), *SAFE, ("Content-Security-Policy", policy)]
         if self.status == 304:  # these headers would replace those that the client has stored
@@ -109,7 +113,7 @@ class Response:
 
 
 def said(status: int, text: str, **headers: str) -> Response:
-    """A response of one line for people."""
+    """Return a response whose body is one line of plain text."""
     named = tuple((name.replace("_", "-"), value) for name, value in headers.items())
     return Response(status, text.encode("utf-8", "replace") + b"\n", headers=named)
 

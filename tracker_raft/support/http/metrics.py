@@ -15,7 +15,8 @@ from tracker_raft.support.structs import dataclass
 
 State = TypeVar("State", contravariant=True)
 Reading = float | Histogram | Mapping[str, float] | None
-"""A value, a value for each value of the label, or none at present."""
+"""The value of a metric: a number, a histogram, a number for each value of its label, or None if it
+has no value at present."""
 
 
 class MetricKind(StrEnum):
@@ -26,7 +27,7 @@ class MetricKind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Metric(Generic[State]):
-    """One row."""
+    """One Prometheus metric: its name, its help text, and the function that reads its value."""
 
     name: str
     help: str
@@ -42,7 +43,7 @@ class Metric(Generic[State]):
 
 
 def documented(metrics: Iterable[Metric[State]]) -> str:
-    """The table for ``docs/metrics.md``."""
+    """Return the Markdown table of ``metrics`` for ``docs/metrics.md``."""
     rows = ["| metric | meaning |", "|---|---|"]
     for one in metrics:
         label = f"{{{one.label}}}" if one.label else ""

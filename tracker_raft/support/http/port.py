@@ -1,4 +1,4 @@
-"""The HTTP port of one process. Whatever arrives here, the event loop has its time for others.
+"""The HTTP port of one process. No amount of traffic here keeps the event loop from its other work.
 
 * The project's accept loop (:mod:`tracker_raft.support.net.acceptor`) limits connections, in all
   and by source, and closes those that send no request.
@@ -32,7 +32,8 @@ LOCAL_PLACES: Final = 8
 """Connections reserved for clients on this machine."""
 HELLO_S: Final = 5.0
 TURN_EVERY_S: Final = 0.01
-"""A request takes about 0.2 ms, so the most that anybody can send takes 4 % of the loop's time."""
+"""The interval between the turns in which the port answers up to two requests. One takes about 0.2
+ms, so a flood takes at most 4 % of the loop's time."""
 LOOK_S: Final = 1.0
 RECEIVE_BYTES: Final = 32 * 1024
 CLEAR_REFUSAL: Final = (
@@ -43,25 +44,26 @@ CLEAR_REFUSAL: Final = (
 
 @dataclass(frozen=True, slots=True)
 class PortLimits:
-    """What the clients of one port may use."""
+    """The limits on the connections and requests of one HTTP port."""
 
     connections_max: int = CONNECTIONS_MAX
     pending_max: int = PENDING_MAX
-    """Connections without a whole request."""
+    """The most connections that have not yet sent a whole request."""
     turn_every_s: float = TURN_EVERY_S
-    """0: no turns. Requests are answered as they arrive."""
+    """The interval between the turns in which the port answers waiting requests. 0 means that they
+    are answered as they arrive."""
     hello_s: float = HELLO_S
     head_bytes_max: int = HEAD_BYTES_MAX
     body_bytes_max: int = 0
-    """Of a POST request; 0: POST is refused."""
+    """The largest body of a POST request. 0 means that POST is refused."""
     method_refusal: Response | None = None
-    """For a method that is not served; None: status 405."""
+    """The response to an HTTP method that is not served. None means status 405."""
 
 
 USUAL: Final = PortLimits()
 DATA: Final = PortLimits(1024, 1024, 0.0, 60.0, head_bytes_max=16 * 1024, body_bytes_max=64 * 1024)
-"""For a port that serves files. Its readers come by the hundred, and ask for small parts. While
-many files are sent, a new connection may wait for seconds before its request is read."""
+"""The limits of a port that serves files. Its readers come by the hundred, and ask for small parts.
+While many files are sent, a new connection may wait for seconds before its request is read."""
 BACKLOG_MIN: Final = 128
 
 
@@ -69,7 +71,8 @@ Handler = Callable[[Request, HttpConnection], Awaitable[Response]]
 
 
 class HttpPort:
-    """``handle`` answers the requests. ``tls`` and ``clear`` as for :class:`Acceptor`."""
+    """An HTTP server on one port, whose requests ``handle`` answers. ``tls`` returns the context
+    for TLS connections, and ``clear`` says whether others are accepted."""
 
     def __init__(
         self,
@@ -81,7 +84,8 @@ class HttpPort:
         is_busy: Callable[[], bool] = lambda: False,
         limits: PortLimits = USUAL,
     ) -> None:
-        """``is_busy``: whether this process has something more urgent to do for a moment."""
+        """Set up the port. Requests wait while ``is_busy`` says that this process has something
+        more urgent to do."""
         self._is_busy = is_busy
         self.loop = asyncio.get_running_loop()
         self.view = memoryview(bytearray(RECEIVE_BYTES))
@@ -89,8 +93,8 @@ class HttpPort:
         self._handle = handle
         self._boundary = boundary
         self._first: HandshakeQueue[HttpConnection] = HandshakeQueue()
-        """Connections with their first request. In a flood older ones soon lose their places, so
-        the newest one goes first."""
+        """The connections whose first request waits to be answered. In a flood older ones are soon
+        closed, so the newest goes first."""
         self._further: HandshakeQueue[HttpConnection] = HandshakeQueue(newest_first=False)
         self._next_turn: asyncio.TimerHandle | None = None
         self._turn_due_s = 0.0
@@ -110,7 +114,8 @@ class HttpPort:
         self._fit_backlog()
 
     def _fit_backlog(self) -> None:
-        """A client that finds the kernel's queue full tries again only after a second."""
+        """Raise the listen backlog to the limit of pending connections. A client that finds the
+        kernel's queue full tries again only after a second."""
         if (pending_max := self.admission.limits.pending_max) > BACKLOG_MIN:
             for listener in self._acceptor.sockets:
                 listener.listen(pending_max)

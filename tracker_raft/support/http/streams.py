@@ -5,10 +5,11 @@ from __future__ import annotations
 from typing import Final, Protocol
 
 UNREAD_BYTES_MAX: Final = 512 * 1024
-"""Earlier events that a listener has not read. Above it the connection is closed; a browser
-connects again by itself."""
+"""The most bytes of events that a listener may leave unread. Above it the connection is closed; a
+browser connects again by itself."""
 HELLO: Final = b"retry: 500\n\n"
-"""The first bytes: after a broken connection, the browser connects again so many ms later."""
+"""The first bytes of an event stream. They tell the browser how many ms to wait before it
+reconnects."""
 
 
 class EventReader(Protocol):
@@ -20,12 +21,13 @@ class EventReader(Protocol):
 
 
 class EventStream:
-    """The listeners of one document that changes."""
+    """A stream of server-sent events, which sends each change of a document to all its
+    listeners."""
 
     def __init__(self) -> None:
         self.listeners: dict[EventReader, None] = {}
         self.dropped = 0
-        """Listeners that were too slow."""
+        """The number of listeners that were disconnected for being too slow."""
 
     def join(self, listener: EventReader) -> None:
         self.listeners[listener] = None
@@ -45,5 +47,5 @@ class EventStream:
 
 
 def event(data: bytes) -> bytes:
-    """One event. ``data`` has no line break."""
+    """Encode ``data``, which has no line break, as one server-sent event."""
     return b"data: " + data + b"\n\n"

@@ -39,45 +39,49 @@ from tracker_raft.support.structs import dataclass
 
 LOOKS_MAX = 16
 NO_HELLO = "no hello"
-"""Begins the refusal of a connection whose hello came too late. Clients try again after it."""
+"""The first words of the refusal of a connection whose hello came too late. Clients try again after
+it."""
 BUSY_RETRY_S = 1.0
 PACE = 100
-"""A source may replace 1/100 of all places with its own new connections per ``idle_s``."""
+"""The divisor that limits how fast new connections replace idle ones: a source may replace 1/100 of
+the port's connections per ``idle_s``."""
 
 
 @dataclass(frozen=True, slots=True)
 class AdmissionLimits:
-    """The limits of one port."""
+    """The limits on the connections of one port."""
 
     places_max: int
-    """Connections after their hello."""
+    """The most connections that have sent their hello."""
     pending_max: int
-    """Connections before their hello, in addition."""
+    """The most connections that have not yet sent their hello, in addition to ``places_max``."""
     kept: int = 0
-    """Places of each kind that are reserved."""
+    """The number of connection slots that are reserved for preferred sources, both before and after
+    the hello."""
     hello_s: float = 5.0
-    """Time from accept to hello."""
+    """The time that an accepted connection has to send its hello."""
     idle_s: float = 1.0
-    """After this time without any request a connection may be closed for a new one."""
+    """The time after which a connection that never sent a request may be closed for a new one."""
     rest_s: float = 10.0
-    """The same since the last request of a connection that sent some."""
+    """The time since its last request after which a connection may be closed for a new one."""
 
 
 class Holder(Protocol):
-    """A connection that holds a place."""
+    """The interface of a connection that holds one of a port's limited slots."""
 
     def idle_since_s(self) -> float | None:
-        """The time of its last request; None: a request is in progress."""
+        """Return the time of the connection's last request, or None while one is in progress."""
 
     def has_asked(self) -> bool:
-        """Whether it sent a request after its hello."""
+        """Return whether the connection has sent a request after its hello."""
 
     def give_up(self, error: P2PError) -> None:
         """Send ``error`` and close. :meth:`Admission.leave` then frees the place as usual."""
 
 
 class Place:
-    """The place of one connection. Whoever accepts the connection sets ``holder``."""
+    """The slot that one connection takes within a port's limits. Whoever accepts the connection
+    sets ``holder``."""
 
     __slots__ = ("greeted", "holder", "kept", "left", "since_s", "source")
 
@@ -95,12 +99,13 @@ class Place:
 
 
 class _Table:
-    """Places of one kind, by source, oldest first."""
+    """The slots of either the pending or the greeted connections, by source address, oldest
+    first."""
 
     def __init__(self) -> None:
         self.count = 0
         self.ordinary = 0
-        """Places of sources without reserved places."""
+        """The number of connections from sources that have no reserved slots."""
         self.by_source: dict[str, dict[Place, None]] = {}
 
     def add(self, place: Place) -> None:
@@ -120,8 +125,8 @@ class _Table:
         return len(self.by_source.get(source, ()))
 
     def heaviest(self, *, kept: bool) -> str:
-        """The source with the most places; ``kept`` False: only among those without reserved
-        ones."""
+        """Return the source with the most connections. If ``kept`` is false, sources with reserved
+        slots are left out."""
         return max(
             (source for source, own in self.by_source.items() if kept or not next(iter(own)).kept),
             key=self.of,
@@ -133,7 +138,7 @@ class _Table:
 
 
 class Admission:
-    """The places of one port."""
+    """Shares the limited connection slots of one port fairly among source addresses."""
 
     def __init__(
         self, limits: AdmissionLimits, is_kept: Callable[[str], bool] = lambda source: False
@@ -143,7 +148,7 @@ class Admission:
         self._pending = _Table()
         self._greeted = _Table()
         self._order: dict[Place, None] = {}
-        """Pending places by age."""
+        """The slots of the connections that have sent no hello yet, oldest first."""
         self._next_s = 0.0
         """The earliest time at which a source may replace an idle connection of its own."""
         self.refused = 0
@@ -176,7 +181,8 @@ class Admission:
         return place, victim
 
     def charge(self, place: Place, source: str) -> None:
-        """Count a pending connection for ``source`` from now on: it has shown who it is."""
+        """Count a pending connection under ``source`` from now on, because it has shown who it
+        is."""
         if not place.left and not place.greeted:
             self._pending.remove(place)
             place.source = source
@@ -215,7 +221,8 @@ class Admission:
         )
 
     def _yielding(self, newcomer: Place, now_s: float) -> Place | None:
-        """The place that a new connection may take over."""
+        """Return the slot of the connection to close for ``newcomer``, or None if none may be
+        closed."""
         source = self._greeted.heaviest(kept=newcomer.kept)
         queue = self._greeted.by_source.get(source)
         if queue is None:
@@ -230,7 +237,8 @@ class Admission:
         return found
 
     def _idle(self, queue: dict[Place, None], now_s: float) -> Place | None:
-        """An idle connection: one of the newest that never sent a request, or one of the oldest."""
+        """Return an idle connection to close: one of the newest that never sent a request, or one
+        of the oldest."""
         for place in list(islice(reversed(queue), LOOKS_MAX)):
             if not place.holder.has_asked() and self._rests(place, self.limits.idle_s, now_s):
                 return place
@@ -246,7 +254,7 @@ class Admission:
         return idle_since_s is not None and idle_since_s + after_s <= now_s
 
     def leave(self, place: Place) -> None:
-        """Free the place. Idempotent."""
+        """Free a connection's slot. A second call does nothing."""
         if place.left:
             return
         place.left = True
@@ -274,7 +282,8 @@ class Admission:
         return None if first is None else first.since_s + self.limits.hello_s
 
     def uses(self, name: str) -> tuple[BudgetUse, BudgetUse]:
-        """The use of its places, before and after the hello. Refusals count for the latter."""
+        """Return how much of the two connection limits, before and after the hello, is in use.
+        Refusals count for the latter."""
         limits = self.limits
         return (
             BudgetUse(f"pending_{name}", self.pending, limits.pending_max, 0),

@@ -27,7 +27,7 @@ SESSION_PART = 16
 LATELY_MS = 3_600_000
 BUCKET_MS = 60_000
 OWNERS_MAX = 100_000
-"""Owners whose recent use is recorded."""
+"""The most clients, by address or identity, whose recent use of a resource is recorded."""
 
 
 class BudgetUse(NamedTuple):
@@ -37,11 +37,11 @@ class BudgetUse(NamedTuple):
     used: int
     limit: int
     refused: int
-    """How often something was refused or revoked because of it."""
+    """The number of times that something was refused or revoked because of the limit."""
 
 
 class Budget:
-    """One kind of resource with a limit.
+    """Counts how much of one limited resource each connection holds, and shares it fairly.
 
     ``what`` completes the error text "10 {what} on this tracker". A holder is a connection, never
     None.
@@ -81,9 +81,9 @@ class Budget:
         self.add(owner, holder, amount - self.of(owner, holder))
 
     def yields(self, owner: str, holder: Hashable, more: int) -> Hashable | None:
-        """The connection that must release resources for ``more``.
+        """Return the connection that must release resources so that ``holder`` can take ``more``.
 
-        None: none is needed. ``holder`` itself: the request is refused.
+        None means that there is room. ``holder`` itself means that its request is refused.
         """
         if self.held + more <= self.limit:
             return None
@@ -127,7 +127,8 @@ class Reservation:
         self.owner = owner
         self.holder = holder
         self.give_up = give_up
-        """Called with the error to reply with, when the reservation is revoked."""
+        """A function that is called when the reservation is revoked, with the error to reply
+        with."""
 
 
 class Reservations(Budget):
@@ -186,7 +187,7 @@ class Deadlines:
         return next(iter(self._due.values()), None)
 
     def over(self, now_s: float) -> list[Hashable]:
-        """Remove and return those whose deadline has passed."""
+        """Remove and return the connections whose deadline has passed."""
         late = []
         for connection, due_s in self._due.items():
             if due_s > now_s:
@@ -258,15 +259,16 @@ class TableShares:
     """
 
     def __init__(self, what: str, owners_max: int = OWNERS_MAX) -> None:
-        """``what`` is for texts: "10 {what} from 10.0.0.1"."""
+        """Start with no rows granted. ``what`` completes the error text "10 {what} from
+        10.0.0.1"."""
         self._what = what
         self._lately = RecentGrants(owners_max)
 
     def check(self, owner: str, taken: tuple[int, int], now_ms: int, *, first: bool) -> None:
-        """Raises :class:`LimitReached` if ``owner`` has its share.
+        """Raise :class:`LimitReached` if ``owner`` has used up its share of the table.
 
-        ``taken``: rows in use, and the limit. ``first``: the first row of its connection, which is
-        allowed beyond the share while 1/8 of the table is free.
+        ``taken`` is the rows in use, and the limit. ``first`` says that this is the connection's
+        first row, which is allowed beyond the share while 1/8 of the table is free.
         """
         in_use, limit = taken
         left, lately = limit - in_use, self.lately(owner, now_ms)
@@ -284,7 +286,8 @@ class TableShares:
 
 
 class SessionShares:
-    """Fair shares of the request sessions."""
+    """Limits how many request sessions one connection or client may open, so that each gets a fair
+    share."""
 
     def __init__(self, limit: int) -> None:
         self._limit = limit
@@ -292,7 +295,8 @@ class SessionShares:
         self.lately, self.opened = self._table.lately, self._table.given
 
     def check(self, owner: str, by_connection: int, in_use: int, now_ms: int) -> None:
-        """Raises :class:`LimitReached`. ``by_connection``: sessions opened on this connection."""
+        """Raise :class:`LimitReached` if the connection or its owner has opened its share of the
+        request sessions. ``by_connection`` is the number opened on this connection."""
         left = self._limit - in_use
         if by_connection >= max(1, left // SESSION_PART):
             raise LimitReached(
@@ -303,29 +307,31 @@ class SessionShares:
 
 
 class Capacity(Protocol):
-    """The tables that a new membership uses, each as (rows in use, limit)."""
+    """The fill of the tables that a peer needs to join a swarm, each as (rows in use, limit)."""
 
     @property
     def leases(self) -> tuple[int, int] | None:
-        """None: the peer has a lease."""
+        """The leases in use and their limit, or None if the peer already has a lease."""
 
     @property
     def peers(self) -> tuple[int, int]:
-        """Peers of the content."""
+        """The number of peers in the content's swarm, and its limit."""
 
     @property
     def memberships(self) -> tuple[int, int]: ...
 
 
 class SwarmShares:
-    """Fair shares of the leases and memberships in swarms."""
+    """Limits how many leases and swarm memberships one client may take, so that each gets a fair
+    share."""
 
     def __init__(self) -> None:
         self._peers = TableShares("peers joined")
         self._contents = TableShares("contents of peers were joined")
 
     def join(self, owner: str, room: Capacity, now_ms: int, *, first: bool) -> None:
-        """Count one membership. Raises :class:`LimitReached`. ``first``: of its connection."""
+        """Count one join of a swarm against the share of ``owner``, or raise :class:`LimitReached`.
+        ``first`` says that it is the first join on its connection."""
         if room.leases is not None:
             self._peers.check(owner, room.leases, now_ms, first=first)
         self._peers.check(owner, room.peers, now_ms, first=first)

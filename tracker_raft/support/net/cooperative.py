@@ -25,8 +25,9 @@ def is_patched(module: str = "socket") -> bool:
 
 
 def check_patches() -> None:
-    """Raises :class:`LocalError` if only some of the modules that wait are patched: one wait would
-    then stop all greenlets, or a socket would pass between threads that have different loops."""
+    """Raise :class:`LocalError` if gevent has patched only some of the modules that wait. One wait
+    would then stop all greenlets, or a socket would pass between threads that have different
+    loops."""
     patched = {name: is_patched(name) for name in ("socket", "ssl", "select", "threading", "time")}
     if (patched["socket"] or patched["threading"]) and not all(patched.values()):
         missing = ", ".join(name for name, is_done in patched.items() if not is_done)
@@ -50,7 +51,8 @@ def at_once(sock: socket.socket, call: Callable[..., T], *args: Any) -> T:
 def when_ready(
     sock: socket.socket, event: int, until_s: float, call: Callable[..., T], *args: Any
 ) -> T:
-    """Like :func:`at_once`, but waits for the poll ``event`` until the monotonic ``until_s``."""
+    """Call a method of ``sock``, waiting for the poll ``event`` while it would block. Raises
+    :class:`BlockingIOError` at the monotonic time ``until_s``."""
     while True:
         try:
             return at_once(sock, call, *args)

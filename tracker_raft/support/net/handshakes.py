@@ -27,14 +27,15 @@ One = TypeVar("One", bound=Newcomer)
 
 
 class HandshakeQueue(Generic[One]):
-    """The connections of one port that wait. ``newest_first``: of one source; else in order."""
+    """The waiting connections of one port, whose sources take turns. With ``newest_first``, a
+    source's newest connection goes first, and otherwise its oldest."""
 
     def __init__(self, *, newest_first: bool = True) -> None:
         self._newest_first = newest_first
         self._reserved: dict[str, dict[One, None]] = {}
         self._others: dict[str, dict[One, None]] = {}
         self._in_a_row = 0
-        """Reserved ones since the last other one."""
+        """The number of connections taken in a row from sources with reserved slots."""
 
     def _table(self, one: One) -> dict[str, dict[One, None]]:
         return self._reserved if one.place.kept else self._others
@@ -43,7 +44,7 @@ class HandshakeQueue(Generic[One]):
         self._table(one).setdefault(one.place.source, {})[one] = None
 
     def discard(self, one: One) -> None:
-        """The connection is closed, or its handshake has begun."""
+        """Remove a connection from the queue, because it is closed or its handshake has begun."""
         table, source = self._table(one), one.place.source
         own = table.get(source)
         if own is not None and one in own:
@@ -52,7 +53,7 @@ class HandshakeQueue(Generic[One]):
                 del table[source]
 
     def pop(self) -> One | None:
-        """Take the next one; None: there is none."""
+        """Remove and return the next connection, or None if none waits."""
         reserved = self._in_a_row < RESERVED_IN_A_ROW or not self._others
         table = self._reserved if self._reserved and reserved else self._others
         if not table:

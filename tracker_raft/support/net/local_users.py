@@ -18,16 +18,17 @@ from tracker_raft.support.net.admission import is_local
 from tracker_raft.support.net.same_machine import stays_here
 
 _INET_DIAG = 4
-"""The netlink protocol."""
+"""The number of the netlink protocol that asks Linux about sockets."""
 _BY_FAMILY, _REQUEST = 20, 1
 _HEADER = struct.Struct("=IHHII")
-"""Length, type, flags, number, port."""
+"""The layout of a netlink header: length, type, flags, sequence number and port."""
 _WANTED = struct.Struct("=BBBxI")
-"""Family, protocol, extensions, states."""
+"""The start of a ``sock_diag`` request: family, protocol, extensions and states."""
 _OWNER = struct.Struct("=II")
-"""User and inode."""
+"""The layout of a socket's user id and inode in a ``sock_diag`` reply."""
 _OWNER_AT = _HEADER.size + 4 + 48 + 12
-"""Behind the states and the id of the socket, three numbers."""
+"""The offset of the user id in a ``sock_diag`` reply. It follows the states, the id of the socket
+and three numbers."""
 _ANY_COOKIE = b"\xff" * 8
 _WAIT_S = 0.05
 ROOT = " (user 0)"
@@ -40,19 +41,21 @@ def is_own_user(source: str) -> bool:
 
 
 class LocalUsers:
-    """Names the sources of connections at one port."""
+    """Asks the kernel which user of this machine opened each connection to a port."""
 
     def __init__(self) -> None:
         self._kernel: socket.socket | None = None
 
     def open(self) -> None:
-        """Before it, and where the system has no such service, users are not told apart."""
+        """Open the netlink socket to the kernel. Until then, and where the system has no such
+        service, users are not told apart."""
         with suppress(OSError, AttributeError):  # another system
             self._kernel = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _INET_DIAG)
             self._kernel.settimeout(_WAIT_S)
 
     def source_of(self, connection: socket.socket, source: str) -> str:
-        """``source``, with the user if that is another one of this machine, or unknown."""
+        """Return the address ``source``. For a local connection of another or an unknown user, add
+        that user."""
         if self._kernel is None or not is_local(source):
             return source
         user = self.user_of(connection)

@@ -5,5 +5,6 @@ handshake (ALPN). Without TLS, its refusal has the number of the port for client
 """
 
 RAFT_PROTOCOL = "p2p-raft"
-"""Clients offer it, and only a Raft port selects it."""
+"""The ALPN name by which a Raft port identifies itself. Clients offer it, and only a Raft port
+selects it."""
 CLIENT_PORT_KEY = "client_port"

@@ -1,4 +1,5 @@
-"""TCP options for short messages with low latency, and what every listener meets. No asyncio.
+"""TCP options for short messages with low latency, and constants that all listeners need. It does
+not use asyncio.
 
 :func:`prompt` must be called before ``connect`` or ``listen``: a connection that starts with BBR
 stays paced even if another congestion control is chosen later.
@@ -20,9 +21,9 @@ GONE = frozenset(
 """Errors of ``accept`` that concern no connection, or one that is closed already."""
 
 CONGESTION_CONTROLS = (b"cubic", b"reno")
-"""Tried in this order. BBR paces by the measured rate. Between two trackers that exchange only
-heartbeats that is very low, and the first messages of an election waited for 50 to 150 ms. Linux
-lets every user choose reno."""
+"""The TCP congestion controls to use instead of BBR, tried in this order. BBR paces by the measured
+rate. Between two trackers that exchange only heartbeats that is very low, and the first messages of
+an election waited for 50 to 150 ms. Linux lets every user choose reno."""
 
 RTO_MIN_US = 50_000
 """Minimum time before a lost segment is sent again, instead of 200 ms. It must exceed the delay of

@@ -22,9 +22,10 @@ from typing import Any
 from tracker_raft.support.net.blocking_tls import refusal
 
 RECORD_BYTES_MAX = 16 * 1024 + 512
-"""A TLS record, with its header. Part of one may be left from the last read."""
+"""The largest size of a TLS record, with its header. Part of one may be left from the last read."""
 HELLO_BYTES_MAX = 16 * 1024
-"""A longer hello gets no fallback. That of a browser has about 2 KiB."""
+"""The longest TLS client hello that is kept for a second try with the fallback context. That of a
+browser has about 2 KiB."""
 NO_SIGNATURE = ("NO_SHARED_SIGNATURE_ALGORITHMS", "NO_SUITABLE_SIGNATURE_ALGORITHM")
 
 
@@ -64,7 +65,8 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=server_side)
         self._fallback = context.fallback if isinstance(context, FallbackContext) else None
         self._hello = bytearray()
-        """What was received while the fallback may still be needed."""
+        """The bytes of the client's hello, kept while the handshake may still begin again with the
+        fallback context."""
         self._protocol = protocol
         self._buffer = memoryview(protocol.get_buffer(-1))
         self._encrypted = self._buffer[: len(self._buffer) - RECORD_BYTES_MAX]
@@ -72,7 +74,8 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         self._shaken = shaken
         self._server_side = server_side
         self._ready = False
-        """The application's protocol has the connection."""
+        """Whether the handshake is complete, so that the application's protocol has the
+        connection."""
         self._error: Exception | None = None
         self._aborted = False
         self._closing = True
@@ -195,8 +198,8 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
             self._transport.set_write_buffer_limits(high, low)
 
     def get_extra_info(self, name: str, default: Any = None) -> Any:
-        """``peercert`` as :meth:`ssl.SSLSocket.getpeercert` returns it, ``ssl_object`` as asyncio's
-        own transports have it; else of the socket."""
+        """Return ``peercert`` as :meth:`ssl.SSLSocket.getpeercert` does, ``ssl_object`` as
+        asyncio's own transports do, and any other item from the socket's transport."""
         if name == "peercert":
             return self._tls.getpeercert()
         if name == "ssl_object":

@@ -16,7 +16,8 @@ ENDINGS: Final = {
 
 
 def because(reason: str | None) -> str:
-    """The end of a sentence: ``, because it was the only tracker``. Empty without a reason."""
+    """Return the reason of an election as the end of a sentence, such as ``, because it was the
+    only tracker``. The text is empty without a reason."""
     if not reason:
         return ""
     for short, plain in ENDINGS.items():

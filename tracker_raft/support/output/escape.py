@@ -91,7 +91,8 @@ def shown(text: object, chars_max: int = LINE_CHARS_MAX) -> str:
 
 
 def shown_lines(text: object) -> str:
-    """Like :func:`shown`, but keeps line breaks: for a traceback or a file."""
+    """Escape invisible and control characters as :func:`shown` does, but keep line breaks. This
+    suits a traceback or a file."""
     return "\n".join(shown(line, LINE_CHARS_MAX) for line in str(text).split("\n"))
 
 

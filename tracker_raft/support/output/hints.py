@@ -22,7 +22,7 @@ SELECTING: Final = ("--trackers", "--data-dir", "--config", "--identity", "--sto
 """The options that select a cluster, an identity for it, or a store."""
 
 _WORDS: Final = rf"""{APP}(?: (?:[\w@%+=:,./-]+|'[^']*'(?:"'"'[^']*')*))+"""
-"""As :func:`shlex.join` writes them."""
+"""The pattern of a ``p2p-cluster`` command line, quoted as :func:`shlex.join` writes it."""
 _COMMAND: Final = rf"(?<='){_WORDS}(?=')|(?<=`){_WORDS}(?=`)|(?<=\(){_WORDS}(?=\))|(?<=: ){_WORDS}$"
 _OTHERS_BEFORE: Final = r"(?:\b(?:[Aa]n operator|[Aa]n owner|[Aa]sk)\b[^.;,]*|\bruns .)$"
 _OTHERS_AFTER: Final = r". (?:on(?! this)|runs|wrote|prints for)\b"
@@ -43,10 +43,11 @@ def quoted_command(*words: str) -> str:
 def with_options(
     text: str, options_for: Callable[[Sequence[str]], Sequence[str]], *, fetches: bool = False
 ) -> str:
-    """``text`` with further options in each command that its reader should run.
+    """Return ``text`` with further options in each command that its reader should run.
 
-    ``options_for``: given the words of a command, the words to add. ``fetches``: the reader's host
-    is the one that fetches, so a refusal that says "this host" means it.
+    ``options_for`` takes the words of a command, and returns the words to add. ``fetches`` says
+    that the reader's host is the one that fetches, so a refusal that says "this host" means that
+    host.
     """
 
     def completed(found: re.Match[str]) -> str:

@@ -22,19 +22,22 @@ from tracker_raft.support.output.log_format import TextLines
 
 LIBRARIES = ("tracker_raft", "peer")
 WIDTH_UNKNOWN = 1_000_000
-"""Width of a file or a pipe: everything fits."""
+"""The line width assumed for output to a file or a pipe, so that everything fits."""
 COMPLETER = f"{__name__}.completer"
-"""Key of click's ``meta``: the function behind :func:`with_typed_options`."""
+"""The key in click's ``meta`` of the function that adds the user's options to suggested commands
+(:func:`with_typed_options`)."""
 
 
 def echo(text: object = "", *, err: bool = False) -> None:
-    """Print one line on stdout, or on stderr, where it passes :func:`with_typed_options`."""
+    """Print one escaped line on stdout, or with ``err`` on stderr. There, suggested commands get
+    the options that selected this cluster."""
     click.echo(shown(with_typed_options(text) if err else text), err=err)
 
 
 def with_typed_options(text: object) -> str:
-    """``text`` with the options that selected this cluster in the commands that it suggests.
-    stdout carries data, so a hint there must ask for this."""
+    """Add the options that selected this cluster to the commands that ``text`` suggests.
+    :func:`echo` does not do this on stdout, which carries data, so a hint there must call this
+    itself."""
     context = click.get_current_context(silent=True)
     complete = context.meta.get(COMPLETER) if context else None
     return str(complete(str(text)) if complete else text)

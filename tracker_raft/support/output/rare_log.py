@@ -18,7 +18,8 @@ class RareLog:
         self._left_out: dict[str, int] = {}
 
     def due(self, key: str) -> str | None:
-        """None: not now. Otherwise text to append to the line: how many were left out before it."""
+        """Return None if a line about ``key`` must not be logged now. Otherwise return text to
+        append to the line, which says how many were left out before it."""
         now_s = self._clock()
         if key not in self._next_s and len(self._next_s) >= KEYS_MAX:
             self._next_s = {known: at_s for known, at_s in self._next_s.items() if at_s > now_s}

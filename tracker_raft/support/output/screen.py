@@ -10,14 +10,15 @@ from tracker_raft.support.output.escape import shown
 
 
 class Line(NamedTuple):
-    """``style``: a style of rich, such as ``bold red``."""
+    """One line on the screen. ``style`` is a style of rich, such as ``bold red``."""
 
     text: str
     style: str = ""
 
 
 Frame = Callable[[int, int], Iterable[Line]]
-"""Makes the lines for a terminal with so many columns and rows."""
+"""A function that makes the lines of the screen, given the terminal's numbers of columns and
+rows."""
 
 
 @contextmanager

@@ -8,6 +8,6 @@ from enum import StrEnum
 class Severity(StrEnum):
     OK = "ok"
     WARNING = "warning"
-    """It works, but will not for long, or not as well as it could."""
+    """Something works, but will not for long, or not as well as it could."""
     PROBLEM = "problem"
     """Something does not work now."""

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 SECONDS: Final = {"s": 1, "m": 60, "h": 3600, "d": 86_400}
-"""By unit, the shortest first."""
+"""The seconds in each unit of time, the shortest unit first."""
 
 
 def size(count: float) -> str:

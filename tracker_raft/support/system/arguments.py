@@ -7,7 +7,8 @@ from contextlib import suppress
 from pathlib import Path
 
 _START, _END = 47, 48
-"""Fields of ``/proc/self/stat``, from 0."""
+"""The fields of ``/proc/self/stat``, counted from 0, that hold the memory addresses of the command
+line's start and end."""
 
 
 def hide(secret: str) -> None:

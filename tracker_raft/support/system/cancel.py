@@ -27,7 +27,8 @@ class Cancel(threading.Event):
                 self.set()
 
     def set(self) -> None:
-        """Cancel. The wakers run in the calling thread. Idempotent."""
+        """Cancel this token and its children. The callbacks of :meth:`waking` run in the calling
+        thread. A second call does nothing."""
         with self._guard:
             if self.is_set():
                 return
@@ -58,8 +59,8 @@ class Cancel(threading.Event):
 
 @contextmanager
 def interrupted_by(cancel: Cancel | None) -> Iterator[None]:
-    """Calls to the trackers in this block end as soon as ``cancel`` is set. None: nothing ends
-    them early, as a last report needs it."""
+    """Make the calls to the trackers in this block end as soon as ``cancel`` is set. With None
+    nothing ends them early, which a final report needs."""
     before = _interrupting.set(cancel)
     try:
         yield

@@ -13,10 +13,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
 SHORT = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
-"""The system is out of descriptors or memory."""
+"""The error numbers that mean that the system is out of descriptors or memory."""
 WANTED = 65_536
-"""Enough for a tracker. Some libraries iterate over all possible descriptors, which takes long with
-a limit of a million."""
+"""The limit of open files to ask for, which is enough for a tracker. Some libraries iterate over
+all possible descriptors, which takes long with a limit of a million."""
 OWN = 48
 """Descriptors of a tracker beside its connections: log, snapshots, event loop, lock."""
 LINKS = 128
@@ -36,7 +36,7 @@ def raise_limit(wanted: int = WANTED) -> int:
 
 
 def limit() -> int:
-    """The soft limit, at most :data:`WANTED`."""
+    """Return the soft limit of open files, but at most :data:`WANTED`."""
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return WANTED if soft == resource.RLIM_INFINITY else min(soft, WANTED)
 
@@ -56,7 +56,7 @@ class Spare:
     """A descriptor kept open as a reserve. Not thread-safe."""
 
     def __init__(self, *, taken: bool = True) -> None:
-        """``taken`` False: :meth:`take` reserves it later."""
+        """Reserve a descriptor now. If ``taken`` is false, :meth:`take` does that later."""
         self._file = -1
         if taken:
             self.take()

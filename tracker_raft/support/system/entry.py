@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     import click
 
 STATUS_INTERRUPTED = 130
-"""128 + SIGINT, as shells report it."""
+"""The exit status after Ctrl-C: 128 + SIGINT, as shells report it."""
 
 
 def run(load: Callable[[], click.Group], name: str) -> None:

@@ -11,7 +11,8 @@ from collections import deque
 from typing import Final
 
 EVENTS_MAX: Final = 256
-"""With fewer, a crowd of honest clients would cost more: each turn has work of its own."""
+"""The most events that one ``select`` reports. With fewer, many honest clients would cost more,
+because each turn of the event loop has its own overhead."""
 
 Event = tuple[selectors.SelectorKey, int]
 

@@ -70,7 +70,8 @@ def register(made: _Made) -> _Made:
 
 
 def close(fd: int) -> None:
-    """Close a registered file that the program itself may open next."""
+    """Unlock and close a descriptor that was kept out of forked children. Use this for a file that
+    the program itself may open next."""
     with suppress(OSError):
         fcntl.flock(fd, fcntl.LOCK_UN)  # a child that was just forked may still have it
     _registered.pop(fd, None)

@@ -68,8 +68,9 @@ def require_own_directory(path: Path) -> None:
 
 
 def other_writer(path: Path) -> str | None:
-    """How a user other than this one and root can change what ``path`` leads to, with the cure;
-    None if none can. It follows links, and trusts what is above the home directory."""
+    """Return a message, with the cure, if a user other than this one and root can change the file
+    at ``path``. Otherwise return None. It follows links, and trusts what is above the home
+    directory."""
     path, home = path.absolute(), os.environ.get("HOME")
     for part in (path, *path.parents):
         try:
@@ -100,7 +101,8 @@ def _is_open_to_others(path: Path, found: os.stat_result) -> bool:
 
 
 def _is_private(gid: int) -> bool:
-    """Whether it is the group that many systems give each user alone."""
+    """Return whether ``gid`` is this user's private group, as many systems give one to each
+    user."""
     try:
         group, user = grp.getgrgid(gid), user_name(os.geteuid())
     except KeyError:

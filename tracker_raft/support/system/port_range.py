@@ -22,7 +22,8 @@ COUNT_MIN: Final = 1_000
 KERNEL_RANGE = Path("/proc/sys/net/ipv4/ip_local_port_range")
 SHARES: Final = 16
 GAP: Final = 100
-"""Between two shares, for the HTTP ports that lie above the trackers' own."""
+"""The number of ports left free between the port ranges of two programs, for the HTTP ports that
+lie above the trackers' own."""
 
 
 def chosen() -> range:
@@ -40,7 +41,8 @@ def chosen() -> range:
 
 @contextmanager
 def share() -> Iterator[str]:
-    """A value of ``P2P_PORTS`` for one of several programs that start clusters side by side.
+    """Reserve a range of ports for one of several programs that start clusters side by side, and
+    yield it as a value of ``P2P_PORTS``.
 
     Without it, one of them could take the ports of a tracker that another has killed. A program
     holds its share by binding the last port of the gap above it, so a kill frees it too. If no

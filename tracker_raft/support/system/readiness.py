@@ -17,8 +17,9 @@ log = logging.getLogger(__name__)
 
 SOCKET_ENV: Final = "NOTIFY_SOCKET"
 PATIENCE_S: Final = 45.0
-"""A service that still waits for other machines then counts as started. Otherwise systemd would end
-it after 90 s, although an agent serves its store without trackers."""
+"""The time after which a service reports to systemd that it is ready, even if it still waits for
+other machines. Otherwise systemd would end it after 90 s, although an agent serves its store
+without trackers."""
 PAUSE_S: Final = 0.05
 SEND_S: Final = 5.0
 

@@ -15,7 +15,8 @@ from typing import Any, Final
 
 
 def _unfrozen(name: str) -> Any:
-    """The function of :mod:`time` that freezegun replaces, whether it has done so or not."""
+    """Return the original function ``name`` of :mod:`time`, even while freezegun has replaced
+    it."""
     return getattr(sys.modules.get("freezegun.api"), f"real_{name}", None) or getattr(_time, name)
 
 
@@ -41,5 +42,6 @@ def time_ns() -> int:
 
 
 def sleep(seconds: float) -> None:
-    """Looked up for each call, because gevent may replace it after this import."""
+    """Call :func:`time.sleep`. It is looked up for each call, because gevent may replace it after
+    this import."""
     _time.sleep(seconds)

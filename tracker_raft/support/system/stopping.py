@@ -22,11 +22,13 @@ from contextlib import contextmanager
 
 DOUBLE_S = 0.5
 STATUS_FORCED = 130
-"""128 + SIGINT, as shells report it."""
+"""The exit status when repeated signals end the process at once: 128 + SIGINT, as shells report
+it."""
 
 
 class Stopper:
-    """The signal handler. Its effect depends on earlier signals."""
+    """The signal handler that stops a command. The first signal begins the cleanup, a later one
+    interrupts it, and one more ends the process."""
 
     def __init__(
         self, clock: Callable[[], float] = time.monotonic, end: Callable[[int], object] = os._exit
@@ -57,7 +59,8 @@ class Stopper:
 
 @contextmanager
 def stopped_by_signals() -> Iterator[None]:
-    """Handle SIGINT, SIGTERM and SIGHUP inside the block as the module describes. Main thread only.
+    """Turn SIGINT, SIGTERM and SIGHUP inside the block into :class:`KeyboardInterrupt`, by the
+    rules of this module. Only the main thread may use it.
 
     After the first signal the handlers stay until the process ends.
     """

@@ -20,7 +20,7 @@ from typing import Any
 _UNSUPPORTED = (errno.EOPNOTSUPP, errno.EINVAL, errno.ENOSYS)
 _BLOCK_BYTES = 1 << 20
 _CREDENTIALS = struct.Struct("3i")
-"""Process, user and group."""
+"""The layout of the result of ``SO_PEERCRED``: the ids of the process, the user and the group."""
 _LINUX_TCP_OPTIONS = {"TCP_CONGESTION": 13, "TCP_RTO_MIN_US": 45}
 """Options that the kernel may have although Python has no constant for them."""
 _AT_FDCWD = -100
@@ -105,7 +105,8 @@ def release(fd: int, offset: int, length: int) -> bool:
 
 
 def rename_with_flags(one: Path, other: Path, flags: int) -> None:
-    """``renameat2``; ``ENOSYS`` where it is missing, as from a kernel without it."""
+    """Rename ``one`` to ``other`` with ``renameat2``. A C library without that call gives
+    ``ENOSYS``, as a kernel without it does."""
     renameat2 = _c_function("renameat2")
     if renameat2 is None:
         raise OSError(errno.ENOSYS, "no renameat2 in this C library")

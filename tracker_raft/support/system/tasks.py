@@ -20,7 +20,7 @@ RESTART_MAX_S: Final = 5.0
 LASTED_S: Final = 60.0
 """A task that ran for this long restarts with the first delay."""
 BUSY_S: Final = 0.01
-"""Between two looks whether something more urgent is done."""
+"""The interval at which paused work checks whether the more urgent work is done."""
 
 
 class Slices:

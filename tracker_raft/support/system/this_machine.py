@@ -1,4 +1,4 @@
-"""The name of this machine, and its present run."""
+"""The name of this machine, and the id of its present boot."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from pathlib import Path
 
 @cache
 def boot_id() -> bytes | None:
-    """Another one after each restart of the machine, as the kernel's file has it; None on systems
-    without ``/proc``."""
+    """Return the kernel's boot id, which changes with each restart of the machine. It is None on
+    systems without ``/proc``."""
     try:
         return Path("/proc/sys/kernel/random/boot_id").read_bytes()
     except OSError:
@@ -19,8 +19,8 @@ def boot_id() -> bytes | None:
 
 
 def host_name() -> str:
-    """Its name, without what a peer id cannot have. ``P2P_HOST_NAME`` replaces that of a container,
-    which changes with each release."""
+    """Return this machine's name, without the characters that a peer id cannot have.
+    ``P2P_HOST_NAME`` overrides it, because a container's name changes with each release."""
     given = os.environ.get("P2P_HOST_NAME", "").strip() or socket.gethostname()
     name = "".join(c for c in given if c.isascii() and c.isprintable())
     return name[:64] or "host"

@@ -18,29 +18,31 @@ APP = "p2p-cluster"
 RUN = Path("/run")
 STATE_DIR_ENV = "P2P_STATE_DIR"
 STAND_INS_ENV = "P2P_STAND_INS"
-"""Set by :mod:`tracker_raft.testing`: a JSON object that maps the user's directories to those of a
-test. A directory that the test has chosen itself, through ``HOME`` or XDG, is not among them."""
+"""The environment variable in which :mod:`tracker_raft.testing` maps the user's directories to
+those of a test, as a JSON object. A directory that the test has chosen itself, through ``HOME`` or
+XDG, is not among them."""
 NO_HOME = "this user has no home directory (HOME is not set, and passwd has no entry)"
 
 
 def user_state() -> Path | None:
-    """State of the commands, such as the cluster last started. May not exist."""
+    """Return the user's directory for the state of commands, such as the cluster last started. It
+    may not exist."""
     named = os.environ.get(STATE_DIR_ENV)
     return Path(named) if named else _place(platformdirs.user_state_path)
 
 
 def user_data() -> Path | None:
-    """Default place for the data of trackers."""
+    """Return the user's default directory for the data of trackers."""
     return _place(platformdirs.user_data_path)
 
 
 def user_config() -> Path | None:
-    """Settings for all commands."""
+    """Return the user's directory for the settings of all commands."""
     return _place(platformdirs.user_config_path)
 
 
 def user_cache() -> Path | None:
-    """Files that can be recreated."""
+    """Return the user's directory for files that can be recreated."""
     return _place(platformdirs.user_cache_path)
 
 
@@ -73,7 +75,8 @@ def _or_stand_in(place: Path) -> Path:
 
 
 def _may_enter(directory: str) -> bool:
-    """False also if a sandbox hides it, or if ``su`` has kept the directory of another user."""
+    """Return whether this user may enter ``directory``. That also fails if a sandbox hides it, or
+    if ``su`` has kept the directory of another user."""
     return os.access(f"{directory}/.", os.X_OK)
 
 

@@ -9,22 +9,25 @@ from contextlib import suppress
 
 _CLOSE_WRITE, _OVERFLOW = 0x8, 0x4000
 _EVENT = struct.Struct("iIII")
-"""Watch, mask, cookie, and the length of a name, which is 0 for a file."""
+"""The layout of an inotify event: watch, mask, cookie, and the length of a name, which is 0 for a
+file."""
 
 
 class WriteWatch:
-    """The caller gives each file a key. One thread at a time."""
+    """Uses inotify to report open files that another writer has opened and closed. The caller names
+    each file by a key. Only one thread may use it at a time."""
 
     def __init__(self) -> None:
         self._fd = -1
         self._library = ctypes.CDLL(None)
         self._watches: dict[int, int] = {}
-        """By descriptor."""
+        """The inotify watch of each file descriptor."""
         self._keys: dict[int, int] = {}
-        """By watch."""
+        """The caller's key for the file of each inotify watch."""
 
     def add(self, fd: int, key: int) -> bool:
-        """False: this system cannot watch the file, or the user has too many watches."""
+        """Watch the open file ``fd`` under ``key``. Return False if this system cannot watch it, or
+        if the user has too many watches."""
         if self._fd < 0 and hasattr(self._library, "inotify_init1"):
             self._fd = self._library.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
         if self._fd < 0:
@@ -35,7 +38,8 @@ class WriteWatch:
         return bool(watch >= 0)
 
     def remove(self, fd: int) -> set[int]:
-        """Call it before ``fd`` is closed. Returns the keys of all files with new reports."""
+        """Stop watching ``fd``, which must still be open. Return the keys of all files that were
+        newly reported as written."""
         if (watch := self._watches.pop(fd, None)) is None:
             return set()
         self._library.inotify_rm_watch(self._fd, watch)
@@ -44,7 +48,8 @@ class WriteWatch:
         return written
 
     def close(self) -> set[int]:
-        """Returns the keys of all files with new reports."""
+        """Stop watching all files, and return the keys of those that were newly reported as
+        written."""
         if self._fd < 0:
             return set()
         written = self._written()

@@ -1,4 +1,4 @@
-"""Is this history linearizable? Record it, check it, look at the counterexample.
+"""Records a history, checks whether it is linearizable, and explains a counterexample.
 
 A history is *linearizable* if each operation can be given one moment between its call and its
 return, so that the operations in the order of those moments do what a sequential model does

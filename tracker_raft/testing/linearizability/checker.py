@@ -39,7 +39,8 @@ class Verdict:
     """Number of calls to the model, a machine-independent measure of the work."""
     counterexample: Counterexample | None
     orders: tuple[tuple[tuple[TimedOperation, Hashable], ...], ...]
-    """For each part found linearizable, a valid order with the state after each operation."""
+    """A valid order of each part that was found linearizable, with the state after each
+    operation."""
     text: str
 
     def __bool__(self) -> bool:
@@ -53,7 +54,8 @@ class Verdict:
 
 
 class NotLinearizable(AssertionError):
-    """Raised by :func:`assert_linearizable`; ``verdict`` has the counterexample."""
+    """The error of :func:`assert_linearizable` for a history that fails the check. ``verdict`` has
+    the counterexample."""
 
     def __init__(self, verdict: Verdict) -> None:
         super().__init__(verdict)

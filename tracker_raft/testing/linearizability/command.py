@@ -94,7 +94,8 @@ def main(
 
 
 def _read(path: Path) -> tuple[list[TimedOperation], tuple[FaultInterval, ...]]:
-    """Raises :class:`OSError`, and :class:`ValueError` for a file that holds no operation."""
+    """Read the operations and faults from a file of JSON lines or a Jepsen log. Raises
+    :class:`OSError`, and :class:`ValueError` for a file that holds no operation."""
     text = path.read_text(encoding="utf-8")
     if text.lstrip().startswith("{"):
         history = History.read(text.split("\n"))

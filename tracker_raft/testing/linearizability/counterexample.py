@@ -23,14 +23,17 @@ from tracker_raft.testing.linearizability.operations import UNKNOWN, TimedOperat
 from tracker_raft.testing.linearizability.search import Found, Search, order_of
 
 WINDOW_MAX: Final = 32
-"""Operations of a window that is to prove itself."""
+"""The most operations at the end of a history that are searched for a self-contained
+contradiction."""
 LAST_OPERATIONS: Final = 8
-"""Shown where none does, and of the longest order."""
+"""The number of final operations that a report shows of the longest valid order, and of a history
+without a short contradiction."""
 STATES_SHOWN: Final = 4
 STATE_CHARS: Final = 80
-"""Of one state; a longer one is cut."""
+"""The most characters that a report shows of one state."""
 PROOF_STEPS_MAX: Final = 300_000
-"""For all proofs of one counterexample: a second or less."""
+"""The most search steps that are spent on shrinking one counterexample. They take a second or
+less."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,23 +41,28 @@ class Counterexample:
     """The shortest beginning of a history that no order explains, and the reason."""
 
     key: Hashable
-    """The part of the history (:meth:`Model.partition`); None: there is one part."""
+    """The key of the failing part of the history (:meth:`Model.partition`), or None if there is
+    only one part."""
     operations: tuple[TimedOperation, ...]
-    """All that were called before ``blocked`` returned, by the time of their call."""
+    """All operations that were called before ``blocked`` returned, sorted by the time of their
+    call."""
     blocked: TimedOperation
     """The operation whose return no order explains."""
     order: tuple[tuple[TimedOperation, Hashable], ...]
-    """An order of all that returned before it, with the state after each."""
+    """A valid order of the operations that returned before ``blocked``, with the state after
+    each."""
     states: tuple[Hashable, ...]
     """Every state that is possible just before ``blocked`` returns."""
     core: tuple[TimedOperation, ...]
-    """The few that contradict each other, ``blocked`` among them, by the time of their call."""
+    """The few operations that contradict each other, including ``blocked``, sorted by the time of
+    their call."""
     core_begins_in: tuple[Hashable, ...] | None
-    """The states that are possible before the core. None: it is impossible in every state that the
-    history reaches."""
+    """The states that are possible before the operations in ``core``. None means that those
+    operations are impossible in every state that the history reaches."""
 
     def text(self, model: Model) -> str:
-        """For people: the core, the states, and the end of the longest order."""
+        """Return a readable report with the contradicting operations, the possible states, and the
+        end of the longest valid order."""
         part = "" if self.key is None else f" of {self.key!r}"
         lines = [
             f"not linearizable: no order explains what this operation{part} returned:",
@@ -94,7 +102,8 @@ class Counterexample:
 def explain(
     key: Hashable, operations: Sequence[TimedOperation], found: Found, model: Model
 ) -> Counterexample:
-    """The counterexample in a search over ``operations`` that found no order."""
+    """Build the counterexample from ``found``, the result of a search that found no valid order of
+    ``operations``."""
     assert found.stop is not None
     blocked = operations[found.stop]
     until = _returned(blocked)
@@ -116,7 +125,8 @@ def explain(
 
 
 class _Proofs:
-    """Finds few operations that are impossible from any of ``states``, by small searches."""
+    """Shrinks a counterexample by small searches, to a few operations that are impossible from any
+    of ``states``."""
 
     def __init__(
         self,
@@ -132,7 +142,8 @@ class _Proofs:
         self._steps_left = PROOF_STEPS_MAX
 
     def core(self) -> Sequence[TimedOperation] | None:
-        """The latest window that proves itself, without what the proof does not need."""
+        """Return a small set of the latest operations that contradict each other in every state, or
+        None if there is no such set within ``WINDOW_MAX``."""
         window: list[TimedOperation] = []
         has_blocked = False
         for operation in reversed([each for each in self._history if each.returned is not None]):
@@ -153,10 +164,11 @@ class _Proofs:
         return core
 
     def _impossible(self, core: Sequence[TimedOperation]) -> bool:
-        """Whether no order explains ``core``, whatever the others did.
+        """Return whether no order explains the operations in ``core``, whatever the other
+        operations did.
 
         The others are those that were open at some time since the core began. Each may have taken
-        effect or not. False as well when there are no steps left for the proof.
+        effect or not. The result is also False if the search runs out of steps.
         """
         began = min(each.called for each in core)
         until = _returned(self._blocked)
@@ -183,7 +195,8 @@ def _last_operations(
     operations: Sequence[TimedOperation],
     found: Found,
 ) -> tuple[Sequence[TimedOperation], tuple[Hashable, ...]]:
-    """(The last operations that returned, the states that were possible before them)."""
+    """Return the last operations that finished up to ``blocked``, and the states that were possible
+    before them."""
     # The search notes no states where a return needed no decision; at the blocked one it did.
     states = {id(operations[index]): states for index, states in found.states.items()}
     ended = [each for each in history if _returned(each) <= _returned(blocked)]
@@ -202,12 +215,12 @@ def _returned(operation: TimedOperation) -> float:
 
 
 def _sorted(states: Iterable[Hashable]) -> tuple[Hashable, ...]:
-    """In an order that is the same in every run."""
+    """Return ``states`` in an order that is the same in every run."""
     return tuple(sorted(states, key=repr))
 
 
 def states_text(states: Sequence[Hashable]) -> str:
-    """The first few of them, in words."""
+    """Format the first few ``states`` as "a or b", with a count of the rest."""
     text = " or ".join(map(state_text, states[:STATES_SHOWN]))
     more = len(states) - STATES_SHOWN
     return f"{text} or {more} more" if more > 0 else text
@@ -218,7 +231,8 @@ def state_text(state: Hashable) -> str:
 
 
 def time_text(time: float | None, digits: int = 6) -> str:
-    """A time of a history: seconds with ``digits`` after the point, line numbers as they are."""
+    """Format a time of a history. Seconds get ``digits`` decimals, and line numbers stay as they
+    are."""
     if time is None:
         return "unknown"
     return str(time) if isinstance(time, int) else f"{time:.{digits}f}"

@@ -37,15 +37,18 @@ class OpenOperation:
         history._open(self)
 
     def returned(self, output: Any = None) -> None:
-        """The operation took effect and returned ``output``. Call this right after the reply."""
+        """Record that the operation took effect and returned ``output``. Call this right after the
+        reply."""
         self._end(TimedOperation(self._client, self._input, output, self._called, self._now()))
 
     def did_not_happen(self) -> None:
-        """The operation has no effect, now or later. It is removed from the history."""
+        """Record that the operation has no effect, now or later. This removes it from the
+        history."""
         self._end(None)
 
     def unknown(self) -> None:
-        """The operation may have taken effect, may do so later, or never."""
+        """Record that the outcome is unknown: the operation may have taken effect, may do so later,
+        or never."""
         self._end(self.so_far())
 
     def so_far(self) -> TimedOperation:
@@ -123,7 +126,7 @@ class History:
 
     @property
     def faults(self) -> tuple[FaultInterval, ...]:
-        """Those that have ended, in that order."""
+        """The faults that have ended, in the order in which they ended."""
         with self._lock:
             return tuple(self._faults)
 

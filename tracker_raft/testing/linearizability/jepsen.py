@@ -21,7 +21,7 @@ _PAIR: Final = re.compile(r"\[(-?\d+) (-?\d+)\]")
 
 
 def read_jepsen(lines: Iterable[str]) -> list[TimedOperation]:
-    """The operations in a log, for the model :class:`~.models.Register`.
+    """Parse a Jepsen log into operations for the model :class:`~.models.Register`.
 
     Raises :class:`ValueError` with the line number for an invalid value, or a result without a
     call.

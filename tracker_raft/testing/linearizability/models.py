@@ -15,7 +15,8 @@ from tracker_raft.testing.linearizability.operations import TimedOperation
 
 
 class Model:
-    """A sequential object."""
+    """The specification of an object when its operations run one at a time. A history is checked
+    against it."""
 
     initial: Hashable = None
     """The initial state. States are hashable and never changed in place."""
@@ -23,7 +24,7 @@ class Model:
     """Names of operations whose output None is omitted in reports."""
 
     def step(self, state: Any, input: Any, output: Any) -> tuple[bool, Hashable]:
-        """Whether the operation may return ``output`` in this state, and the state after it."""
+        """Return whether the operation may give ``output`` in ``state``, and the state after it."""
         raise NotImplementedError
 
     def read_only(self, input: Any, output: Any) -> bool:
@@ -37,7 +38,7 @@ class Model:
     def partition(
         self, operations: Sequence[TimedOperation]
     ) -> Mapping[Hashable, Sequence[TimedOperation]]:
-        """Independent parts of the history by name, each of which is checked alone.
+        """Split the history into independent parts by name, each of which is checked alone.
 
         A history is linearizable exactly if each object in it is, and small parts are much faster
         to check.
@@ -45,14 +46,14 @@ class Model:
         return {None: operations}
 
     def describe(self, input: Any, output: Any) -> str:
-        """The operation in a report: ``("cas", 1, 2)`` is ``cas(1, 2) → True``."""
+        """Format an operation for a report: ``("cas", 1, 2)`` becomes ``cas(1, 2) → True``."""
         word, *arguments = input if isinstance(input, tuple) and input else (input,)
         call = f"{word}({', '.join(map(repr, arguments))})"
         return call if output is None and word in self.returns_nothing else f"{call} → {output!r}"
 
 
 class Register(Model):
-    """One value: ``("read",)`` returns it, ``("write", new)`` returns None, and
+    """The model of a single value. ``("read",)`` returns it, ``("write", new)`` returns None, and
     ``("cas", old, new)`` returns whether the value was ``old`` and is ``new`` now."""
 
     returns_nothing = frozenset({"write"})
@@ -106,8 +107,8 @@ class KeyValue(Model):
 
 
 class Queue(Model):
-    """First in, first out: ``("enqueue", item)`` returns None, ``("dequeue",)`` the oldest item, or
-    None from an empty queue."""
+    """The model of a first-in, first-out queue. ``("enqueue", item)`` returns None.
+    ``("dequeue",)`` returns the oldest item, or None if the queue is empty."""
 
     initial = ()
     returns_nothing = frozenset({"enqueue"})

@@ -12,9 +12,8 @@ from tracker_raft.support.structs import dataclass
 
 
 class _Unknown:
-    """Equal to everything, like ``unittest.mock.ANY``. So a model can compare the output of an
-    operation with the expected one without a special case.
-    """
+    """A placeholder output that equals everything, like ``unittest.mock.ANY``. So a model can
+    compare an unknown output with the expected one without a special case."""
 
     def __eq__(self, other: object) -> bool:
         return True
@@ -51,7 +50,8 @@ class TimedOperation:
 
 @dataclass(frozen=True, slots=True)
 class FaultInterval:
-    """A fault from ``began`` to ``ended``; None: until the end of the history."""
+    """A fault that lasted from ``began`` to ``ended``. If ``ended`` is None, it lasted until the
+    end of the history."""
 
     name: str
     began: float

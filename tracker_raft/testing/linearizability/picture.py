@@ -29,23 +29,25 @@ from tracker_raft.testing.linearizability.models import Model
 from tracker_raft.testing.linearizability.operations import FaultInterval, TimedOperation
 
 OPERATIONS_MAX: Final = 200
-"""Of a history without a counterexample: a picture beyond that is no use to anybody."""
+"""The most operations that are drawn of a history without a counterexample. A larger picture would
+be unreadable."""
 CONTEXT: Final = 12
-"""Operations of a counterexample that are drawn though its core does not need them."""
+"""The number of latest operations that are drawn as context, even if the contradiction does not
+need them."""
 LABEL_CHARS_MAX: Final = 40
 TITLE_CHARS_MAX: Final = 160
 CHAR_PX: Final = 7.25
-"""Of the fixed-width font at 12 px."""
+"""The width of one character of the fixed-width font at 12 px."""
 LANE_PX: Final = 46
 BAR_PX: Final = 28
 GUTTER_PX: Final = 28
 HEAD_PX: Final = 116
 TICKS_PX: Final = 96
-"""Between two times on the axis, at least."""
+"""The least distance between two labels on the time axis."""
 TIME_DIGITS: Final = 4
-"""After the point, on the axis."""
+"""The number of decimals in the labels of the time axis."""
 QUIET_PX: Final = 70
-"""Of a stretch in which nothing happens, at most."""
+"""The greatest width of a period in which nothing happens."""
 
 COLOURS: Final = {
     # selector: (property, light, dark)
@@ -79,7 +81,7 @@ text.end{text-anchor:end}
 
 @dataclass(slots=True)
 class _Scene:
-    """What is drawn."""
+    """The operations, states and titles that one picture shows."""
 
     operations: Sequence[TimedOperation]
     began: float
@@ -87,9 +89,10 @@ class _Scene:
     title: str
     subtitle: str
     points: Mapping[int, float] = field(default_factory=dict)
-    """By ``id`` of the operation: when it takes effect."""
+    """The time at which each operation takes effect, by the operation's ``id``."""
     states: Sequence[tuple[float, Hashable]] = ()
-    """The state from each time on. Empty: there are several parts, each with its own."""
+    """Each state with the time at which it begins. It is empty if the history has several parts,
+    which each have their own state."""
     core: frozenset[int] = frozenset()
     blocked: int | None = None
 
@@ -104,7 +107,8 @@ def picture(
     model: Model,
     faults: Iterable[FaultInterval] = (),
 ) -> str:
-    """The SVG of the history that was judged; ``model`` is the one that judged it."""
+    """Return an SVG picture of the history in ``verdict``. ``model`` is the model that it was
+    checked against."""
     scene = _whole(verdict) if verdict.counterexample is None else _counterexample(verdict, model)
     return _Drawing(scene, model, faults).svg()
 
@@ -170,9 +174,11 @@ def _whole(verdict: Verdict) -> _Scene:
 
 
 def _points(order: Sequence[tuple[TimedOperation, Hashable]], ended: float) -> dict[int, float]:
-    """A time for each operation of a valid order: inside its interval, and none before the last.
+    """Choose a time at which each operation of a valid order takes effect, by the operation's
+    ``id``.
 
-    Those that have to happen before the same return share the time until then evenly.
+    Each time lies inside the operation's interval, and not before the previous one. Operations that
+    must happen before the same return share the time until then evenly.
     """
     latest: list[tuple[float, int]] = []  # from the end: the time, and how many more share it
     limit, sharing = ended, 0
@@ -190,7 +196,8 @@ def _points(order: Sequence[tuple[TimedOperation, Hashable]], ended: float) -> d
 
 
 class _Axis:
-    """Where a time is, left to right: each label fits between the times that it belongs to."""
+    """Maps times to horizontal positions. It stretches the axis so that each label fits between its
+    two times."""
 
     def __init__(
         self, times: Iterable[float], widths: Iterable[tuple[float, float, float]]
@@ -213,11 +220,13 @@ class _Axis:
         return bisect_left(self._times, time)
 
     def __call__(self, time: float) -> float:
-        """Pixels from the left end, of one of the times given."""
+        """Return the position of ``time`` in pixels from the left. It must be one of the axis's own
+        times."""
         return self._places[min(self._index(time), len(self._places) - 1)]
 
     def ticks(self, times: Iterable[float]) -> Iterable[tuple[float, float]]:
-        """(Time, place) of the last of ``times``, and of as many others as have room."""
+        """Yield ``(time, position)`` for the axis's labels: the last of ``times``, and as many
+        others as fit."""
         *others, last = sorted(set(times))
         room_from, room_to = 0.0, self(last) - TICKS_PX
         for time in others:
@@ -229,7 +238,7 @@ class _Axis:
 
 
 class _Drawing:
-    """The SVG of one scene, from top to bottom."""
+    """Renders one scene as SVG, from top to bottom."""
 
     def __init__(self, scene: _Scene, model: Model, faults: Iterable[FaultInterval]) -> None:
         self._scene = scene
@@ -250,7 +259,7 @@ class _Drawing:
         self._axis = self._make_axis()
         self._parts: list[str] = []
         self._bars: dict[int, tuple[float, float]] = {}
-        """By ``id`` of the operation: the top and the right end of what was drawn."""
+        """The top and the right end of each drawn bar, by the ``id`` of its operation."""
 
     def _make_axis(self) -> _Axis:
         scene, times, widths = self._scene, [self._scene.began, self._scene.ended], []
@@ -398,8 +407,9 @@ class _Drawing:
 def _lanes(
     operations: Sequence[TimedOperation], ended: float
 ) -> list[tuple[str, list[tuple[TimedOperation, float]]]]:
-    """(Client, its operations with the end of each bar). A client that did several things at once
-    has several lanes. A bar without a return reaches to the client's next call."""
+    """Arrange the operations in rows, each a client with its operations and the ends of their bars.
+    A client with overlapping operations gets several rows. A bar without a return reaches to the
+    client's next call."""
     clients: dict[str, list[TimedOperation]] = {}
     for operation in sorted(operations, key=lambda each: each.called):
         clients.setdefault(operation.client, []).append(operation)
@@ -423,14 +433,15 @@ def _lanes(
 
 
 def _natural(name: str) -> list[tuple[int, str]]:
-    """So that client 2 comes before client 10."""
+    """Return a sort key that compares numbers by value, so that client 2 comes before client 10."""
     return [(int(part) if part.isdecimal() else -1, part) for part in re.split(r"(\d+)", name)]
 
 
 def _changes(
     states: Sequence[tuple[float, Hashable]], began: float, ended: float
 ) -> list[tuple[float, Hashable]]:
-    """The states from ``began`` to ``ended``, each once for as long as it stays."""
+    """Return the states between ``began`` and ``ended`` with their start times, without consecutive
+    repeats."""
     changes: list[tuple[float, Hashable]] = []
     for time, state in states:
         if time < began:

@@ -33,17 +33,19 @@ from tracker_raft.testing.linearizability.models import Model
 from tracker_raft.testing.linearizability.operations import UNKNOWN, TimedOperation
 
 CONFIGURATIONS_MAX: Final = 2_000_000
-"""Then the search gives up: with small states that is 700 MB."""
+"""The most configurations that the search remembers before it gives up. With small states they take
+700 MB."""
 TURN_BACK: Final = 32
-"""Returns by which the search turns back before it tries operations with an unknown outcome.
-
-Of 0, 4, 32 and 200 this needed the fewest steps for 10,000 operations, some of them unknown."""
+"""The number of finished operations that the search backtracks before it tries operations with an
+unknown outcome. Of 0, 4, 32 and 200 this needed the fewest steps for 10,000 operations, some of
+them unknown."""
 LOOK_EVERY: Final = 256
-"""Configurations between two looks at the time."""
+"""The number of configurations that the search visits between two checks of its time limit."""
 
 
 class Path(NamedTuple):
-    """An order of operations, from its end: the last one, the state after it, those before it."""
+    """An order of operations as a linked list from its end: the last operation, the state after it,
+    and the order before it."""
 
     operation: int
     state: Hashable
@@ -51,57 +53,63 @@ class Path(NamedTuple):
 
 
 class _Node(NamedTuple):
-    """A configuration that waits in the heap; the first three fields say what comes first."""
+    """A configuration of the search that waits in the heap. The first three fields give its
+    priority."""
 
     rank: int
-    """The returns that are left, or more for what is tried late."""
+    """The priority in the heap, lowest first. It is the number of unexplained returns, plus a
+    penalty for a configuration that is postponed."""
     used_count: int
     serial: int
     returns_left: int
     stage: int
-    """What is tried next: :data:`_OWN`, :data:`_OPEN` or :data:`_UNKNOWN`."""
+    """The kind of operation to try next: :data:`_OWN`, :data:`_OPEN` or :data:`_UNKNOWN`."""
     done: int
-    """Open operations that have taken effect: a bit for each."""
+    """The bit set of the open operations that have taken effect."""
     used: int
-    """Operations with an unknown outcome that have taken effect: a bit for each."""
+    """The bit set of the operations with an unknown outcome that have taken effect."""
     state: Hashable
     path: Path | None
 
 
 _OWN, _OPEN, _UNKNOWN = range(3)
-"""The returning operation itself, the other open ones, those with an unknown outcome."""
+"""The stages of the search at one return. It tries the returning operation, then the other open
+operations, then those with an unknown outcome."""
 
 
 class _Return(NamedTuple):
-    """What is known of the moment at which an operation returns."""
+    """The moment at which one operation returns, with the operations that are open then."""
 
     operation: int
     open: tuple[int, ...]
-    """The other operations that are open then and can change the state."""
+    """The indexes of the other operations that are open at this return and can change the state."""
     open_reads: tuple[int, ...]
-    """Those that cannot, the returning one included."""
+    """The indexes of the read-only operations that are open at this return, which may include the
+    returning one."""
     unknown_count: int
-    """Operations with an unknown outcome called before."""
+    """The number of operations with an unknown outcome that were called before this return."""
 
 
 @dataclass(slots=True)
 class Found:
-    """What a search found."""
+    """The result of a search for a valid order of operations."""
 
     linearizable: bool | None
-    """None: it gave up."""
+    """Whether a valid order exists, or None if the search gave up."""
     steps: int
-    """How often the model was asked."""
+    """The number of calls to the model's ``step``."""
     path: Path | None
     """A valid order of all operations; if there is none, of those that return before ``stop``."""
     stop: int | None = None
     """The first operation, by the time of return, whose return no order explains."""
     states: dict[int, set[Hashable]] = field(default_factory=dict)
-    """Without an order: the states that are possible just before each return that was reached."""
+    """The states that were possible just before each return that the search reached, by operation.
+    It is filled only if no valid order exists."""
 
 
 class Search:
-    """One search over ``operations``, from any of the states ``initial``."""
+    """A search for an order of ``operations`` that ``model`` allows, starting from any state in
+    ``initial``."""
 
     def __init__(
         self, operations: Sequence[TimedOperation], model: Model, initial: Iterable[Hashable]
@@ -110,10 +118,12 @@ class Search:
         self._model = model
         self._initial = tuple(initial)
         self._bits = [0] * len(operations)
-        """Of operations that return; two that are open together never share one."""
+        """The bit that stands for each returning operation in bit sets. Two operations that are
+        open together never share one."""
         self._unknown: list[int] = []
         self._twin: list[int] = []
-        """For each unknown outcome, the bit of the last one before it with the same input, or 0."""
+        """The bit of the previous operation with the same input, or 0, for each operation with an
+        unknown outcome."""
         self._returns: list[_Return] = []
         self._plan()
         self._heap: list[_Node] = []
@@ -161,7 +171,8 @@ class Search:
         give_up: Callable[[], bool] = lambda: False,
         configurations_max: int = CONFIGURATIONS_MAX,
     ) -> Found:
-        """Search until an order is found, none is left, ``give_up()`` is true, or the limit."""
+        """Search until a valid order is found or ruled out. Give up when ``give_up()`` is true, or
+        after ``configurations_max`` configurations."""
         for state in self._initial:
             self._push(len(self._returns), 0, 0, state, None)
         count = 0
@@ -180,7 +191,8 @@ class Search:
         return Found(False, self.steps, path, self._returns[-returns_left].operation, states)
 
     def _expand(self, node: _Node) -> None:
-        """Try what is next at this configuration. The rest waits until nothing better is left."""
+        """Try the operations of the current stage of ``node``. Its later stages go back into the
+        heap until nothing better is left."""
         due = self._returns[-node.returns_left]
         stage = node.stage
         if stage == _OWN:
@@ -206,7 +218,8 @@ class Search:
                 self._take(node, self._unknown[number], 0, bit)
 
     def _take(self, node: _Node, index: int, done: int, used: int) -> bool:
-        """Let an operation take effect next; whether it may return what it returned."""
+        """Let the operation ``index`` take effect after ``node``, and queue the result. Return
+        whether the model allows its output there."""
         possible, state = self._ask(node.state, index)
         if possible:
             path = Path(index, state, node.path)
@@ -221,7 +234,8 @@ class Search:
     def _push(
         self, returns_left: int, done: int, used: int, state: Hashable, path: Path | None
     ) -> None:
-        """Go past the returns that are explained now, and keep the configuration if it is new."""
+        """Advance past the operations whose results are explained now, and queue the search's
+        configuration if it is new."""
         while returns_left:
             due = self._returns[-returns_left]
             for index in due.open_reads:
@@ -249,7 +263,8 @@ class Search:
 
 
 def order_of(path: Path | None) -> list[tuple[int, Hashable]]:
-    """The order from its beginning: the index of each operation, and the state after it."""
+    """Unroll ``path`` into a list from first to last, with the index of each operation and the
+    state after it."""
     order = []
     while path is not None:
         order.append((path.operation, path.state))

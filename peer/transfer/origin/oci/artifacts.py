@@ -18,7 +18,7 @@ FILEPATH: Final = "org.cncf.model.filepath"
 _METADATA: Final = "org.cncf.model.file.metadata+json"
 _UNPACK: Final = "io.deis.oras.content.unpack"
 _ORAS_DEFAULT: Final = "application/vnd.oci.image.layer.v1.tar"
-"""``oras push`` gives it to plain files."""
+"""The media type that ``oras push`` gives to plain files."""
 _IMAGE_CONFIGS: Final = (
     "application/vnd.oci.image.config.v1+json",
     "application/vnd.docker.container.image.v1+json",
@@ -28,7 +28,7 @@ _PLACE: Final = "Put it on hosts with 'p2p-cluster place {}'"
 
 
 def files_of(manifest: Manifest, url: str) -> list[OriginFile]:
-    """The files of the artifact at ``url``. Raises :class:`BadManifest`."""
+    """Return the files of the artifact at ``url``. Raises :class:`BadManifest`."""
     layers, config = manifest.layers(), manifest.config()
     is_runnable = config is not None and config.media_type in _IMAGE_CONFIGS
     if is_runnable and any(_TAR.search(one.media_type) for one in layers):
@@ -50,8 +50,8 @@ def files_of(manifest: Manifest, url: str) -> list[OriginFile]:
 
 
 def only_entry(index: Manifest, url: str) -> str:
-    """The digest of the one manifest in an index. A version is the same on every platform, so
-    several raise :class:`BadManifest`."""
+    """Return the digest of the one manifest in an index. A version is the same on every platform,
+    so several raise :class:`BadManifest`."""
     entries = index.entries()
     if len(entries) != 1:
         raise BadManifest(

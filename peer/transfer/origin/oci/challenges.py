@@ -11,14 +11,15 @@ from urllib.parse import urlencode, urlsplit
 from peer.transfer.origin.files import OriginError
 
 LIFE_MIN_S: Final = 60
-"""Of a token, by the specification. It is also the default."""
+"""The shortest lifetime of a token, by the specification. It is also the default."""
 LIFE_MAX_S: Final = 3600
 _PART: Final = re.compile(r'([^\s,="]+)(?:\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([^\s,]*)))?')
 _TOKEN: Final = re.compile("[!-~]+")
 
 
 def challenges_in(header: str) -> dict[str, dict[str, str]]:
-    """The parameters of each scheme in a ``WWW-Authenticate`` header, with names in lower case."""
+    """Return the parameters of each scheme in a ``WWW-Authenticate`` header, with names in lower
+    case."""
     found: dict[str, dict[str, str]] = {}
     parameters: dict[str, str] = {}
     for part in _PART.finditer(header):
@@ -31,7 +32,7 @@ def challenges_in(header: str) -> dict[str, dict[str, str]]:
 
 
 def realm_of(challenge: Mapping[str, str], registry: str, *, is_plain: bool) -> str:
-    """The URL that issues tokens. It needs TLS unless the registry ``is_plain``. Raises
+    """Return the URL that issues tokens. It needs TLS unless the registry ``is_plain``. Raises
     :class:`OriginError`."""
     realm = challenge.get("realm", "").partition("#")[0]
     try:
@@ -48,14 +49,15 @@ def realm_of(challenge: Mapping[str, str], registry: str, *, is_plain: bool) -> 
 
 
 def token_query(challenge: Mapping[str, str], repository: str) -> str:
-    """The query that asks for the rights in a challenge, by default for those to pull."""
+    """Return the query that asks for the rights in a challenge, by default for those to pull."""
     scopes = challenge.get("scope", "").split() or [f"repository:{repository}:pull"]
     service = [("service", challenge["service"])] if challenge.get("service") else []
     return urlencode([*service, *(("scope", one) for one in scopes)])
 
 
 def token_in(reply: bytes, realm: str) -> tuple[str, float]:
-    """The token in the reply of a realm, and its life in seconds. Raises :class:`OriginError`."""
+    """Return the token in the reply of a realm, and its life in seconds. Raises
+    :class:`OriginError`."""
     try:
         fields = json.loads(reply)
         token, life_s = fields.get("token") or fields["access_token"], fields.get("expires_in")

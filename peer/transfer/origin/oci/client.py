@@ -45,15 +45,15 @@ from peer.transfer.origin.session import NotAllowed, Session, chunks_of, is_same
 TOKENS_MAX: Final = 256
 TOKEN_REPLY_BYTES_MAX: Final = 64 * 1024
 TOKEN_MARGIN_S: Final = 10.0
-"""A token is not used this close to its end."""
+"""The time before its expiry from which a token is no longer used."""
 INDEX_DEPTH_MAX: Final = 4
 _ACCEPT: Final = {"Accept": ", ".join((*MEDIA_TYPES, "*/*"))}
 _MEDIA_TYPE: Final = re.compile(r"[\w!#$&^.+-]{1,127}/[\w!#$&^.+-]{1,127}", re.ASCII)
 
 
 class Registries:
-    """All clients share these connections and tokens, until :meth:`close`. Any thread.
-    ``allowed`` is the setting ``origins``."""
+    """Makes registry clients that share connections and tokens, until :meth:`close`. ``allowed`` is
+    the setting ``origins``. Any thread may use it."""
 
     def __init__(self, allowed: Sequence[str]) -> None:
         self._allowed = tuple(allowed)
@@ -61,15 +61,17 @@ class Registries:
         self._tokens = _Tokens()
 
     def anonymous(self, repository: Repository) -> Client:
-        """A client that reads what everybody may read."""
+        """Return a client without a login, which reads what everybody may read."""
         return self._client(repository, self._tokens)
 
     def as_caller(self, repository: Repository, authorization: str) -> Client:
-        """A client that sends a caller's ``Authorization`` header as it is, and nothing else."""
+        """Return a client that sends a caller's ``Authorization`` header as it is, and nothing
+        else."""
         return self._client(repository, None, authorization)
 
     def as_host(self, repository: Repository) -> Client:
-        """A client with the login of this user, if there is one and the repository is listed."""
+        """Return a client with the login of this user, if there is one and the repository is
+        listed."""
         login = own_login(repository) if listed_scheme(repository, self._allowed) else ""
         if not login:
             return self.anonymous(repository)
@@ -88,7 +90,7 @@ class Registries:
 
 
 class Client:
-    """A client reads one repository with the rights of one party. Any thread.
+    """A client reads one repository with the rights of one party. Any thread may use it.
 
     With ``tokens`` it answers challenges, and without them it sends ``login`` as it is. Methods
     raise :class:`Interrupted` if a later attempt may work, and else an :class:`OriginError`:
@@ -110,7 +112,8 @@ class Client:
         self._tokens, self._login, self._is_listed = tokens, login, is_listed
 
     def head_manifest(self, reference: str) -> Descriptor:
-        """What a tag or a digest names now. Docker Hub counts no pull for this."""
+        """Return the descriptor of the manifest that a tag or digest names now. Docker Hub counts
+        no pull for this."""
         url = f"{self.url}/manifests/{check_reference(reference)}"
         with self.request(url, _ACCEPT, method="HEAD") as reply:
             digest, size = reply.headers.get("Docker-Content-Digest", ""), _length_of(reply)
@@ -121,7 +124,7 @@ class Client:
         return Descriptor(_media_type_of(reply), digest, size)
 
     def manifest(self, reference: str) -> Manifest:
-        """The manifest or index, checked against its digest."""
+        """Fetch the manifest or index that ``reference`` names, and check it against its digest."""
         url = f"{self.url}/manifests/{check_reference(reference)}"
         with self.request(url, _ACCEPT) as reply:
             body = _body_of(url, reply, MANIFEST_BYTES_MAX, BadManifest)
@@ -135,7 +138,8 @@ class Client:
         return found
 
     def resolve(self, reference: str, platform: str) -> Manifest:
-        """The manifest that ``reference`` names, or the one for ``platform`` in its index."""
+        """Return the manifest that ``reference`` names, or the one for ``platform`` in its
+        index."""
         image = Image(self.repository, reference)
         for _ in range(INDEX_DEPTH_MAX + 1):
             found = self.manifest(reference)
@@ -148,7 +152,8 @@ class Client:
         )
 
     def blob_size(self, digest: str) -> int:
-        """The size of a blob. An answer shows that this party may read it in this repository."""
+        """Ask for the size of a blob. An answer shows that this client may read it in this
+        repository."""
         url = f"{self.url}/blobs/{check_digest(digest)}"
         with self.request(url, method="HEAD", accept=[403, 405]) as reply:
             if reply.status == 200 and (size := _length_of(reply)):
@@ -158,11 +163,11 @@ class Client:
             return 0 if reply.status == 416 else extent_of(url, reply.status, reply.headers).size
 
     def blob(self, digest: str, size: int) -> BlobOrigin:
-        """The origin of a blob. Its reader checks the digest."""
+        """Return an origin from which to read a blob. The caller must check the digest."""
         return BlobOrigin(self, digest, size)
 
     def listing(self, path: str) -> tuple[bytes, Mapping[str, str]]:
-        """The body and headers of ``tags/list`` or ``referrers/DIGEST``, with any query."""
+        """Return the body and headers of ``tags/list`` or ``referrers/DIGEST``, with any query."""
         url = f"{self.url}/{path}"
         with self.request(url) as reply:
             return _body_of(url, reply, MANIFEST_BYTES_MAX), reply.headers
@@ -176,7 +181,8 @@ class Client:
         method: str = "GET",
         accept: Sequence[int] = (),
     ) -> Iterator[Reply]:
-        """As :meth:`Session.request`. Only the server of the registry gets credentials."""
+        """Send a request as :meth:`Session.request` does, and answer the registry's challenge if
+        there is one. Only the server of the registry gets credentials."""
         with self._explained(url):
             is_own, tokens = is_same_server(self.url, url), self._tokens
             sent = self._login if tokens is None else tokens.get(self.repository, self._login)
@@ -200,7 +206,8 @@ class Client:
             raise OriginRefused("", 401, reply.headers)
 
     def _answer(self, header: str, tokens: _Tokens) -> str:
-        """The ``Authorization`` that meets a challenge; empty: this party has none."""
+        """Return the ``Authorization`` value that meets a challenge, or "" if this client has
+        none."""
         challenges = challenges_in(header)
         if "bearer" in challenges:
             answer, life_s = self._token(challenges["bearer"])
@@ -225,7 +232,7 @@ class Client:
 
     @contextmanager
     def _explained(self, url: str) -> Iterator[None]:
-        """Give errors the cures for a registry, in the place of those for a file on the web."""
+        """Reword errors so that their advice suits a registry, instead of a file on the web."""
         registry = self.repository.registry
         entry, plain = f"{SCHEME}{registry}/", f"{PLAIN_SCHEME}{registry}/"
         try:
@@ -268,7 +275,7 @@ class BlobOrigin(HttpOrigin):
         return [self.file]
 
     def close(self) -> None:
-        """The connections belong to :class:`Registries`."""
+        """Do nothing, because the connections belong to :class:`Registries`."""
 
     def _get(
         self, start: int, end: int, address: KeptAddress | None = None
@@ -280,7 +287,8 @@ class BlobOrigin(HttpOrigin):
 
 
 class _Tokens:
-    """The last answers to challenges, by repository and login. Any thread."""
+    """A cache of the latest ``Authorization`` values, by repository and login. Any thread may use
+    it."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -300,7 +308,7 @@ class _Tokens:
 
 
 def _length_of(reply: Reply) -> int:
-    """0: the reply does not say."""
+    """Return the ``Content-Length`` of a reply, or 0 if it has none."""
     text = reply.headers.get("Content-Length", "").strip()
     return int(text) if re.fullmatch("[0-9]{1,18}", text) else 0
 

@@ -1,4 +1,4 @@
-"""The login of this user for a registry comes from where podman, Docker and curl keep it."""
+"""Finds this user's login for a registry, in the files of podman, Docker and curl."""
 
 from __future__ import annotations
 
@@ -18,7 +18,8 @@ _log = logging.getLogger(__name__)
 
 
 def own_login(repository: Repository) -> str:
-    """The value of an ``Authorization`` header; empty: this user has no login there."""
+    """Return this user's ``Authorization`` value for a repository, or "" if the user has no login
+    there."""
     for path in _files():
         try:
             if login := _login_in(json.loads(Path(path).read_bytes()), repository):
@@ -33,7 +34,8 @@ def own_login(repository: Repository) -> str:
 
 
 def _files() -> Iterator[str]:
-    """The order is that of podman."""
+    """Yield the paths of the files that may hold registry logins, in the order that podman
+    tries."""
     variable, home = os.environ.get, os.path.expanduser("~")  # noqa: PTH111  # no error
     if path := variable("REGISTRY_AUTH_FILE"):
         yield path
@@ -44,7 +46,8 @@ def _files() -> Iterator[str]:
 
 
 def _login_in(settings: Any, repository: Repository) -> str:
-    """The entry with the longest prefix of the repository counts."""
+    """Return the login for ``repository`` from a parsed auth file. The entry with the longest
+    matching prefix counts."""
     found: dict[str, str] = {}
     for key, entry in (settings.get("auths") or {}).items():
         try:  # of a URL, only the host counts: Docker Hub is https://index.docker.io/v1/

@@ -15,7 +15,8 @@ from tracker_raft.config import MIB
 from tracker_raft.support.structs import dataclass
 
 MANIFEST_BYTES_MAX: Final = 4 * MIB
-"""The specification asks registries and clients to accept this size."""
+"""The largest manifest that is read. The specification asks registries and clients to accept this
+size."""
 MEDIA_TYPES: Final = (
     "application/vnd.oci.image.index.v1+json",
     "application/vnd.oci.image.manifest.v1+json",
@@ -31,7 +32,7 @@ _ARCHITECTURES: Final = {
     "loongarch64": "loong64",
 }
 _BASE_VARIANTS: Final = {"amd64": "v1", "arm64": "v8", "arm": "v7"}
-"""A platform without a variant means this one."""
+"""The default variant of each architecture, for platforms that name none."""
 
 
 class BadManifest(OriginError):
@@ -47,15 +48,15 @@ class Descriptor:
     size: int
     annotations: Mapping[str, str] = field(default_factory=dict, compare=False)
     platform: str = ""
-    """``OS/ARCHITECTURE[/VARIANT]``; empty: it suits all."""
+    """The platform as ``OS/ARCHITECTURE[/VARIANT]``. An empty one suits all machines."""
     is_foreign: bool = False
-    """Whether it has URLs of its own, so that the registry may lack it."""
+    """Whether the blob has URLs of its own, so that the registry may lack it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """A manifest or an index has the bytes that the registry sent, whatever their format. All
-    that looks into them raises :class:`BadManifest`."""
+    """An OCI manifest or index, as the bytes that the registry sent. Each method that parses them
+    raises :class:`BadManifest` if they are malformed."""
 
     media_type: str
     body: bytes = field(repr=False)
@@ -73,7 +74,7 @@ class Manifest:
         return "manifests" in self._fields()
 
     def entries(self) -> list[Descriptor]:
-        """The manifests of an index."""
+        """Return the manifests of an index."""
         return self._descriptors(self._fields().get("manifests"))
 
     def layers(self) -> list[Descriptor]:
@@ -84,12 +85,12 @@ class Manifest:
         return None if row is None else self._descriptors([row])[0]
 
     def blobs(self) -> list[Descriptor]:
-        """The configuration and the layers that the registry has, each once."""
+        """Return the configuration and the layers that the registry has, each once."""
         found = (self.config(), *self.layers())
         return list({one.digest: one for one in found if one and not one.is_foreign}.values())
 
     def choose(self, platform: str) -> Descriptor:
-        """The first entry for ``platform``, else the first without any. Raises
+        """Return the first entry for ``platform``, else the first without any. Raises
         :class:`OriginError` if there is none."""
         entries = self.entries()
         for wanted in (_in_full(platform), ""):
@@ -126,7 +127,7 @@ class Manifest:
 
 
 def own_platform() -> str:
-    """The platform of the containers on this machine. They run Linux on a Mac too."""
+    """Return the platform of the containers on this machine. They run Linux on a Mac too."""
     name = machine.machine().lower()
     return f"linux/{_ARCHITECTURES.get(name, name)}"
 

@@ -1,4 +1,5 @@
-"""The names of images follow the grammar of the OCI distribution specification. Pure."""
+"""Parses and checks the names of images, by the grammar of the OCI distribution specification.
+Pure."""
 
 from __future__ import annotations
 
@@ -12,7 +13,7 @@ from tracker_raft.support.structs import dataclass
 
 SCHEME: Final = grammar.SCHEME
 PLAIN_SCHEME: Final = "oci+http://"
-"""In the setting ``origins``, it lists a registry that has no TLS."""
+"""The URL scheme with which the setting ``origins`` lists a registry that has no TLS."""
 DOCKER_HUB: Final = grammar.DOCKER_HUB
 
 
@@ -27,15 +28,16 @@ class BadName(OriginError):
 
 @dataclass(frozen=True, slots=True)
 class Repository:
-    """A repository has one spelling, which :meth:`of` finds."""
+    """A repository in a registry, in the canonical spelling that :meth:`of` produces."""
 
     registry: str
-    """``HOST`` or ``HOST:PORT``."""
+    """The address of the registry: ``HOST`` or ``HOST:PORT``."""
     name: str
 
     @classmethod
     def of(cls, registry: str, name: str) -> Self:
-        """Raises :class:`BadName`."""
+        """Return a repository in its canonical spelling. Raises :class:`BadName` for a malformed
+        name."""
         registry = _checked_registry(registry)
         _check_path(name)
         return cls(registry, grammar.full_path(registry, name))
@@ -49,17 +51,18 @@ class Repository:
         return grammar.DOCKER_SERVER if self.registry == DOCKER_HUB else self.registry
 
     def is_below(self, prefix: str) -> bool:
-        """Whether it begins with the whole components of a :func:`checked_prefix`."""
+        """Return whether the repository is at or below ``prefix``, which comes from
+        :func:`checked_prefix`."""
         return f"{self}/".startswith(f"{prefix}/")
 
 
 @dataclass(frozen=True, slots=True)
 class Image:
-    """An image or an artifact is a manifest in a repository."""
+    """The name of an image or an artifact: a repository, and a tag or digest in it."""
 
     repository: Repository
     reference: str
-    """A tag or a digest."""
+    """The tag or digest that names the image in its repository."""
 
     @classmethod
     def parse(cls, url: str) -> Self:
@@ -83,7 +86,7 @@ class Image:
         return f"{SCHEME}{self.repository}{'@' if ':' in self.reference else ':'}{self.reference}"
 
     def at(self, reference: str) -> Image:
-        """Another manifest of the same repository."""
+        """Return the image with another tag or digest in the same repository."""
         return Image(self.repository, reference)
 
 
@@ -92,14 +95,14 @@ def is_digest(text: str) -> bool:
 
 
 def check_digest(text: str) -> str:
-    """Return a SHA-256 digest. Raises :class:`BadName`."""
+    """Return ``text`` if it is a SHA-256 digest, or raise :class:`BadName`."""
     if not is_digest(text):
         raise BadName("digest", text)
     return text
 
 
 def check_reference(text: str) -> str:
-    """Return a tag or a digest. Raises :class:`BadName`."""
+    """Return ``text`` if it is a valid tag or digest, or raise :class:`BadName`."""
     if ":" in text:
         return check_digest(text)
     if not grammar.TAG.fullmatch(text):
@@ -108,12 +111,13 @@ def check_reference(text: str) -> str:
 
 
 def hash_of(digest: str) -> bytes:
-    """The 32 bytes of a digest. Raises :class:`BadName`."""
+    """Return the 32 bytes of a digest. Raises :class:`BadName`."""
     return bytes.fromhex(check_digest(digest).removeprefix("sha256:"))
 
 
 def checked_prefix(text: str) -> str:
-    """``HOST[/PATH]`` as repositories spell it, without a last slash. Raises :class:`BadName`."""
+    """Return ``HOST[/PATH]`` in its canonical spelling, without a last slash. Raises
+    :class:`BadName`."""
     registry, slash, path = text.removesuffix("/").partition("/")
     if slash:
         _check_path(path)
@@ -121,7 +125,8 @@ def checked_prefix(text: str) -> str:
 
 
 def listed_scheme(repository: Repository, allowed: Sequence[str]) -> str:
-    """``https`` or ``http`` if the setting ``origins`` lists the repository; else empty.
+    """Return ``https`` or ``http`` if the setting ``origins`` lists the repository, and otherwise
+    "".
 
     An entry names a registry, a prefix in it, or an image, which stands for its repository.
     """

@@ -14,7 +14,8 @@ from peer.transfer.origin.oci.names import Image
 
 
 class ArtifactOrigin:
-    """The files of one artifact. ``allowed`` is the setting ``origins``."""
+    """An origin that reads the files of one OCI artifact. ``allowed`` is the setting
+    ``origins``."""
 
     has_ranges = True
 
@@ -37,7 +38,7 @@ class ArtifactOrigin:
         ]
 
     def has_moved(self) -> bool:
-        """Whether the reference names another manifest than :meth:`describe` has found."""
+        """Return whether the reference names another manifest than :meth:`describe` has found."""
         now = self._client.head_manifest(self.image.reference)
         return self.image.at(now.digest).url != self.pinned_url
 

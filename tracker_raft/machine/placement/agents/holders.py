@@ -24,13 +24,14 @@ from tracker_raft.protocol.fields import check_peer
 
 HELD_MAX: Final = 1_000_000
 HELD_PER_AGENT_MAX: Final = 20_000
-"""Beyond these only the copies count that an agent was chosen for."""
+"""The most copies recorded for one agent. Beyond this or :data:`HELD_MAX`, only the copies that an
+agent was chosen for count."""
 _LAST: Final = b"\xff" * 33
-"""After every content id."""
+"""A value that sorts after every content id."""
 
 
 class Holder(NamedTuple):
-    """A row of ``holders``."""
+    """The registration of a live agent that reports which copies it holds."""
 
     peer: str
     run: int
@@ -47,21 +48,21 @@ class Holder(NamedTuple):
 
 
 class HolderTable:
-    """All holders and their copies."""
+    """The agents that report their copies, and the contents that each one holds."""
 
     def __init__(self, digest: Digest) -> None:
         self._digest = digest
         self._holders: SortedDict[str, Holder] = SortedDict()
         self._copies: SortedList[tuple[str, bytes]] = SortedList()
         self._of: dict[bytes, dict[str, None]] = {}
-        """The holders of each content."""
+        """The peer ids of the agents that hold each content."""
 
     def get(self, peer: str) -> Holder | None:
         holder: Holder | None = self._holders.get(peer)
         return holder
 
     def require(self, peer: str) -> Holder:
-        """Raises :class:`NotFound`."""
+        """Return the registration of the agent ``peer``. Raises :class:`NotFound`."""
         if (holder := self.get(peer)) is None:
             raise NotFound(f"agent {peer!r} is not registered here")
         return holder
@@ -71,7 +72,7 @@ class HolderTable:
         return self._of.get(content, ())
 
     def contents(self, peer: str, after: bytes = b"") -> Iterator[bytes]:
-        """The copies of a holder, in order."""
+        """Yield the content ids after ``after`` that the agent ``peer`` holds, in order."""
         for _, content in self._copies.irange((peer, after), (peer, _LAST), (False, True)):
             yield content
 
@@ -85,13 +86,13 @@ class HolderTable:
         self._digest.add("holder", *holder)
 
     def revise(self, holder: Holder, now_ms: int) -> int:
-        """Store it with its next revision, which is returned."""
+        """Store ``holder`` with its next revision, and return that revision."""
         revision = max(holder.revision + 1, now_ms)
         self.put(holder._replace(revision=revision))
         return revision
 
     def drop(self, peer: str) -> None:
-        """Its copies stay."""
+        """Remove the registration of the agent ``peer``, but keep the rows of its copies."""
         if (holder := self._holders.pop(peer, None)) is not None:
             self._digest.remove("holder", *holder)
 
@@ -112,7 +113,8 @@ class HolderTable:
     # -- snapshot ---------------------------------------------------------------------------------
 
     def tables(self) -> tuple[Table, ...]:
-        """``holders``: the fields of :class:`Holder` by peer. ``copies``: (peer, content)."""
+        """Describe the snapshot tables ``holders``, with the fields of :class:`Holder` by peer, and
+        ``copies``, with (peer, content)."""
         holders = self._holders_after, row_checks.each(_check_holder), self._load_holders
         copies = self._copies_after, row_checks.each(_check_copy), self._load_copies
         return (

@@ -32,17 +32,17 @@ from tracker_raft.support.structs import dataclass
 PlacementKey = tuple[str, str]
 """The name and the selector of a placement."""
 MayHave = Callable[[str], bool]
-"""Whether the agent with this peer id may have a name."""
+"""A function that says whether the agent with a given peer id may have one particular name."""
 
 SPARES: Final = 32
-"""Agents that are known for the next copies of a placement."""
+"""The number of runner-up agents that a placement remembers, to replace chosen ones that leave."""
 SLICE_WEIGHTS: Final = 20_000
-"""Weights computed in one slice, which takes about 4 ms."""
+"""The number of rendezvous weights computed in one slice of work, which takes about 4 ms."""
 _MASK: Final = 2**64 - 1
 
 
 def number_of(text: str) -> int:
-    """An odd number below 2**64."""
+    """Hash ``text`` to an odd number below 2**64."""
     return int.from_bytes(blake2b(text.encode(), digest_size=8).digest()) | 1
 
 
@@ -52,18 +52,18 @@ def weight_of(agent_number: int, name_number: int) -> int:
 
 @dataclass(slots=True, eq=False)
 class _Choice:
-    """The agents of one placement with a number of copies."""
+    """The agents that are chosen for one placement that asks for a fixed number of copies."""
 
     name: str
     copies: int
     number: int
     best: list[tuple[int, str]] = field(default_factory=list)
-    """(weight, peer), the lowest first: the agents that have a copy, and before them some that
-    would get the next one. So an agent that comes or goes costs next to nothing."""
+    """The best-ranked agents as (weight, peer), lowest first: some runners-up, then the chosen
+    ones. The runners-up make it cheap when an agent comes or goes."""
     is_all: bool = False
-    """Whether no other agent could have a copy."""
+    """Whether :attr:`best` holds every agent that could have a copy."""
     is_limited: bool = False
-    """Whether some agents may not have the name."""
+    """Whether access rights exclude some agents from this name."""
 
     @property
     def chosen(self) -> list[tuple[int, str]]:
@@ -71,7 +71,8 @@ class _Choice:
 
     @property
     def is_known(self) -> bool:
-        """Whether it is known who has a copy."""
+        """Whether :attr:`best` holds enough agents to say which are chosen, without ranking all
+        again."""
         return self.is_all or len(self.best) >= self.copies
 
     def rank(self, peer: str, number: int) -> tuple[int, str]:
@@ -94,7 +95,7 @@ class _Choice:
         self.is_all = len(self.best) == len(agents)
 
     def add(self, peer: str, number: int) -> str | None:
-        """An agent is there. Returns the one that has lost its copy to it."""
+        """Rank a new agent. Return the agent that loses its copy to the new one, if any."""
         rank = self.rank(peer, number)
         if not self.is_all and rank < self.best[0]:
             return None
@@ -107,7 +108,8 @@ class _Choice:
         return lost
 
     def remove(self, peer: str, number: int) -> str | None:
-        """An agent is gone. Returns the one that has got its copy, if that :attr:`is_known`."""
+        """Remove an agent. Return the agent that takes over its copy, if the choice still
+        :attr:`is_known`."""
         at = self._find(self.rank(peer, number))
         if at is None:
             return None
@@ -122,30 +124,32 @@ class _Group:
 
     selector: Mapping[str, str]
     agents: dict[str, int] = field(default_factory=dict)
-    """The number of each."""
+    """The rendezvous hash of each matching agent, by peer id."""
     whole: dict[PlacementKey, None] = field(default_factory=dict)
-    """Placements on all of them."""
+    """The placements that go on every matching agent."""
     some: dict[PlacementKey, _Choice] = field(default_factory=dict)
     watched: dict[PlacementKey, None] = field(default_factory=dict)
 
 
 class ChosenAgents:
-    """The agents of all placements. ``limits`` returns who may have a name; None: all may."""
+    """An index of the agents that each placement is assigned to. ``limits`` returns a test for
+    which agents may have a name, or None if all may."""
 
     def __init__(self, limits: Callable[[str], MayHave | None]) -> None:
         self.affected: dict[str, None] = {}
-        """Agents that may have other placements than before. Whoever wants to know clears it."""
+        """The agents whose placements may have changed. The code that reads this clears it."""
         self._limits = limits
         self._groups: dict[str, _Group] = {}
         self._labels: dict[str, Mapping[str, str]] = {}
-        """Of all live agents."""
+        """The labels of each live agent, by peer id."""
         self._stale: dict[PlacementKey, None] = {}
         """Placements that lost an agent and may get another one."""
 
     # -- changes ----------------------------------------------------------------------------------
 
     def place(self, key: PlacementKey, copies: int) -> None:
-        """Add a placement, which must be new. ``copies`` 0: on all matching agents."""
+        """Add a placement, which must be new. If ``copies`` is 0, it goes on all matching
+        agents."""
         name, group = key[0], self._group(key[1])
         if copies:
             group.some[key] = _Choice(name, copies, number_of(name))
@@ -155,7 +159,8 @@ class ChosenAgents:
             self.affected.update(dict.fromkeys(group.agents))
 
     def watch(self, key: PlacementKey) -> None:
-        """Add a placement only for :meth:`count_possible`."""
+        """Track which agents match a placement, for :meth:`count_possible`, without choosing
+        any."""
         self._group(key[1]).watched[key] = None
 
     def _group(self, on: str) -> _Group:
@@ -178,7 +183,7 @@ class ChosenAgents:
             del self._groups[key[1]]
 
     def enter(self, peer: str, labels: Mapping[str, str]) -> None:
-        """An agent is there, or has other labels."""
+        """Add a live agent, or update its labels."""
         if self._labels.get(peer) == labels:
             return
         self.leave(peer)
@@ -199,7 +204,7 @@ class ChosenAgents:
             self.affected[peer] = None
 
     def leave(self, peer: str) -> None:
-        """An agent is gone."""
+        """Remove an agent that is gone from all placements."""
         if self._labels.pop(peer, None) is None:
             return
         self.affected[peer] = None
@@ -213,15 +218,16 @@ class ChosenAgents:
                     self._stale[key] = None
 
     def choose_again(self) -> None:
-        """Who may have which names has changed."""
+        """Mark the placements that depend on access rights to be chosen again, after rights have
+        changed."""
         for group in self._groups.values():
             for key, choice in group.some.items():
                 if choice.is_limited or self._limits(choice.name) is not None:
                     self._stale[key] = None
 
     def settle(self, weights_max: float = inf) -> None:
-        """Choose for placements that are new or lost an agent, until so many weights are
-        computed."""
+        """Choose agents for the placements that are new or lost an agent, until ``weights_max``
+        weights are computed."""
         while self._stale and weights_max > 0:
             key = next(iter(self._stale))
             weights_max -= len(self._groups[key[1]].agents)
@@ -256,7 +262,8 @@ class ChosenAgents:
         return min(found, group.some[key].copies) if key in group.some else found
 
     def count_possible(self, key: PlacementKey) -> int:
-        """The same if it had no number of copies."""
+        """Return how many agents match a placement and may have its name, whatever its number of
+        copies."""
         return len(self._eligible(self._groups[key[1]], self._limits(key[0])))
 
     def of(self, key: PlacementKey) -> Collection[str]:

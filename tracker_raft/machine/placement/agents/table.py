@@ -40,11 +40,11 @@ from tracker_raft.protocol.agents import (
 from tracker_raft.protocol.copies import Drain
 
 ENDED_MAX: Final = 100
-"""Leases that one entry ends, which takes up to 30 ms with many placements."""
+"""The most agent leases that one entry ends, which takes up to 30 ms with many placements."""
 
 
 class About(NamedTuple):
-    """What an agent says of itself."""
+    """An agent's last report: its host, labels, store use and fetches."""
 
     host: str
     labels: str
@@ -52,7 +52,7 @@ class About(NamedTuple):
     store_limit_bytes: int
     reports: tuple[AgentReport, ...]
     actor: Actor | None
-    """Whose peer it is; None: the cluster has no identity."""
+    """The identity that the agent runs under, or None in a cluster without identity."""
 
     @classmethod
     def of(cls, said: ReportAgent, actor: Actor | None) -> About:
@@ -72,7 +72,7 @@ class About(NamedTuple):
 
 
 class AgentRow:
-    """A row of ``agents``. It does not change."""
+    """The immutable record of one agent: its lease and its last report."""
 
     def __init__(self, peer: str, ttl_ms: int, expires_ms: int, gone: bool, packed: bytes) -> None:
         self.peer = peer
@@ -91,7 +91,7 @@ class AgentRow:
 
     @cached_property
     def labels(self) -> dict[str, str]:
-        """With that of the host."""
+        """The agent's labels, including the implicit one for its host name."""
         return {HOST_LABEL: self.about.host, **parse_labels(self.about.labels)}
 
     @cached_property
@@ -104,35 +104,37 @@ class AgentRow:
 
     @cached_property
     def reports(self) -> dict[bytes, AgentReport]:
-        """The first one for each content."""
+        """The agent's first fetch report for each content, by content id."""
         return {one.content: one for one in reversed(self.about.reports)}
 
     @property
     def heard_ms(self) -> int:
-        """The time of its last heartbeat."""
+        """The time of the agent's last heartbeat."""
         return self.expires_ms - self.ttl_ms
 
     @property
     def alive_until_ms(self) -> int:
-        """When its next heartbeat is due. If none comes, it has ended before."""
+        """The time at which the agent's next heartbeat is due. If none comes, the agent stopped
+        before then."""
         return self.expires_ms - self.ttl_ms + self.ttl_ms // 3
 
     def has_failed(self, content: bytes) -> bool:
         return any(one[:2] == (content, FetchState.FAILED) for one in self.about.reports)
 
     def is_like(self, other: AgentRow) -> bool:
-        """Whether both may be chosen for the same copies."""
+        """Return whether both agents have the same labels and rights, and so qualify for the same
+        copies."""
         return self.labels == other.labels and self.has_rights_of(other)
 
     def repeats(self, said: ReportAgent, actor: Actor | None) -> bool:
-        """Whether this report says what is known."""
+        """Return whether the report ``said`` only repeats what this row already holds."""
         return said.lease_ms == self.ttl_ms and About.of(said, actor) == self.about
 
     def is_of(self, key: str) -> bool:
         return self.about.actor is not None and self.about.actor.key == key
 
     def has_rights_of(self, other: AgentRow) -> bool:
-        """Whether both belong to the same key, with the same role."""
+        """Return whether both agents belong to the same key, with the same role."""
         one, two = self.about.actor, other.about.actor
         if one is None or two is None:
             return one is two
@@ -144,7 +146,7 @@ class AgentRow:
         return agent
 
     def seen_ms(self, now_ms: int) -> int:
-        """How long ago its last heartbeat was."""
+        """Return how long ago the agent's last heartbeat was."""
         return max(0, now_ms - self.expires_ms + self.ttl_ms)
 
 
@@ -155,7 +157,8 @@ class AgentTable:
         self.is_revoked: Callable[[str], bool] = lambda key: False
         """Says whether the key with an id was revoked."""
         self.on_forgotten: Callable[[str], None] = lambda peer: None
-        """Called with the peer id of a gone agent, after its row was dropped for good."""
+        """A callback that receives the peer id of a gone agent, after its row is dropped for
+        good."""
         self._limits = limits
         self._digest = digest
         self._agents: SortedDict[str, AgentRow] = SortedDict()
@@ -164,9 +167,10 @@ class AgentTable:
         self._per_zone: dict[str, int] = {}
         """Number of live agents in each zone."""
         self._ends: SortedList[tuple[int, str]] = SortedList()
-        """(time, peer): when a live one is gone, and one that went is forgotten."""
+        """The next deadline of each agent as (time, peer): a live agent is then gone, and a gone
+        agent is forgotten."""
         self._gone: SortedList[tuple[int, str]] = SortedList()
-        """Those of them that went."""
+        """(time at which it is forgotten, peer) for each agent whose lease has ended."""
         self._drains: SortedSet[str] = SortedSet()
 
     def __len__(self) -> int:
@@ -175,7 +179,7 @@ class AgentTable:
     # -- writes -----------------------------------------------------------------------------------
 
     def put(self, said: ReportAgent, actor: Actor | None, now_ms: int) -> AgentRow:
-        """Raises :class:`LimitReached`."""
+        """Store an agent's report, and start its lease anew. Raises :class:`LimitReached`."""
         if said.peer not in self._agents:
             self._make_room(said.peer, actor)
         packed = About.of(said, actor).packed()
@@ -184,7 +188,8 @@ class AgentTable:
         return agent
 
     def _make_room(self, peer: str, actor: Actor | None) -> None:
-        """For a new agent. Raises :class:`LimitReached`."""
+        """Make room for a new agent at a limit, by forgetting the agent that has been gone longest.
+        Raises :class:`LimitReached` if none is gone."""
         key = "" if actor is None or actor.is_operator else actor.key
         for count, limit, of in (
             (self._per_key.get(key, 0), self._limits.agents_per_key_max, key),
@@ -219,8 +224,8 @@ class AgentTable:
         return ended
 
     def drain(self, host: str, *, undo: bool) -> list[AgentRow]:
-        """Returns the agents that ``host`` means. Raises :class:`NotFound` or
-        :class:`LimitReached`."""
+        """Start or undo the drain of ``host``, a host name or peer id, and return its agents.
+        Raises :class:`NotFound` or :class:`LimitReached`."""
         meant = [one for one in self.after("") if host in (one.peer, one.about.host)]
         if undo:
             if host not in self._drains:
@@ -283,7 +288,7 @@ class AgentTable:
         return None if agent is None or agent.gone else agent
 
     def rows(self) -> Iterator[AgentRow]:
-        """In the order of peers."""
+        """Iterate over all agents, sorted by peer id."""
         return map(self._agents.__getitem__, self._agents)
 
     def is_draining(self, agent: AgentRow) -> bool:
@@ -302,7 +307,7 @@ class AgentTable:
         return agent.gone and (is_revoked or self.is_drained(peer, host))
 
     def gone(self) -> Iterator[AgentRow]:
-        """Those that went, the first one first."""
+        """Iterate over the agents whose lease has ended, earliest first."""
         return (self._agents[peer] for _, peer in self._gone)
 
     def after(self, peer: str) -> Iterator[AgentRow]:
@@ -316,7 +321,8 @@ class AgentTable:
     # -- snapshot ---------------------------------------------------------------------------------
 
     def table(self, load: Callable[[Iterable[Any]], None]) -> Table:
-        """``agents``: (peer, ttl_ms, expires_ms, gone, packed) by peer."""
+        """Describe the snapshot table ``agents``: (peer, ttl_ms, expires_ms, gone, packed), sorted
+        by peer."""
         check = row_checks.each(_check_agent)
         return Table("agents", "agent", itemgetter(1), self._rows_after, check, load, None)
 
@@ -325,7 +331,7 @@ class AgentTable:
             yield agent.peer, agent.row
 
     def drains_table(self) -> Table:
-        """``drains``: (host name or peer id,)."""
+        """Describe the snapshot table ``drains``, whose rows hold one host name or peer id."""
         rows = self._drains_after, row_checks.each(_check_drain), self._load_drains
         return Table("drains", "drain", itemgetter(1), *rows, all_rows)
 
@@ -339,7 +345,7 @@ class AgentTable:
             self._digest.add("drain", host)
 
     def load(self, rows: Iterable[tuple[str, int, int, bool, bytes]]) -> list[AgentRow]:
-        """Returns the live ones."""
+        """Load agents from snapshot rows, and return those that are live."""
         loaded = [AgentRow(*row) for row in rows]
         for agent in loaded:
             self._put(agent)
@@ -353,7 +359,7 @@ def _tally(counts: dict[str, int], key: str, change: int) -> None:
 
 
 def shown(agent: AgentRow, now_ms: int, *, is_draining: bool, with_key: bool) -> dict[str, Any]:
-    """As in the reply to ``agents``."""
+    """Return one agent as the reply to ``agents`` lists it."""
     about = agent.about
     return {
         "peer": agent.peer,

@@ -33,11 +33,12 @@ from tracker_raft.machine.placement.copies.spread import Candidate, Outlook, spr
 from tracker_raft.machine.placement.copies.state import CopyState
 
 _PRESSED_COST: Final = 200
-"""The work to find what is placed on an agent, counted in agents."""
+"""The cost of finding what is placed on one agent, in units of one examined agent."""
 
 
 class Choice:
-    """Chooses and dismisses agents. The caller decides when."""
+    """Chooses which agents hold the copies of a demand, and dismisses the others. The caller
+    decides when."""
 
     def __init__(self, state: CopyState) -> None:
         self.has_dismissed = False
@@ -57,7 +58,7 @@ class Choice:
         return self.repair(demand)
 
     def repair(self, demand: Demand) -> int:
-        """Choose the agents of a demand again. Return the work, counted in agents."""
+        """Choose the agents of a demand again. Return the cost, as a number of agents examined."""
         may_have, away = self._eligibility.of(demand), self._state.away
         work = DEMAND_COST + len(demand.chosen)
         present = self._eligibility.live(demand.chosen, may_have)
@@ -93,7 +94,8 @@ class Choice:
         return work
 
     def remaining(self, demand: Demand, peers: list[str]) -> list[str]:
-        """Of too many chosen agents, return those that the next repair is expected to keep."""
+        """Return the agents that the next repair is expected to keep, when ``peers`` has too
+        many."""
         holding = {
             peer
             for peer in peers
@@ -136,7 +138,8 @@ class Choice:
         return held < demand.copies <= held + awaited
 
     def _is_pressed_by(self, demand: Demand, peer: str) -> bool:
-        """Whether this copy should make way on its host."""
+        """Return whether this copy of a kept version should leave its host, to make room for a
+        placed version."""
         if not demand.is_kept or self._pressure.allowance(peer) is None:
             return False
         mark = demand.marks.get(peer)
@@ -146,7 +149,8 @@ class Choice:
         return len(zones) >= min(demand.copies, self._agents.zones)
 
     def _is_enough(self, demand: Demand, best: list[Candidate]) -> bool:
-        """Whether these agents make the search for others unnecessary."""
+        """Return whether ``best`` has enough able agents in enough zones, so that no others need to
+        be searched."""
         able = [one for one in best if one.outlook is Outlook.ABLE and one.peer != demand.apart]
         return len(able) == demand.copies and self._is_spread(demand, {one.zone for one in able})
 

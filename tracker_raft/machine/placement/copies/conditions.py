@@ -1,4 +1,4 @@
-"""What keeps agents from their copies: they are away, fail, or need the room. Pure.
+"""Records which agents may be restarting, and which contents they fail to fetch. Pure.
 
 These tables are empty before cluster version 5.
 """
@@ -22,13 +22,13 @@ from tracker_raft.protocol.copies import ReportFailures
 from tracker_raft.protocol.fields import check_peer
 
 AWAY_MS: Final = 60_000
-"""An agent that restarts within this time keeps the copies that it was chosen for."""
+"""The grace period within which an agent can restart and keep the copies that it was chosen for."""
 FAILURES_TOTAL_MAX: Final = 200_000
-"""In the lists of all agents."""
+"""The most failed fetches that all agents together may list."""
 
 
 class Absences:
-    """The agents that may be restarting, each until a time."""
+    """The agents that may be restarting, each with the end of its grace period."""
 
     def __init__(self, digest: Digest) -> None:
         self._rows = KeyedRows[int]("away", digest)
@@ -50,7 +50,7 @@ class Absences:
         return self._ends[0][0] if self._ends else None
 
     def expire(self, now_ms: int) -> bool:
-        """Whether any has ended."""
+        """End the grace periods that are over, and return whether there were any."""
         ended = 0
         while self._ends and self._ends[0][0] <= now_ms and ended < ENDED_MAX:
             self._rows.put((self._ends.pop(0)[1],), None)
@@ -58,18 +58,20 @@ class Absences:
         return bool(ended)
 
     def table(self) -> Table:
-        """``away``: (peer, until_ms)."""
+        """Describe the snapshot table ``away``: (peer, until_ms)."""
         return self._rows.table(check_peer_and_number, self._put)
 
 
 class Failures:
-    """What agents cannot get, by their reports and their lists of failures."""
+    """The contents that each agent fails to fetch, from its progress reports and its list of
+    failures."""
 
     def __init__(self, digest: Digest) -> None:
         self._rows = KeyedRows[str]("failures", digest)
 
     def report_of(self, agent: AgentRow, content: bytes) -> AgentReport | None:
-        """What an agent says of a content. Its report overrides its list."""
+        """Return an agent's status for one content. Its progress report overrides its list of
+        failures."""
         if (said := agent.reports.get(content)) is not None:
             return said
         message = self._rows.get(agent.peer, content)
@@ -80,7 +82,7 @@ class Failures:
         return said is not None and said.state == FetchState.FAILED
 
     def of(self, agent: AgentRow) -> list[bytes]:
-        """All that it fails to get, in order."""
+        """Return the contents that ``agent`` fails to fetch, sorted."""
         named = {*agent.reports, *self._listed(agent.peer)}
         return sorted(content for content in named if self.has(agent, content))
 
@@ -89,7 +91,7 @@ class Failures:
         return [content for _, content in takewhile(lambda key: key[0] == peer, keys)]
 
     def replace(self, peer: str, failures: Iterable[tuple[bytes, str]]) -> None:
-        """Raises :class:`LimitReached`."""
+        """Replace an agent's list of failed fetches. Raises :class:`LimitReached`."""
         before, after = self._listed(peer), dict(failures)
         total = len(self._rows) - len(before) + len(after)
         if len(after) > len(before) and total > FAILURES_TOTAL_MAX:
@@ -101,7 +103,7 @@ class Failures:
             self._rows.put((peer, content), after.get(content))
 
     def table(self) -> Table:
-        """``failures``: (peer, content, message)."""
+        """Describe the snapshot table ``failures``: (peer, content, message)."""
         return self._rows.table(_check_failure)
 
 

@@ -29,18 +29,19 @@ from tracker_raft.protocol.fields import check_int, split_reference
 from tracker_raft.support.structs import dataclass
 
 KEPT: Final = "*"
-"""The key of a kept version is ``NAME@vN`` and this, which is no selector."""
+"""The stand-in for a selector in the key of a kept version, (``NAME@vN``, ``KEPT``). It is not a
+valid selector."""
 
 
 class Mark(IntEnum):
-    """What is special about a chosen agent, from cluster version 5 on."""
+    """An unusual state of a chosen agent's copy, recorded from cluster version 5 on."""
 
     LOST = 1
-    """Its copy has counted, and does not now: it is damaged, not served, or the agent is away."""
+    """The agent's copy counted before, but is now damaged or not served, or the agent is away."""
     MISSED = 2
-    """The same, and the demand had all its copies until then."""
+    """The agent's copy no longer counts, and the demand had all its copies until then."""
     LEAVING = 3
-    """Its copy is moving to another host."""
+    """The agent's copy is moving to another host."""
 
 
 @dataclass(slots=True, eq=False)
@@ -48,21 +49,22 @@ class Demand:
     key: PlacementKey
     on: str
     copies: int
-    """How many are aimed at."""
+    """The number of copies that the trackers aim for."""
     least: int
-    """With fewer, copies are missing."""
+    """The number of copies below which the version is reported as missing copies."""
     apart: str = ""
     content: bytes = b""
-    """What its name refers to now; empty: nothing."""
+    """The content id that the demand's reference names now, or empty if it names nothing."""
     size: int = 0
     is_staged: bool = False
-    """Its version is not published yet, so no copy counts as missing."""
+    """Whether the version is not published yet, so that no copy counts as missing."""
     chosen: dict[str, None] = field(default_factory=dict)
     holding: dict[str, None] = field(default_factory=dict)
-    """Those of the chosen agents whose copy counts."""
+    """The chosen agents whose copy counts towards the demand."""
     marks: dict[str, Mark] = field(default_factory=dict)
     missed: int = 0
-    """How many marks are :attr:`Mark.MISSED`."""
+    """The number of chosen agents that lost their copy while the demand had all copies
+    (:attr:`Mark.MISSED`)."""
 
     @property
     def name(self) -> str:
@@ -74,8 +76,8 @@ class Demand:
 
     @property
     def number(self) -> int:
-        """For weights. The kept versions of a name share it, so that each goes to hosts which have
-        the one before, and only the change travels."""
+        """The hash by which agents are ranked for this demand. The kept versions of a name share
+        it, so each goes to hosts that have the one before, and only the change travels."""
         return number_of(self.name.partition("@")[0] if self.is_kept else self.name)
 
     @property
@@ -90,12 +92,13 @@ class Demand:
 
     @property
     def row(self) -> tuple[str, str, int, int, str]:
-        """Of a kept version."""
+        """The snapshot row of a kept version."""
         return self.name, self.on, self.copies, self.least, self.apart
 
 
 class DemandTable:
-    """All demands. ``wake`` is called with each agent whose assignments may have changed."""
+    """All requests for a number of copies, with their chosen agents. ``wake`` is called with each
+    agent whose assignments may have changed."""
 
     def __init__(
         self,
@@ -113,9 +116,9 @@ class DemandTable:
         """Kept versions with too few copies."""
         self.kept = 0
         self.kept_bytes: Counter[str] = Counter()
-        """Of the kept versions that each agent is chosen for."""
+        """The total size of the kept versions that each agent is chosen for."""
         self.leaving_bytes: Counter[str] = Counter()
-        """Of those that are moving away."""
+        """The total size of the kept versions that are moving away from each agent."""
         self._digest = digest
         self._swarm = swarm
         self._marks = KeyedRows[int]("choice_marks", digest)
@@ -123,15 +126,15 @@ class DemandTable:
         self._holders = holders
         self._wake = wake
         self._choices: SortedList[tuple[str, str, str]] = SortedList()
-        """The key of a demand, and a peer."""
+        """(name, selector, peer) for each agent that is chosen for a demand, sorted."""
         self._by_peer: dict[str, dict[PlacementKey, None]] = {}
         self._placed: dict[str, dict[PlacementKey, None]] = {}
-        """Placements by peer."""
+        """The placements that each agent is chosen for, by peer id."""
         self._lacking: dict[str, dict[PlacementKey, None]] = {}
-        """Kept versions by the peers that are chosen for them, and whose copy does not count."""
+        """The kept versions that each agent is chosen for but has no valid copy of, by peer id."""
         self._by_content: dict[bytes, dict[PlacementKey, None]] = {}
         self._by_name: dict[str, dict[PlacementKey, None]] = {}
-        """By the name without its version or tag."""
+        """The keys of the demands for each name, without its version or tag."""
 
     def of_peer(self, peer: str) -> list[Demand]:
         return self._found(self._by_peer.get(peer, ()))
@@ -154,7 +157,8 @@ class DemandTable:
         return map(self.all.__getitem__, self._lacking.get(peer, ()))
 
     def counts(self, peer: str, content: bytes) -> bool:
-        """Whether an agent has a copy that counts."""
+        """Return whether an agent has reported a copy of ``content`` and, if that is required,
+        serves it."""
         is_held = peer in self._holders.of(content)
         return is_held and (not self.must_be_served or bool(self._swarm.has_all(peer, content)))
 
@@ -166,7 +170,8 @@ class DemandTable:
         return [self.all[key] for key in sorted(keys)]
 
     def put(self, demand: Demand) -> Demand:
-        """Replaces the one with its key, whose agents stay chosen. None is waited for."""
+        """Store ``demand`` in place of any with the same key. The chosen agents stay, but the
+        demand no longer waits for those that are restarting."""
         before = self.all.get(demand.key)
         chosen = [] if before is None else [*before.chosen]
         marks = {} if before is None else {**before.marks}
@@ -186,8 +191,8 @@ class DemandTable:
         return demand
 
     def resolve(self, reference: str, *, staged: bool = False) -> tuple[bytes, int]:
-        """The content and size that a reference stands for; empty: none. ``staged``: it may be a
-        staged version."""
+        """Return the content id and size that a reference names, or empty bytes and 0. ``staged``
+        allows a staged version."""
         find = self._registry.by_name_or_staged if staged else self._registry.by_name
         try:
             record = find(reference)
@@ -196,7 +201,7 @@ class DemandTable:
         return record.content, record.size
 
     def follow_stage(self, demand: Demand) -> None:
-        """Its version may have been committed."""
+        """Update whether the demand's version is still staged, as it may have been committed."""
         demand.is_staged = demand.is_kept and self._registry.is_staged(demand.name)
         self._index(demand)
 
@@ -214,7 +219,7 @@ class DemandTable:
             self._digest.remove("kept", *demand.row)
 
     def choose(self, demand: Demand, peers: Iterable[str]) -> None:
-        """Exactly these agents are chosen from now on."""
+        """Make ``peers`` the only agents that are chosen for ``demand``."""
         wanted = dict.fromkeys(peers)
         for peer in [peer for peer in demand.chosen if peer not in wanted]:
             self.dismiss(demand, peer)
@@ -256,7 +261,7 @@ class DemandTable:
         self._index(demand)
 
     def mark(self, demand: Demand, peer: str, mark: Mark | None) -> None:
-        """Of a chosen agent; None removes it."""
+        """Mark a chosen agent's copy as lost, missed or leaving. None removes the mark."""
         before = demand.marks.pop(peer, None)
         if mark is not None:
             demand.marks[peer] = mark
@@ -271,12 +276,13 @@ class DemandTable:
         self._marks.put((*demand.key, peer), None if mark is None else mark.value)
 
     def set_held(self, peer: str, content: bytes, *, held: bool) -> None:
-        """An agent holds a content from now on, or no longer."""
+        """Record that an agent now holds a content, or no longer does."""
         (self._holders.add if held else self._holders.remove)(peer, content)
         self.recount(peer, content)
 
     def recount(self, peer: str, content: bytes) -> bool:
-        """Call it when :meth:`counts` may have changed. Returns whether it is in demand."""
+        """Update the demands for ``content`` when the copy on ``peer`` may have begun or ceased to
+        count. Return whether there is any such demand."""
         if content not in self._by_content:
             return False
         counts = self.counts(peer, content)
@@ -304,7 +310,7 @@ class DemandTable:
             self._lacking.setdefault(peer, {})[demand.key] = None
 
     def count_only_served(self) -> None:
-        """The cluster is at version 5."""
+        """Count a copy only while its agent serves it, as cluster version 5 requires."""
         self.must_be_served = True
         for demand in self.all.values():
             for peer in sorted(demand.holding):
@@ -320,8 +326,9 @@ class DemandTable:
     # -- snapshot ---------------------------------------------------------------------------------
 
     def tables(self) -> tuple[Table, ...]:
-        """``kept``: (NAME@vN, on, copies, least, apart). ``chosen``: a demand's key, and a peer.
-        ``choice_marks``: those, and a :class:`Mark`."""
+        """Describe the snapshot tables of demands. ``kept`` has (NAME@vN, on, copies, least,
+        apart). ``chosen`` has a demand's key and a peer, and ``choice_marks`` adds a :class:`Mark`
+        to these."""
         kept = self._kept_after, row_checks.each(_check_kept), self._load_kept
         chosen = self._chosen_after, row_checks.each(_check_chosen), self._load_chosen
         return (

@@ -24,7 +24,7 @@ MayHave = Callable[[AgentRow], bool]
 
 
 class Eligibility:
-    """The tests for one agent and one demand."""
+    """Checks whether an agent may have a copy, has one, or has room for one."""
 
     def __init__(
         self,
@@ -41,7 +41,8 @@ class Eligibility:
         self._namespaces = namespaces
 
     def of(self, demand: Demand) -> MayHave:
-        """Return the test for a demand. It does not check that the agent is live."""
+        """Return a function that says whether an agent may be chosen for ``demand``. It does not
+        check that the agent is live."""
         selector, sees = parse_labels(demand.on).items(), self._namespaces.readers(demand.name)
         return lambda agent: (
             selector <= agent.labels.items()
@@ -55,13 +56,15 @@ class Eligibility:
         return [one for one in map(self._agents.live, peers) if one is not None and may_have(one)]
 
     def holds(self, peer: str, content: bytes) -> bool:
-        """Agents before release 0.3.0 report no copies, so the swarm answers for them."""
+        """Return whether an agent has a complete copy of ``content``. Agents before release 0.3.0
+        report no copies, so the swarm answers for them."""
         if self._holders.get(peer) is None:
             return bool(self._swarm.has_all(peer, content))
         return self._demands.counts(peer, content)
 
     def has_room(self, agent: AgentRow, size: int) -> bool:
-        """Until an agent has reported its room, only the limit of its store is known."""
+        """Return whether an agent has room for ``size`` more bytes. Until an agent has reported its
+        room, only the limit of its store is known."""
         holder, limit = self._holders.get(agent.peer), agent.about.store_limit_bytes
         if holder is None or not holder.has_reported:
             return not limit or size <= limit

@@ -33,7 +33,8 @@ class Need(NamedTuple):
 
 
 class Eviction:
-    """``placed`` returns the placed references of a name."""
+    """Decides whether an agent may evict a copy. ``placed`` returns the placed references of a
+    name."""
 
     def __init__(self, state: CopyState, placed: Callable[[str], Iterable[str]]) -> None:
         self._state = state

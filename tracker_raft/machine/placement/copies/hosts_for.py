@@ -13,11 +13,12 @@ from tracker_raft.protocol.agents import parse_labels
 from tracker_raft.protocol.commands import CheckPush, namespace_of
 
 HOSTS_NAMED_MAX: Final = 3
-"""For each cause."""
+"""The most hosts that an error message names for each reason why they cannot take a version."""
 
 
 class HostsFor:
-    """Refuses only what is certain. What else keeps a host from its copy, its agent reports."""
+    """Checks before a push that enough hosts can take the version. It rules out a host only when
+    that is certain; agents report other obstacles later."""
 
     def __init__(self, agents: AgentTable, holders: HolderTable, spaces: NamespaceTable) -> None:
         self._agents = agents
@@ -25,7 +26,8 @@ class HostsFor:
         self._namespaces = spaces
 
     def require(self, wanted: CheckPush) -> list[str]:
-        """The agents that may take it, in no order. Raises :class:`TooFewHosts`."""
+        """Return the agents that may take the pushed version, in no order. Raises
+        :class:`TooFewHosts`."""
         able, causes = [one for one in self._agents.rows() if not one.gone], list[str]()
         for is_unfit, cause, cure in self._tests(wanted):
             if unfit := {one.peer: one.about.host for one in able if is_unfit(one)}:
@@ -72,7 +74,8 @@ class HostsFor:
         ]
 
     def _lacks_room(self, agent: AgentRow, wanted: CheckPush) -> bool:
-        """A store that holds anything may share files with it, and need less than its size."""
+        """Return whether an agent certainly has no room for the version. A store that holds
+        anything may share files with the version, and so need less than its size."""
         if agent.peer in self._holders.of(wanted.content):
             return False
         if 0 < agent.about.store_limit_bytes < wanted.size:

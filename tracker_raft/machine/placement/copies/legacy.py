@@ -26,7 +26,7 @@ from tracker_raft.machine.placement.copies.state import CopyState
 from tracker_raft.protocol.copies import ReportCopies
 
 CANDIDATES_MAX: Final = 128
-"""Beyond the number of copies, only this many of the best agents are compared by zone."""
+"""The number of best agents, beyond the number of copies, that are compared by zone."""
 
 
 class LegacyRules:
@@ -45,7 +45,7 @@ class LegacyRules:
         self.reconsider(now_ms)
 
     def agent_restarted(self, peer: str, now_ms: int) -> None:
-        """Version 4 does not wait for an agent that restarts."""
+        """Do nothing, because cluster version 4 does not wait for an agent that restarts."""
 
     def agent_reported(self, before: AgentRow, agent: AgentRow, now_ms: int) -> None:
         work = 0
@@ -62,13 +62,13 @@ class LegacyRules:
             self._state.demands.dismiss(demand, peer)
 
     def failures_reported(self, agent: AgentRow, before: list[bytes], now_ms: int) -> None:
-        """Version 4 has no operation that lists failures."""
+        """Do nothing, because cluster version 4 has no operation that lists failures."""
 
     def copies_reported(self, said: ReportCopies, before: Holder, now_ms: int) -> None:
         self.reconsider(now_ms)
 
     def keeping_ended(self, now_ms: int) -> None:
-        """Version 4 finds the freed room with the next report."""
+        """Do nothing, because cluster version 4 finds the freed room with the next report."""
 
     def end_entry(self, now_ms: int) -> None:
         self._state.repairs.run(now_ms, self.repair)
@@ -103,7 +103,8 @@ class LegacyRules:
         return work + len(peers)
 
     def _heaviest(self, demand: Demand, may_have: MayHave) -> list[str]:
-        """To rank all agents is slow, so take them by weight until enough of them have room."""
+        """Return eligible agents by falling weight, until enough of them have room. Ranking all
+        agents would be slow."""
         number, left, found = demand.number, demand.copies + CANDIDATES_MAX, list[str]()
         agents = self._state.agents.rows()
         for agent in sorted(agents, key=lambda one: -weight_of(one.number, number)):

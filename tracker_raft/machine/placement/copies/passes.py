@@ -20,17 +20,18 @@ SLICE_AGENTS: Final = 2_000
 """A slice ends once it has examined this many agents."""
 SLICE_GAP_MS: Final = 100
 UNMET, ALL = 1, 2
-"""The demands that a pass goes over."""
+"""The scopes of a repair pass: only the unmet demands, or all demands."""
 DEMAND_COST: Final = 10
-"""The work for a demand, counted in agents."""
+"""The base cost of visiting one demand, in units of one examined agent."""
 
 
 class _Pass(NamedTuple):
-    """The row of a running pass."""
+    """The replicated position of a running pass over the demands."""
 
     name: str
     on: str
-    """The key of the last demand that it has seen."""
+    """The selector of the last demand that the pass has visited. With ``name`` it forms that
+    demand's key."""
     scope: int
     next_scope: int
     """The scope of the pass that is queued behind this one, or 0 if there is none."""
@@ -38,7 +39,8 @@ class _Pass(NamedTuple):
 
 
 class Passes:
-    """Runs one pass at a time, and queues at most one more."""
+    """Visits the demands in slices over several log entries. It runs one pass at a time, and queues
+    at most one more."""
 
     def __init__(self, kind: str, digest: Digest, demands: DemandTable) -> None:
         self._kind = kind
@@ -51,7 +53,8 @@ class Passes:
         return None if self._pass is None else self._pass.due_ms
 
     def begin(self, now_ms: int, scope: int = UNMET) -> None:
-        """Something has changed that may give other choices."""
+        """Start or queue a pass over the demands in ``scope``, after a change that may give other
+        choices."""
         if not (self._demands.all if scope == ALL else self._demands.unmet):
             return
         running = self._pass
@@ -87,7 +90,7 @@ class Passes:
             self._digest.add(self._kind, *to)
 
     def table(self) -> Table:
-        """The fields of the pass, or no row."""
+        """Describe the snapshot table that holds the running pass, if there is one."""
         check = row_checks.each(_check_pass)
         return Table(self._kind, self._kind, lambda _: 0, self._rows_after, check, self._load, None)
 

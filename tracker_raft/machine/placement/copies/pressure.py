@@ -20,11 +20,13 @@ from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.protocol.fields import INTEGER_MAX
 
 _MARGIN: Final = 16
-"""A version takes up to this fraction more than its size, for its manifest and partial blocks."""
+"""The divisor for a version's overhead on disk: its manifest and partial blocks take up to 1/16 of
+its size."""
 
 
 class Pressure:
-    """The pressed hosts. ``placed_on`` returns the references that are placed on an agent."""
+    """Tracks the hosts on which kept versions must make room for placed ones. ``placed_on`` returns
+    the references that are placed on an agent."""
 
     def __init__(
         self,
@@ -44,11 +46,13 @@ class Pressure:
         return bool(self._allowances)
 
     def allowance(self, peer: str) -> int | None:
-        """Bytes of kept versions; None: it is not pressed."""
+        """Return how many bytes of kept versions a host that is short of room may hold, or None if
+        it is not short."""
         return self._allowances.get(peer)
 
     def is_over(self, peer: str) -> bool:
-        """Whether more kept versions must leave than are leaving."""
+        """Return whether a host's kept versions exceed its allowance, even without those that are
+        moving away."""
         allowance, demands = self.allowance(peer), self._demands
         return (
             allowance is not None
@@ -60,7 +64,8 @@ class Pressure:
         return dict(one for one in map(self._demands.resolve, self._placed_on(peer)) if one[0])
 
     def update(self, agent: AgentRow) -> bool:
-        """Call it when an agent has reported. Returns whether its allowance has changed."""
+        """Recompute an agent's allowance for kept versions after its report, and return whether it
+        changed."""
         before, after = self.allowance(agent.peer), self._measure(agent)
         self._allowances.put((agent.peer,), after)
         return before != after
@@ -92,5 +97,5 @@ class Pressure:
         self._allowances.put((peer,), None)
 
     def table(self) -> Table:
-        """``pressed``: (peer, allowance)."""
+        """Describe the snapshot table ``pressed``: (peer, allowance)."""
         return self._allowances.table(check_peer_and_number)

@@ -20,40 +20,43 @@ from tracker_raft.protocol.copies import ReportCopies
 
 
 class Rules(Protocol):
-    """All that differs between cluster versions. An event is passed on after it was recorded."""
+    """The interface of the rules for choosing copies, which differ between cluster versions. The
+    rules receive each event after it was recorded."""
 
     def repair(self, demand: Demand) -> int:
-        """Choose the agents of a demand again. Return the work, counted in agents."""
+        """Choose the agents of a demand again. Return the cost, as a number of agents examined."""
 
     def remaining(self, demand: Demand, peers: list[str]) -> list[str]:
-        """Of too many chosen agents, return those that the next repair is expected to keep."""
+        """Return the agents that the next repair is expected to keep, when ``peers`` has too
+        many."""
 
     def reconsider(self, now_ms: int) -> None:
-        """A host may take copies that it could not take before, or must give some away."""
+        """Schedule repairs, because a host may now take more copies or must give some away."""
 
     def agent_joined(self, agent: AgentRow, now_ms: int) -> None:
-        """An agent is new, has returned, or has other labels or rights."""
+        """Handle an agent that is new, has returned, or has other labels or rights."""
 
     def agent_restarted(self, peer: str, now_ms: int) -> None:
-        """Another process has registered under the peer id of a holder."""
+        """Handle a restart, in which a new process has registered under an agent's peer id."""
 
     def agent_reported(self, before: AgentRow, agent: AgentRow, now_ms: int) -> None:
-        """A live agent has reported its progress."""
+        """Handle the progress report of a live agent."""
 
     def agent_gone(self, peer: str, chosen_for: list[Demand], now_ms: int) -> None:
-        """The lease of an agent has ended, and its copies with it."""
+        """Handle the end of an agent's lease, which also ends its copies."""
 
     def failures_reported(self, agent: AgentRow, before: list[bytes], now_ms: int) -> None:
-        """An agent has listed its failures. ``before`` has the contents that failed until now."""
+        """Handle an agent's new list of failures. ``before`` has the contents that failed until
+        now."""
 
     def copies_reported(self, said: ReportCopies, before: Holder, now_ms: int) -> None:
-        """An agent has reported its copies and its room."""
+        """Handle an agent's report of its copies and its room."""
 
     def keeping_ended(self, now_ms: int) -> None:
-        """A user no longer wants a version kept."""
+        """Handle a user's request to stop keeping a version."""
 
     def end_entry(self, now_ms: int) -> None:
-        """All operations of a log entry have been applied."""
+        """Run the repairs that are due, after all operations of a log entry."""
 
 
 class CurrentRules:
@@ -148,8 +151,11 @@ class CurrentRules:
         self._dirty.update(dict.fromkeys(contents))
 
     def _repair_dirty(self, now_ms: int) -> None:
-        """A reader must not see that all chosen agents have failed while another one could try, so
-        these repairs happen in the same entry. Only the work beyond one slice is left to a pass."""
+        """Repair the demands whose contents this entry has affected.
+
+        This happens in the same entry, so that no reader sees all chosen agents failed while
+        another could try. Only the work beyond one slice is left to a pass.
+        """
         dirty, self._dirty, work = sorted(self._dirty), {}, 0
         for content in dirty:
             for demand in self._state.demands.of_content(content):
@@ -165,6 +171,7 @@ class CurrentRules:
 
 
 def _rounded(room_bytes: int) -> int:
-    """Keep the first 8 bits. The rest changes all the time on a disk that other programs use."""
+    """Round free space down to its 8 highest bits. The rest changes all the time on a disk that
+    other programs use."""
     rest = max(0, room_bytes.bit_length() - 8)
     return room_bytes >> rest << rest

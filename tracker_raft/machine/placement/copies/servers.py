@@ -1,4 +1,4 @@
-"""What the choice of copies needs to know about the servers on the hosts. Pure.
+"""Defines what the choice of copies needs to know about the servers on the hosts. Pure.
 
 A copy of a placed version is more than files when a server has loaded it: to move or evict it takes
 that server out of service. The rollouts know which host runs what, and answer these questions from
@@ -11,7 +11,8 @@ from collections.abc import Collection
 
 
 class Servers:
-    """The neutral answers. A subclass must answer from replicated state alone."""
+    """Tells the choice of copies what each host runs. This base class says that nothing runs. A
+    subclass must answer from replicated state alone."""
 
     def is_limited(self, reference: str) -> bool:
         """Whether a placed reference has a concurrency limit (``--at-once``)."""

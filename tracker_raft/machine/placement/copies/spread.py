@@ -18,18 +18,20 @@ class Outlook(IntEnum):
     FULL = 1
     """The host lacks room, by an estimate that ignores the files that versions share."""
     LEAVING = 2
-    """It is chosen, and needs the room for a placed version."""
+    """The agent is chosen, but needs the room for a placed version."""
     ABLE = 3
 
 
 class Candidate(NamedTuple):
-    """A candidate that compares higher is better, apart from its zone and host."""
+    """An agent that could hold a copy, with the facts that rank it. A candidate that compares
+    higher is better, apart from its zone and host."""
 
     outlook: Outlook
     runs: bool
-    """Whether the placement is limited, and the host runs some version of it."""
+    """Whether the placement has an ``--at-once`` limit, and the host runs some version of it."""
     keeps_place: bool
-    """Whether the placement is limited, and the agent is chosen. That outranks having the files."""
+    """Whether the placement has an ``--at-once`` limit, and the agent is already chosen. That
+    outranks having the files."""
     holds: bool
     is_chosen: bool
     weight: int

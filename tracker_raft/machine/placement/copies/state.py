@@ -61,7 +61,8 @@ class CopyState:
         return not demand.is_kept and self.servers.is_limited(demand.name)
 
     def runs(self, demand: Demand, peer: str) -> bool:
-        """Whether a demand is limited, and the host of this agent runs some version of it."""
+        """Return whether the demand has an ``--at-once`` limit, and this agent's host runs some
+        version of it."""
         return self.is_limited(demand) and self.servers.runs(demand.name, peer)
 
     def is_awaited_server(self, demand: Demand, peer: str) -> bool:

@@ -37,7 +37,7 @@ KEPT_MAX: Final = 100_000
 TO_FETCH_MAX: Final = 32
 """An agent is assigned up to this many kept versions. The next ones follow when it holds these."""
 FAILING_MAX: Final = 400
-"""It is also assigned up to this many kept versions that it has failed to get, to try again."""
+"""The most kept versions that an agent is assigned to try again, after it failed to fetch them."""
 
 
 class CopyTable:
@@ -84,7 +84,8 @@ class CopyTable:
 
     @property
     def servers(self) -> Servers:
-        """Tells what the hosts run. The rollouts replace it at cluster version 6."""
+        """The object to ask which version the server on each host has loaded. From cluster version
+        6 on, the rollouts install their own object here."""
         return self._state.servers
 
     @servers.setter
@@ -92,15 +93,16 @@ class CopyTable:
         self._state.servers = servers
 
     def servers_changed(self, now_ms: int) -> None:
-        """A host has begun or ceased to run a reference, so its predecessor may be dismissed."""
+        """Schedule repairs after a host began or ceased to run a reference, so that its predecessor
+        can be dismissed."""
         self._state.repairs.begin(now_ms)
 
     def repair(self, demand: Demand) -> int:
-        """Choose the agents of a demand again. Return the work, counted in agents."""
+        """Choose the agents of a demand again. Return the cost, as a number of agents examined."""
         return self._rules.repair(demand)
 
     def reconsider(self, now_ms: int) -> None:
-        """A host may take copies that it could not take before, or must give some away."""
+        """Schedule repairs, because a host may now take more copies or must give some away."""
         self._rules.reconsider(now_ms)
 
     def rights_changed(self, now_ms: int) -> None:
@@ -118,7 +120,8 @@ class CopyTable:
     # -- agents -----------------------------------------------------------------------------------
 
     def register(self, peer: str, run: int, now_ms: int) -> None:
-        """Make an agent a holder. A new process starts without copies, and reports them again."""
+        """Register an agent as one that reports copies. A new process starts without copies, and
+        reports them again."""
         holder = self.holders.get(peer)
         if holder is None or holder.run != run:
             self._forget_process(peer)
@@ -137,7 +140,8 @@ class CopyTable:
             self._rules.agent_reported(before, agent, now_ms)
 
     def report_failures(self, said: ops.ReportFailures, now_ms: int) -> dict[str, Any]:
-        """Raises :class:`NotFound` or :class:`LimitReached`."""
+        """Record the contents that an agent fails to fetch. Raises :class:`NotFound` or
+        :class:`LimitReached`."""
         self.holders.require(said.peer)
         agent = self._agents.get(said.peer)
         assert agent is not None  # a holder ends with the lease of its agent
@@ -167,7 +171,8 @@ class CopyTable:
                 self.demands.dismiss(demand, agent.peer)
 
     def drain(self, wanted: ops.Drain, now_ms: int) -> dict[str, Any]:
-        """Raises :class:`NotFound` or :class:`LimitReached`."""
+        """Start or undo the drain of a host, and return its agents. Raises :class:`NotFound` or
+        :class:`LimitReached`."""
         meant = self._agents.drain(wanted.host, undo=wanted.undo)
         for agent in meant:
             self._dismiss_unfit(agent)
@@ -177,7 +182,8 @@ class CopyTable:
     # -- their copies -----------------------------------------------------------------------------
 
     def report(self, said: ops.ReportCopies, now_ms: int) -> dict[str, Any]:
-        """Raises :class:`NotFound` or :class:`Conflict`."""
+        """Record the copies that an agent has gained or lost, and its room. Raises
+        :class:`NotFound` or :class:`Conflict`."""
         peer, holder = said.peer, self.holders.require(said.peer)
         if said.revision != holder.revision:
             raise Conflict(
@@ -220,14 +226,15 @@ class CopyTable:
         return self._eviction.need(peer, content)
 
     def held(self, wanted: ops.ReadHeldCopies) -> dict[str, Any]:
-        """Raises :class:`NotFound`."""
+        """Return one page of an agent's copies, and whether each is needed. Raises
+        :class:`NotFound`."""
         holder = self.holders.require(wanted.peer)
         contents, more = self._page(wanted.peer, wanted.after)
         rows = [{"content": one, "needed": bool(self.need(wanted.peer, one))} for one in contents]
         return {"revision": holder.revision, "run": holder.run, "copies": rows, "more": more}
 
     def needed(self, wanted: ops.ReadNeededCopies) -> dict[str, Any]:
-        """Raises :class:`NotFound`."""
+        """Return one page of the copies that an agent must not evict. Raises :class:`NotFound`."""
         if not self.holders.require(wanted.agent).has_reported:
             raise NotFound(f"agent {wanted.agent!r} has not reported its copies yet")
         contents, more = self._page(wanted.agent, wanted.after)
@@ -242,7 +249,8 @@ class CopyTable:
     # -- kept versions ----------------------------------------------------------------------------
 
     def keep(self, wanted: ops.KeepVersion, now_ms: int) -> dict[str, Any]:
-        """Raises :class:`NotFound` or :class:`LimitReached`."""
+        """Set how many copies of a version the cluster keeps, where 0 ends the request. Raises
+        :class:`NotFound` or :class:`LimitReached`."""
         self.follow_names(now_ms)
         key = self._registry.by_name(wanted.name).versioned, KEPT
         if not wanted.copies:
@@ -254,7 +262,8 @@ class CopyTable:
         return self.copies_of(wanted.name)
 
     def require_room(self, versioned: str) -> None:
-        """Raises :class:`LimitReached` unless this version can be kept."""
+        """Raise :class:`LimitReached` if keeping this version would exceed the limit on kept
+        versions."""
         if (versioned, KEPT) not in self.demands.all and self.kept >= KEPT_MAX:
             raise LimitReached(
                 f"{self.kept} versions are kept, limit {KEPT_MAX}; {versioned!r} is not. Remove "
@@ -262,7 +271,8 @@ class CopyTable:
             )
 
     def demand(self, wanted: ops.KeepVersion, able: Collection[str] | None = None) -> None:
-        """Keep ``NAME@vN``. If ``able`` is given, only those agents count for ``or_fewer``."""
+        """Store a request for copies of ``NAME@vN``, and choose its agents. If ``able`` is given,
+        only those agents count for ``or_fewer``."""
         key = wanted.name, KEPT
         on, copies, apart = wanted.on, wanted.copies, wanted.apart
         demand = self.demands.put(Demand(key, on, copies, copies, apart))
@@ -273,12 +283,13 @@ class CopyTable:
             self.demands.put(Demand(key, on, copies, max(others, 1), apart))
 
     def asked(self, versioned: str) -> Kept | None:
-        """Return what is asked for a version, or None if it is not kept."""
+        """Return the copies that are requested for a version, or None if it is not kept."""
         demand = self.demands.all.get((versioned, KEPT))
         return None if demand is None else demand.row[1:]
 
     def ask_again(self, versioned: str, before: Kept | None, now_ms: int) -> None:
-        """Go back to what :meth:`asked` returned, as far as the version still exists."""
+        """Restore the request for copies that :meth:`asked` returned earlier. Drop it if there was
+        none, or if the version is gone."""
         key = versioned, KEPT
         if before is not None and self.demands.resolve(versioned)[0]:
             self.repair(self.demands.put(Demand(key, *before)))

@@ -28,8 +28,9 @@ from tracker_raft.protocol.turns import ReadSwitches, ReportTurn
 
 
 class Rollouts:
-    """``table`` takes all changes, and ``replies`` answers all reads. ``wake_placed`` is called
-    with a reference whose agents may all have other assignments."""
+    """All rollouts of the cluster, under the rules of its version. ``table`` takes all changes, and
+    ``replies`` answers all reads. ``wake_placed`` is called with a reference whose agents may all
+    have other assignments."""
 
     def __init__(
         self,
@@ -53,7 +54,7 @@ class Rollouts:
         self.current = RolloutTable(
             digest, registry, namespaces, agents, copies.holders, limits, members, signals
         )
-        """Empty before cluster version 6."""
+        """The rollouts under the current rules. The table is empty before cluster version 6."""
         self.current_replies = RolloutReplies(
             self.current, registry, agents, copies.failures, members
         )
@@ -73,11 +74,11 @@ class Rollouts:
 
     @property
     def knows_hosts(self) -> bool:
-        """Whether the cluster is at version 6."""
+        """Whether the trackers record what each host runs, as they do from cluster version 6 on."""
         return self.table is self.current
 
     def upgrade(self, references: Iterable[str], now_ms: int) -> None:
-        """The cluster has reached version 6, with these placed references."""
+        """Move the rollouts of the placed ``references`` to the rules of cluster version 6."""
         if self.knows_hosts:
             return
         turns = self.version5.take_all()
@@ -92,7 +93,8 @@ class Rollouts:
             self.current.adopt(rows, self._returned_to(turns))
 
     def _adopted(self, turn: TurnRow, now_ms: int) -> HostRow:
-        """Version 5 does not know whether a return has worked. The agent may say so later."""
+        """Convert a host's row from cluster version 5 to the current form. Version 5 does not know
+        whether a rollback has worked; the agent may report that later."""
         holder = self._copies.holders.get(turn.peer)
         is_limited = bool(self.limits.of(turn.name))
         return HostRow(
@@ -116,7 +118,8 @@ class Rollouts:
         )
 
     def _returned_to(self, turns: Iterable[TurnRow]) -> list[GoodRow]:
-        """The version that a failed host has returned to stands in for the last good one."""
+        """Derive the last good versions from rows of cluster version 5: use the version that a
+        failed host rolled back to."""
         found = dict[str, GoodRow]()
         for turn in turns:
             for one in self._registry.versions_of(turn.name.partition("@")[0]):
@@ -127,14 +130,15 @@ class Rollouts:
     # -- limits -----------------------------------------------------------------------------------
 
     def before_removing_limit(self, key: PlacementKey) -> None:
-        """A placement is about to be replaced by one without a limit. Raises :class:`Conflict` if
-        that would end a halt."""
+        """Raise :class:`Conflict` if replacing this placement by one without a limit would end a
+        halt."""
         others_keep_it = self.knows_hosts and len(self.limits.of(key[0])) > 1
         if self.limits.get(key) is not None and not others_keep_it:
             self.table.require_running(key[0])
 
     def placement_ended(self, limit: Limit | None) -> None:
-        """The limit belongs to the reference, so the last one passes to the other placements."""
+        """Pass an ended placement's ``--at-once`` limit to the reference's other placements, if it
+        was the last limit. The limit belongs to the reference."""
         if self.knows_hosts and limit is not None and not self.limits.of(limit.name):
             for _, on in self.members.placements(limit.name):
                 self.limits.put(limit._replace(on=on))
@@ -148,8 +152,8 @@ class Rollouts:
     # -- operations and reads that both versions have ---------------------------------------------
 
     def report(self, said: ReportTurn | ReportRunning) -> dict[str, Any]:
-        """The reply to an agent's report. Raises :class:`NotFound`, :class:`Conflict` or
-        :class:`LimitReached`."""
+        """Apply an agent's report on a switch, and return the state of its turn. Raises
+        :class:`NotFound`, :class:`Conflict` or :class:`LimitReached`."""
         if isinstance(said, ReportRunning):
             is_granted = self.current.report(said)
         else:
@@ -166,13 +170,14 @@ class Rollouts:
     def summaries(
         self, now_ms: int, names: Iterable[str] | None = None
     ) -> Iterator[dict[str, Any]]:
-        """The rows of the reply to ``switches`` for these references, in order; None: for all."""
+        """Yield the rollout summary of each reference in ``names``, sorted, as ``switches`` lists
+        them. None means all references."""
         for name in sorted(self.replies.names() if names is None else names):
             if (summary := self.replies.summary(name, now_ms)) is not None:
                 yield summary
 
     def page(self, wanted: ReadSwitches, sees: View | None, now_ms: int) -> dict[str, Any]:
-        """The reply to ``switches``."""
+        """Return the reply to ``switches``: one page of rollout summaries."""
         later = (one for one in self.replies.names() if one > wanted.after)
         names = sorted(one for one in later if sees is None or sees(one))
         rollouts = [*self.summaries(now_ms, names[: wanted.limit])]

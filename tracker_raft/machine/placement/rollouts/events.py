@@ -1,4 +1,4 @@
-"""What has lately happened in the rollouts, for the people who watch them. Pure.
+"""Describes recent events in the rollouts, for the people who watch them. Pure.
 
 The events are no part of the replicated state: a tracker has those of the entries that it has
 applied since it loaded its snapshot.
@@ -17,7 +17,7 @@ EVENTS_MAX: Final = 200
 
 class Happened(StrEnum):
     BEGAN = "began"
-    """A host has got its turn."""
+    """A host has got its turn to switch."""
     SWITCHED = "switched"
     """A host runs another version."""
     FAILED = "failed"
@@ -30,7 +30,7 @@ class Happened(StrEnum):
 
 class RolloutEvent(NamedTuple):
     time_ms: int
-    """Logical time."""
+    """The logical time at which the event happened."""
     what: Happened
     name: str
     version: int
@@ -39,7 +39,8 @@ class RolloutEvent(NamedTuple):
 
 
 def event_of(rollout: Rollout, before: HostRow, row: HostRow, now_ms: int) -> RolloutEvent | None:
-    """What a change of a row means to people. ``rollout`` has the new row already."""
+    """Return the event to show for a change of a host's row, if any. ``rollout`` already has the
+    new row."""
     had_failed = before.state == RETURNING or (before.has_failed and before.state != SWITCHING)
     if row.has_failed and not had_failed and row.state != SWITCHING:
         is_halt = rollout.is_halted and row.verdict != before.verdict

@@ -21,7 +21,8 @@ from tracker_raft.protocol.placements import AddPlacement
 
 
 class Limit(NamedTuple):
-    """The limit of one placement. Either ``hosts`` or ``percent`` is 0."""
+    """The most hosts of one placement that may switch at a time, as ``hosts`` or as ``percent``.
+    The other field is 0."""
 
     name: str
     on: str
@@ -38,14 +39,15 @@ class Limit(NamedTuple):
 
 
 class LimitTable:
-    """All limits. ``selectors`` returns those of the placements of a reference."""
+    """The ``--at-once`` limits of all placements. ``selectors`` returns the selectors on which a
+    reference is placed."""
 
     def __init__(self, digest: Digest, selectors: Callable[[str], list[str]]) -> None:
         self._digest = digest
         self._selectors = selectors
         self._limits: SortedDict[PlacementKey, Limit] = SortedDict()
         self._by_name: dict[str, dict[str, Limit]] = {}
-        """By reference, then by selector."""
+        """The limits by reference, and then by selector."""
 
     def __bool__(self) -> bool:
         return bool(self._by_name)
@@ -75,7 +77,7 @@ class LimitTable:
     # -- snapshot ---------------------------------------------------------------------------------
 
     def table(self) -> Table:
-        """``paces``: the fields of :class:`Limit`, in their order."""
+        """Describe the snapshot table ``paces``: the fields of :class:`Limit`, in their order."""
         check = row_checks.each(_check_limit)
         return Table("paces", "pace", itemgetter(1, 2), self._after, check, self._load, all_rows)
 

@@ -16,7 +16,8 @@ from tracker_raft.machine.placement.rollouts.rows import IDLE, HostRow
 
 
 class Machines:
-    """Reads the agents and placements, and changes none of them."""
+    """Decides which failures stop counting because their machine was drained, replaced or removed.
+    It only reads the agents and placements."""
 
     def __init__(self, agents: AgentTable, members: Members) -> None:
         self._agents = agents
@@ -55,9 +56,10 @@ class Machines:
         return bool(row.replaced_ms) or is_revoked or self._agents.has_left(row.peer, row.host)
 
     def restarts_until_ms(self, rollout: Rollout, row: HostRow) -> int:
-        """Return until when the release waits for a server whose agent has gone; 0: it does not.
+        """Return until when the release waits for a server whose agent has gone, or 0 if it does
+        not wait.
 
-        A server that has failed on the target has had its say, and a skipped one has none.
+        It does not wait for a server that has already tried the target, or that is skipped.
         """
         agent, target = self._agents.get(row.peer), rollout.target
         if agent is None or not agent.gone or target is None or not row.has_command:
@@ -66,7 +68,7 @@ class Machines:
         return 0 if has_tried or row.is_skipped else agent.alive_until_ms + AWAY_MS
 
     def awaited_until_ms(self, rollout: Rollout) -> int:
-        """Return the latest :meth:`restarts_until_ms` among the hosts of a rollout."""
+        """Return the latest time until which a rollout waits for a gone server to restart, or 0."""
         rows = (rollout.rows.get(agent.peer) for agent in self._agents.gone())
         return max((self.restarts_until_ms(rollout, row) for row in rows if row), default=0)
 

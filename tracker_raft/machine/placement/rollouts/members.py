@@ -24,7 +24,8 @@ selector_of: Final = lru_cache(maxsize=1_024)(parse_labels)
 
 
 class Members:
-    """``selectors`` returns those of the placements of a reference, in no order."""
+    """Finds the hosts that take part in a reference's rollouts. ``selectors`` returns the selectors
+    on which a reference is placed, in no order."""
 
     def __init__(
         self,
@@ -45,7 +46,8 @@ class Members:
         self._rights = namespaces.generation
 
     def changed(self) -> None:
-        """Call it whenever an agent or a placement has changed."""
+        """Drop the cached numbers of members. Call it whenever an agent or a placement has
+        changed."""
         self._counts.clear()
 
     # -- placements -------------------------------------------------------------------------------
@@ -66,7 +68,7 @@ class Members:
         return [key for key in keys if not self.is_preheat(key)]
 
     def copies_of(self, key: PlacementKey) -> int:
-        """The number of hosts that a placement wants; 0: all that match."""
+        """Return the number of hosts that a placement wants, where 0 means all that match."""
         demand = self._demands.all.get(key)
         return 0 if demand is None else int(demand.copies)
 
@@ -103,7 +105,8 @@ class Members:
         return any(self.is_in(key, peer) for key in self.placements(name))
 
     def only_fetches(self, name: str, peer: str) -> bool:
-        """Whether an agent is placed, but by preheats alone."""
+        """Return whether only preheats select this agent, so that it fetches the reference without
+        switching to it."""
         if not self._preheats:
             return False
         return not self.is_member(name, peer) and self.is_placed(name, peer)
@@ -111,7 +114,7 @@ class Members:
     # -- all agents -------------------------------------------------------------------------------
 
     def of(self, key: PlacementKey) -> Collection[str]:
-        """The agents for which :meth:`is_in` holds, in no order."""
+        """Return the agents that one placement selects, in no order."""
         if (demand := self._demands.all.get(key)) is not None:
             return [peer for peer in demand.chosen if self._may_know(key, peer)]
         return self._matching.of(key)
@@ -134,7 +137,7 @@ class Members:
     # -- snapshot ---------------------------------------------------------------------------------
 
     def table(self) -> Table:
-        """``preheats``: (name, on, 1)."""
+        """Describe the snapshot table ``preheats``: (name, on, 1)."""
         return replace(self._preheats.table(_check_preheat, self._load), carried=all_rows)
 
     def _load(self, name: str, on: str, _: int) -> None:

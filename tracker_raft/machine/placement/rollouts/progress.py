@@ -18,44 +18,48 @@ from tracker_raft.protocol.turns import SwitchState
 
 
 class HostView(NamedTuple):
-    """What a rollout knows of one agent, beyond its fetches and its ready marks."""
+    """The state of one agent's switch in a rollout, beyond what its fetches and ready marks
+    show."""
 
     switch: str | None = None
-    """A :class:`SwitchState`; None: it is not queued, does not switch and has not failed."""
+    """The host's :class:`SwitchState`, or None if it is not queued, switching or failed."""
     content: bytes = b""
-    """Of the version that ``switch`` is about."""
+    """The content id of the version that the host's switch is about."""
     failure: tuple[str, int] | None = None
-    """Why its switch has failed, and the version that it returned to."""
+    """The reason why the host's switch failed, and the version that it rolled back to."""
     is_held_back: bool = False
-    """It does not run the version, whatever its ready marks say."""
+    """Whether the host is known not to run the version, even if it reports it as ready."""
     keeps_turn: bool = False
-    """It has a turn that outlasts its lease, so a wait must not leave it out as gone."""
+    """Whether the host's turn to switch outlasts its lease, so that a waiting client must not
+    ignore it as gone."""
     only_fetches: bool = False
     is_parked: bool = False
-    """It only fetches, and its agent is too old to report that it is ready."""
+    """Whether the host only fetches the version, and its agent is too old to report that it is
+    ready."""
     more: Mapping[str, Any] = MappingProxyType({})
-    """Further keys of its row in the reply to ``rollout``."""
+    """Further keys for the host's row in the reply to ``rollout``."""
 
 
 class DueVersion(NamedTuple):
-    """What the agents of one placement should have now."""
+    """The version that the agents of one placement should have now, and those agents."""
 
     file: dict[str, Any] | None
-    """None: no version has the name."""
+    """The record of the version that the reference names, or None if it names none."""
     is_bound: bool
-    """Then agents read it at its origin."""
+    """Whether the name is unpublished, so that agents read it from its origin."""
     peers: dict[str, None]
-    """The agents, also those that are gone and were not replaced."""
+    """The placement's agents, including gone ones that were not replaced."""
     unassigned: int
-    """Copies for which no agent is there."""
+    """The number of wanted copies for which no agent is available."""
     content: bytes
-    """Under which agents report how far they are."""
+    """The id under which agents report their progress on this version."""
     mark: bytes
-    """What an agent reports once its jobs get this version."""
+    """The hash that an agent reports once this version is ready for the jobs on its host."""
     older_mark: bytes | None
-    """What an agent reports that is too old for the tag, and was assigned the version instead."""
+    """The ready mark of an agent that is too old for the tag, and was assigned the version
+    instead."""
     fetched_mark: bytes
-    """What an agent reports that only had to fetch it."""
+    """The ready mark of an agent that only had to fetch the version, without switching."""
     hosts: Callable[[str], HostView]
     is_image: bool = False
 
@@ -84,8 +88,8 @@ class AgentProgress:
                 yield agent.peer
 
     def divide(self, peers: Iterable[str], due: DueVersion) -> tuple[list[str], list[str]]:
-        """Those of ``peers`` whose jobs get the version now, and the others. Agents that were
-        forgotten meanwhile are left out."""
+        """Split ``peers`` into the agents on which the version is ready, and the others. Agents
+        that were forgotten meanwhile are left out."""
         has, lacks = list[str](), list[str]()
         for peer in peers:
             agent = self._agents.get(peer)
@@ -120,7 +124,8 @@ class AgentProgress:
 
 
 def _with_switch(row: dict[str, Any], view: HostView, due: DueVersion) -> dict[str, Any]:
-    """``state`` keeps to the values that clients of release 0.3.0 know."""
+    """Add the state of a host's switch to its progress row. ``state`` keeps to the values that
+    clients of release 0.3.0 know."""
     row["switch"] = view.switch
     is_gone = row["state"] == RolloutState.GONE
     if view.failure is not None:

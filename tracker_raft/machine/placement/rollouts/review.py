@@ -20,13 +20,16 @@ from tracker_raft.support.backoff import backoff_s
 
 RETRY_MIN_S: Final = 5
 RETRY_MAX_S: Final = 300
-"""Each attempt may take a working server out of service for a while, so they become rare."""
+"""The longest pause before a failed switch is tried again. Each attempt may take a working server
+out of service, so attempts become rare."""
 LACKING_MAX: Final = 256
-"""So many members that lack the target are noted at a time, to spare a search for each report."""
+"""The most members without the target version that are cached at a time, to avoid a search on each
+report."""
 
 
 class Review:
-    """Reads the agents and placements, and changes none of them."""
+    """Brings a host's rollout row in line with the agents and placements, which it only reads, and
+    decides whether a rollout is complete."""
 
     def __init__(self, agents: AgentTable, holders: HolderTable, members: Members) -> None:
         self._agents = agents
@@ -35,7 +38,8 @@ class Review:
         self.machines = Machines(agents, members)
 
     def row(self, rollout: Rollout, row: HostRow, now_ms: int) -> HostRow | None:
-        """The row as it should be now; None: there is nothing to record."""
+        """Return a host's row as the current state implies it, or None if there is nothing to
+        record."""
         if row.verdict and rollout.is_limited and _is_excused(rollout, row):
             row = row._replace(verdict=0)
         if row.has_turn:
@@ -65,7 +69,8 @@ class Review:
         return row if counts or row.verdict or row.is_leaving or row.state == PARKED else None
 
     def _with_mark(self, rollout: Rollout, row: HostRow) -> HostRow:
-        """An agent that does not say what it runs reports a ready mark once it runs the target."""
+        """Return the row as running the target if the agent reports that version ready. This
+        applies to agents that do not say what they run."""
         if row.is_exact or row.state == QUEUED or not self.has_mark(rollout, row.peer):
             return row
         assert rollout.target is not None  # it has a mark
@@ -121,7 +126,8 @@ class Review:
         return any(self.runs_target(rollout, peer) for peer in self._members.all(rollout.name))
 
     def _is_awaited(self, rollout: Rollout, peer: str) -> bool:
-        """Agents before release 0.3.0 report no marks, so no rollout waits for them."""
+        """Return whether the rollout still waits for this agent to run the target. Agents before
+        release 0.3.0 report no marks, so no rollout waits for them."""
         row = rollout.rows.get(peer)
         if self._holders.get(peer) is None or (row is not None and row.is_skipped):
             return False
@@ -142,7 +148,8 @@ def is_held_back(rollout: Rollout, row: HostRow | None) -> bool:
 
 
 def _plain(rollout: Rollout, row: HostRow) -> HostRow:
-    """A server remembers that it has failed on the target, so that nobody awaits its restart."""
+    """Return the row without the remains of earlier turns. A server keeps its failure on the
+    target, so that the release does not await its restart."""
     if (
         row.has_command
         and row.message
@@ -159,7 +166,8 @@ def _is_excused(rollout: Rollout, row: HostRow) -> bool:
 
 
 def _with_back_off(rollout: Rollout, row: HostRow, now_ms: int) -> HostRow:
-    """Under a limit, a failure that halts nothing is tried again."""
+    """Return a failed host's row with the time of its next try. Only a failure that halts nothing
+    is retried, and only under a limit."""
     if not rollout.is_limited or (row.verdict and rollout.is_target(row.target)):
         return row._replace(due_ms=0)
     pause_ms = round(1000 * backoff_s(row.retries, RETRY_MIN_S, RETRY_MAX_S))

@@ -1,4 +1,4 @@
-"""The rollout of one reference: its rows, and which hosts may begin to switch. Pure.
+"""Holds the rollout of one reference, and decides which hosts may begin to switch. Pure.
 
 A release must never take more servers out of service than its limit allows. So a healthy host may
 begin only while the hosts that switch and the hosts that are down leave room for it. A host that
@@ -28,27 +28,29 @@ _NOBODY: Final[Rank] = (0, "")
 
 
 class Rollout:
-    """:class:`~.table.RolloutTable` changes it, and keeps its ``target`` up to date."""
+    """The rollout of one reference: its target version, the state of each host, and which hosts may
+    switch. :class:`~.table.RolloutTable` changes it, and keeps ``target`` up to date."""
 
     def __init__(self, name: str, limits: LimitTable, members: Members) -> None:
         self.name = name
         self.bare = name.partition("@")[0]
         """The name without its tag or version."""
         self.keeps_releases = False
-        """Whether the rules of cluster version 7 apply."""
+        """Whether a history of releases is recorded, as it is from cluster version 7 on."""
         self.history: History = ()
         self.servers = 0
         """The number of hosts with a switch command, also those that are gone and may come back."""
         self.target: FileRecord | None = None
         """The version that the reference names."""
         self.mark = b""
-        """What an agent reports once its host runs the target."""
+        """The hash that an agent reports once its host runs the target version."""
         self.unlike: frozenset[int] = frozenset()
         """The versions that have the files of the target, and other metadata."""
         self.good: GoodRow | None = None
         self.rows: dict[str, HostRow] = {}
         self.special: set[str] = set()
-        """The peers whose rows are not plain."""
+        """The peers whose rows record more than a running version, such as queued, switching or
+        failed hosts."""
         self.queue: SortedList[Rank] = SortedList()
         """The healthy hosts that wait for a turn."""
         self.verdicts: SortedList[Rank] = SortedList()
@@ -59,10 +61,10 @@ class Rollout:
         self.versions: Counter[int] = Counter()
         """How many hosts run each version, or switch to it."""
         self.lacking: list[str] = []
-        """Some members that did not run the target when they were last looked at. It only saves
-        work, and may differ between replicas."""
+        """A cache of members that did not run the target when last checked. It only saves work, and
+        may differ between replicas."""
         self.busy = 0
-        """The hosts that have a turn, and were in service before it."""
+        """The number of hosts that have a turn to switch, and were in service before it."""
         self._limits = limits
         self._members = members
         self._called = _NOBODY
@@ -111,14 +113,15 @@ class Rollout:
 
     @property
     def release(self) -> ReleaseRow | None:
-        """The release of the target."""
+        """The history entry for the version that the reference names now, if there is one."""
         return self.history[-1] if self.history and self.target is not None else None
 
     def is_target(self, version: Version) -> bool:
         return self.target is not None and version == (self.target.version, self.target.content)
 
     def is_good(self, version: Version) -> bool:
-        """Whether a version is the last good one, or publishes it again."""
+        """Return whether a version is the last good one, or has been published again with its
+        files."""
         if self.is_target(version):
             return self.repeats_good
         return self.good is not None and version[1] == self.good.content
@@ -158,7 +161,7 @@ class Rollout:
         return self.is_halted or row is None or not row.is_down
 
     def is_due(self, row: HostRow, version: Version) -> bool:
-        """Whether a member with this row may ask for a version."""
+        """Return whether the host with this row may ask to switch to ``version``."""
         return self.is_forward(row, version) or self.is_fallback(row, version)
 
     def is_forward(self, row: HostRow, version: Version) -> bool:
@@ -182,6 +185,7 @@ class Rollout:
 
     @property
     def is_halted(self) -> bool:
+        """Whether a failure on the target has stopped the rollout. That needs a limit."""
         return bool(self.verdicts) and self.is_limited
 
     @property
@@ -190,7 +194,7 @@ class Rollout:
         return self.is_halted or (bool(self.down) and self.is_limited and not self.goes_back)
 
     def strictest(self) -> Limit | None:
-        """The limit of the reference, which is the lowest among its placements."""
+        """Return the reference's ``--at-once`` limit, which is the lowest among its placements."""
         limits = self._limits.of(self.name)
         return min(limits, key=lambda one: (self._hosts(one), one), default=None)
 
@@ -199,11 +203,12 @@ class Rollout:
 
     @property
     def limit(self) -> int:
-        """How many servers may be out of service; 0: all."""
+        """The number of servers that may be out of service at once, where 0 means no limit."""
         return min(map(self._hosts, self._limits.of(self.name)), default=0)
 
     def room(self) -> int:
-        """How many more healthy hosts may begin to switch to the target, if it has a limit."""
+        """Return how many more healthy hosts may begin to switch to the target, in a rollout with a
+        limit."""
         if self.is_halted:
             return 0
         if self.goes_back:
@@ -214,7 +219,7 @@ class Rollout:
         return room
 
     def may_begin(self, row: HostRow) -> bool:
-        """Whether a host that is queued with this row would get its turn."""
+        """Return whether the queued host with this row would get its turn now."""
         if not self.is_limited or not self.is_forward(row, row.target):
             return True
         if row.is_down:
@@ -229,7 +234,8 @@ class Rollout:
         return _after(self.verdicts)
 
     def newly_called(self) -> list[str]:
-        """The hosts in the queue for which :meth:`may_begin` has changed since the last call."""
+        """Return the queued hosts that have gained or lost the right to begin since the last
+        call."""
         room = min(self.room(), len(self.queue)) if self.queue else 0
         before, self._called = self._called, self.queue[room - 1] if room else _NOBODY
         low, high = sorted((before, self._called))

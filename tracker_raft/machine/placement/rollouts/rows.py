@@ -1,4 +1,4 @@
-"""What the trackers record of a rollout: a row for each host, and the last good version. Pure."""
+"""Defines the records of a rollout: a row for each host, and the last good version. Pure."""
 
 from __future__ import annotations
 
@@ -18,11 +18,13 @@ SWITCHING: Final = SwitchState.SWITCHING.value
 RETURNING: Final = SwitchState.RETURNING.value
 FAILED: Final = SwitchState.FAILED.value
 PARKED: Final = "parked"
-"""An agent of release 0.4.0 has asked to run a preheated version. It waits, and never may."""
+"""The state of a release 0.4.0 agent that has asked to run a preheated version. It waits, and never
+gets a turn."""
 _STATES: Final = IDLE, QUEUED, SWITCHING, RETURNING, FAILED, PARKED
 
 RESTORED_MS: Final = 1
-"""A time in a row from a backup. The first entry replaces it, so that hosts can come back."""
+"""The placeholder for a deadline in a row that was restored from a backup. The first entry replaces
+it, so that hosts have time to come back."""
 
 _FIELDS_6: Final = 23
 """The number of fields of a host's row at cluster version 6."""
@@ -57,56 +59,64 @@ class HostRow(NamedTuple):
     peer: str
     host: str
     runs: int = 0
-    """The version that the host runs, or ran before it went down; 0: none."""
+    """The version that the host runs, or ran before it went down. It is 0 if there is none."""
     is_down: bool = False
-    """Its server is out of service after a failure. A turn leaves this as it was until its end."""
+    """Whether the host's server is out of service after a failure. This does not change during a
+    turn."""
     is_exact: bool = False
-    """The running agent has said ``runs`` and ``is_down``. Otherwise its ready marks tell them."""
+    """Whether the running agent has reported ``runs`` and ``is_down`` itself. Otherwise they are
+    inferred from its ready marks."""
     is_skipped: bool = False
-    """An operator has let the rollouts go past this host."""
+    """Whether an operator has let the rollouts go past this host."""
     is_leaving: bool = False
-    """It is no longer chosen, and keeps its link until its successor runs."""
+    """Whether the host is no longer chosen, but keeps its link until its successor runs."""
     state: str = IDLE
     version: int = 0
-    """The version that ``state`` and ``interruptions`` are about; ``content`` too."""
+    """The number of the version that ``state`` and ``interruptions`` are about. ``content`` is its
+    content id."""
     content: bytes = b""
     order: int = 0
-    """Its position in the queue. A retry gives a host that has failed 0, so that it goes first."""
+    """The host's position in the queue. A retry gives a failed host 0, so that it goes first."""
     asks: int = 0
-    """How often it was queued. Each time changes its assignments, so that it is woken again."""
+    """The number of times that the host was queued. Each time changes its assignments, which wakes
+    its agent again."""
     run: int = 0
-    """The run of the agent that may be executing the command; 0: none."""
+    """The id of the agent process that may be executing the switch command, or 0."""
     since_ms: int = 0
-    """When it got its turn."""
+    """The time at which the host got its turn to switch."""
     interruptions: int = 0
-    """How often the command began and ended without a verdict."""
+    """The number of times that the switch command was interrupted before it succeeded or failed."""
     verdict: int = 0
-    """The host has failed on the version that the reference names, and that halts a rollout with a
-    limit. The number orders such failures; 0: there is none."""
+    """The rank of this host's failure among those on the target version, or 0 if it has none. Such
+    a failure halts a rollout that has a limit."""
     message: str = ""
-    """Why it failed."""
+    """The reason why the host's switch failed."""
     previous: int = 0
-    """The version that it returned to; 0: none."""
+    """The version that the host rolled back to after a failure, or 0."""
     is_cleared: bool = False
-    """The host still returns, but a retry or another version has cleared its failure."""
+    """Whether a retry or another version has cleared the failure while the host is still rolling
+    back."""
     retries: int = 0
-    """How often it has tried again by itself, for the back-off."""
+    """The number of automatic retries so far, which sets the back-off."""
     due_ms: int = 0
-    """When a silent host loses its turn, or a failed one tries again; 0: never."""
+    """The time at which a silent host loses its turn, or a failed one tries again. 0 means
+    never."""
     serial: int = 0
-    """Of the agent's last report in its present run."""
+    """The sequence number of the last report from the agent's current process."""
     has_command: bool = False
-    """The host is a *server*: its agent has reported on a switch, and has not said that it only
-    moves a link. This and the following fields are unused before cluster version 7."""
+    """Whether the host is a *server*: its agent has reported on a switch, and has not said that it
+    only moves a link. This and the following fields are unused before cluster version 7."""
     is_lagging: bool = False
-    """It wants ``version`` even if another one supersedes it."""
+    """Whether the host wants to finish ``version`` even if a newer one supersedes it."""
     replaced_ms: int = 0
-    """When a new agent came under its host name; 0: none has."""
+    """The time at which a new agent appeared under the same host name, or 0 if none has."""
     key: str = ""
-    """The id of its key while it is down, because the key may be revoked long after it has gone."""
+    """The agent's key id, kept while the host is down, because the key may be revoked long after
+    the agent has gone."""
 
     def stored(self) -> Row:
-        """The row in snapshots and in the digest, which is that of version 6 if it says no more."""
+        """Return the row for snapshots and the digest. Fields added after cluster version 6 are
+        left out if all are unset."""
         return self if any(self[_FIELDS_6:]) else self[:_FIELDS_6]
 
     @property
@@ -119,12 +129,12 @@ class HostRow(NamedTuple):
 
     @property
     def has_failed(self) -> bool:
-        """Whether it has a failure that a retry would clear."""
+        """Whether the host has a failure that a retry would clear."""
         return bool(self.verdict) or (self.state in (RETURNING, FAILED) and not self.is_cleared)
 
     @property
     def is_plain(self) -> bool:
-        """Whether the row only records a version."""
+        """Whether the row only records which version an idle, healthy host runs."""
         is_special = self.is_down or self.is_skipped or self.is_leaving or self.verdict
         return self.state == IDLE and not is_special
 
@@ -146,16 +156,17 @@ class GoodRow(NamedTuple):
     version: int
     content: bytes
     pointer: bytes = b""
-    """The signed statement that the reference named this version; empty: there was none."""
+    """The signed statement that the reference named this version, or empty if there was none."""
     before: int = 0
-    """The last good version until then; 0: none."""
+    """The number of the previous last good version, or 0 if there was none."""
     before_content: bytes = b""
     before_pointer: bytes = b""
     awaits_ms: int = 0
-    """After a restore, the hosts have until then to come back before a rollout can complete."""
+    """The time until which hosts may come back after a restore, before a rollout can complete."""
 
     def followed_by(self, newer: GoodRow, *, is_repeat: bool) -> GoodRow:
-        """``newer``, which remembers the latest earlier version that it does not repeat."""
+        """Return the row once ``newer`` is the last good version. It remembers the latest earlier
+        version that ``newer`` does not repeat."""
         if is_repeat:
             return self._replace(version=newer.version, pointer=newer.pointer)
         return newer._replace(
@@ -163,14 +174,15 @@ class GoodRow(NamedTuple):
         )
 
     def earlier(self) -> GoodRow | None:
-        """What is left when the last good version is removed."""
+        """Return the row of the previous good version, if any, for when the last one is removed."""
         if not self.before:
             return None
         return GoodRow(self.name, self.before, self.before_content, self.before_pointer)
 
 
 def carried(rows: Iterable[Row]) -> Iterator[Row]:
-    """A cluster that is restored from a backup has no agents, but its halts and turns hold."""
+    """Yield the host rows that a restored cluster inherits. It has no agents, but its halts and
+    turns hold."""
     for fields in rows:
         row = HostRow(*fields)._replace(serial=0, is_leaving=False)
         if row.has_turn:

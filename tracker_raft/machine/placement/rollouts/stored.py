@@ -30,15 +30,17 @@ from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.protocol.releases import RELEASES_KEPT
 
 PLAIN_MAX: Final = 200_000
-"""Rows that only record a version. Beyond them, the trackers do not record what more hosts run."""
+"""The most rows that only record which version a host runs. The trackers do not record that for
+further hosts."""
 
 
 class StoredRows:
-    """``rollout_of`` returns the rollout of a placed reference, for a row that is loaded."""
+    """Stores the hosts, last good versions and releases of all rollouts. ``rollout_of`` returns the
+    rollout of a placed reference, for a row that is loaded."""
 
     def __init__(self, digest: Digest, rollout_of: Callable[[str], Rollout | None]) -> None:
         self.special = 0
-        """The number of rows that are not plain."""
+        """The number of host rows that record more than a running version."""
         self._digest = digest
         self._rollout_of = rollout_of
         self._hosts: SortedDict[tuple[str, str], HostRow] = SortedDict()
@@ -49,16 +51,16 @@ class StoredRows:
         self.restarting: dict[str, int] = {}
         """The references whose release waits for servers to restart, and until when."""
         self.awaiting: dict[str, int] = {}
-        """The references with an ``awaits_ms``, and that time."""
+        """The references that wait for their hosts after a restore, and until when."""
         self._timers: SortedList[tuple[int, str, str]] = SortedList()
 
     @property
     def is_full(self) -> bool:
-        """Whether no further plain row may be added."""
+        """Whether the limit is reached on rows that only record a running version."""
         return len(self._hosts) - self.special >= PLAIN_MAX
 
     def of_peer(self, peer: str) -> list[HostRow]:
-        """In the order of their references."""
+        """Return an agent's rows in all rollouts, sorted by reference."""
         return [self._hosts[name, peer] for name in sorted(self._by_peer.get(peer, ()))]
 
     def of_host(self, host: str) -> list[HostRow]:
@@ -71,7 +73,7 @@ class StoredRows:
         return row
 
     def put(self, rollout: Rollout, peer: str, row: HostRow | None) -> None:
-        """None removes the row."""
+        """Store an agent's row in a rollout. None removes the row."""
         name = rollout.name
         if (before := rollout.rows.get(peer)) is not None:
             rollout.remove(before)
@@ -97,7 +99,7 @@ class StoredRows:
                 del self._by_peer[peer]
 
     def put_good(self, rollout: Rollout, good: GoodRow | None) -> None:
-        """None removes the row."""
+        """Store a rollout's last good version. None removes it."""
         if rollout.good is not None:
             self._digest.remove("last_good", *self._good.pop(rollout.name))
         if good is not None:
@@ -125,7 +127,8 @@ class StoredRows:
     # -- snapshot ---------------------------------------------------------------------------------
 
     def tables(self) -> tuple[Table, ...]:
-        """``last_good``, ``rollout_hosts`` and ``releases``: the fields of their rows, in order."""
+        """Describe the snapshot tables ``last_good``, ``rollout_hosts`` and ``releases``, which
+        have the fields of their rows, in order."""
         return (
             Table(
                 kind="last_good",

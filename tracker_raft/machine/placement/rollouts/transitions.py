@@ -1,4 +1,4 @@
-"""How the row of a host changes when it reports, falls silent or restarts. Pure.
+"""Computes how a host's row changes when its agent reports, falls silent or restarts. Pure.
 
 Each function returns the next row, and changes nothing. :mod:`.review` then adds what follows from
 the rest of the state.
@@ -22,14 +22,16 @@ from tracker_raft.protocol.rollouts import ReportRunning, ReportSwitch
 from tracker_raft.protocol.turns import ReportTurn, TurnStep
 
 INTERRUPTIONS_MAX: Final = 3
-"""A command that is interrupted this often has failed. It may be what kills the agent."""
+"""The number of interruptions after which a switch command counts as failed. The command may be
+what kills the agent."""
 INTERRUPTED: Final = f"the switch was interrupted {INTERRUPTIONS_MAX} times"
 NO_REASON: Final = "the agent gave no reason"
 SILENT: Final = "the agent stopped answering during the switch"
 
 
 def with_facts(row: HostRow, said: ReportTurn | ReportRunning) -> HostRow:
-    """Take what an agent says of its server. During a turn, that server is expected to be down."""
+    """Return the row with what the agent reports: the version that runs, and whether the server is
+    down. Both are ignored during a turn, when the server is expected to be down."""
     if not isinstance(said, (ReportSwitch, ReportRunning)):
         return row
     if row.has_turn:
@@ -38,8 +40,8 @@ def with_facts(row: HostRow, said: ReportTurn | ReportRunning) -> HostRow:
 
 
 def with_kind(rollout: Rollout, row: HostRow, said: ReportTurn | ReportRunning) -> HostRow:
-    """Take whether a host is a server, and whether it lags. Agents before release 0.6.0 do not say
-    the first, and count as servers."""
+    """Return the row with whether the host has a switch command, and whether it lags. Agents before
+    release 0.6.0 do not report the first, and count as having one."""
     if not rollout.keeps_releases:
         return row
     only_links = isinstance(said, (ReportSwitch, ReportRunning)) and said.no_command
@@ -49,7 +51,8 @@ def with_kind(rollout: Rollout, row: HostRow, said: ReportTurn | ReportRunning) 
 
 
 def asked(rollout: Rollout, row: HostRow, said: ReportTurn, now_ms: int) -> tuple[HostRow, bool]:
-    """A member asks for its turn. Returns whether it may begin, too."""
+    """Queue a host that asks for its turn, or grant the turn. Return its new row, and whether it
+    may begin to switch."""
     version = said.version, said.content
     if row.has_turn:  # the reply was lost, or the agent has restarted
         is_halted = rollout.is_halted and rollout.is_forward(row, version)
@@ -73,14 +76,15 @@ def asked(rollout: Rollout, row: HostRow, said: ReportTurn, now_ms: int) -> tupl
 
 
 def parked(row: HostRow, said: ReportTurn) -> HostRow:
-    """An agent asks for a turn although it should only fetch."""
+    """Return the row of an agent that asks for a turn although it should only fetch. It never gets
+    one."""
     return row if row.has_turn else _about(row, said).in_state(PARKED)
 
 
 def reported(
     rollout: Rollout, row: HostRow, said: ReportTurn, now_ms: int, *, is_member: bool
 ) -> HostRow:
-    """An agent says how its switch has ended, or gives up its place in the queue."""
+    """Return the row after an agent has reported how its switch ended, or has left the queue."""
     version = said.version, said.content
     is_current = row.state != IDLE and row.target == version
     if said.step == TurnStep.DONE:
@@ -113,23 +117,25 @@ def _done(rollout: Rollout, row: HostRow, said: ReportTurn) -> HostRow:
 
 
 def fell_silent(rollout: Rollout, row: HostRow) -> HostRow:
-    """The agent of a host with a turn has gone, and has not come back in time."""
+    """Return the row of a host whose agent went away during its turn, and has not come back in
+    time."""
     if not rollout.is_limited:
         return _returned(rollout, row) if row.state == RETURNING else row.in_state(IDLE)
-    if not row.runs and rollout.is_good(row.target):  # no release has cost a server here
+    if not row.runs and rollout.is_good(row.target):  # the host had no server to lose
         return row.in_state(IDLE)._replace(is_down=False)
     return _taken_away(rollout, row, SILENT)
 
 
 def restarted(rollout: Rollout, row: HostRow, run: int) -> HostRow:
-    """An agent has registered. It keeps its turn, and asks again for all else."""
+    """Return the row after an agent has registered anew. It keeps a turn, but must ask again for
+    anything else."""
     row = row._replace(serial=0)
     if not row.has_turn:
         row = row._replace(is_exact=False)
         return row.in_state(IDLE) if row.state in (QUEUED, PARKED) else row
     if row.run in (0, run):
         return row
-    # A host returns without asking, so the new process may be interrupted at once.
+    # A host rolls back without asking, so the new process may be interrupted at once.
     row = row._replace(
         interruptions=row.interruptions + 1, run=run if row.state == RETURNING else 0
     )
@@ -139,7 +145,8 @@ def restarted(rollout: Rollout, row: HostRow, run: int) -> HostRow:
 
 
 def cleared(row: HostRow) -> HostRow:
-    """The reference names another version, or an operator retries this one."""
+    """Return the row without its failure, because the reference has moved or an operator
+    retries."""
     row = row._replace(verdict=0, retries=0)
     if row.state == RETURNING:
         return row._replace(is_cleared=True)
@@ -148,7 +155,8 @@ def cleared(row: HostRow) -> HostRow:
 
 
 def retried(rollout: Rollout, row: HostRow) -> HostRow:
-    """The host that failed goes first, so that a version that is still broken reaches no other."""
+    """Return the row after a retry. The host that failed goes first, so that a version that is
+    still broken reaches no other."""
     had_failed, row = row.has_failed, cleared(row)
     target = rollout.target
     if row.has_turn or not had_failed or not rollout.is_limited or target is None:
@@ -158,7 +166,8 @@ def retried(rollout: Rollout, row: HostRow) -> HostRow:
 
 
 def backed_off(rollout: Rollout, row: HostRow) -> HostRow:
-    """The pause after a failure that halts nothing is over."""
+    """Queue a failed host again once its back-off is over. Only a failure that halts nothing has a
+    back-off."""
     return row.in_state(QUEUED)._replace(
         order=rollout.next_order(), asks=row.asks + 1, retries=row.retries + 1, interruptions=0
     )
@@ -173,7 +182,7 @@ def _explained(row: HostRow, message: str, previous: int) -> HostRow:
 
 
 def _returning(rollout: Rollout, row: HostRow, message: str, previous: int) -> HostRow:
-    """The switch of a host with a turn has failed."""
+    """Return the row of a host whose switch has failed, and which keeps its turn to roll back."""
     row = row._replace(state=RETURNING)
     if not rollout.is_target(row.target):
         row = row._replace(is_cleared=not rollout.is_fallback(row, row.target))
@@ -186,7 +195,8 @@ def _returning(rollout: Rollout, row: HostRow, message: str, previous: int) -> H
 
 
 def _returned(rollout: Rollout, row: HostRow) -> HostRow:
-    """The turn of a host that has failed ends. It is down unless its agent says otherwise."""
+    """End the turn of a host that has failed. Under a limit, it is down unless its agent says
+    otherwise."""
     is_cleared, row = row.is_cleared, row.in_state(FAILED)
     row = row._replace(is_down=row.is_down or rollout.is_limited)
     if not is_cleared:
@@ -195,7 +205,7 @@ def _returned(rollout: Rollout, row: HostRow) -> HostRow:
 
 
 def _taken_away(rollout: Rollout, row: HostRow, why: str) -> HostRow:
-    """The trackers end a turn that its host cannot finish."""
+    """End a turn that the host cannot finish, as a failure with the reason ``why``."""
     if row.state == SWITCHING:
         row = _returning(rollout, row, why, row.runs)
     return _returned(rollout, row)

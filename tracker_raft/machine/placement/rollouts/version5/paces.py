@@ -11,23 +11,23 @@ from tracker_raft.machine.placement.rollouts.version5.rows import pace_id
 
 
 class Paces:
-    """The limits of the placements, as the table of turns asks for them."""
+    """Computes how many hosts of each placement may switch at a time, under cluster version 5."""
 
     def __init__(self, limits: LimitTable, members: Members) -> None:
         self._limits = limits
         self._members = members
         self._hosts: dict[PlacementKey, set[str]] = {}
-        """The live hosts of placements with a percentage, once their number has been needed."""
+        """A cache of the live hosts of each placement whose limit is a percentage."""
 
     def __bool__(self) -> bool:
         return bool(self._limits)
 
     def of(self, name: str) -> Iterable[Limit]:
-        """The paces of a reference, in no order."""
+        """Return the ``--at-once`` limits of a reference, in no order."""
         return self._limits.of(name)
 
     def ids_for(self, name: str, peer: str) -> set[bytes]:
-        """The paces of a reference that apply to an agent."""
+        """Return the ids of a reference's ``--at-once`` limits that apply to an agent."""
         return {pace_id(pace) for pace in self.of(name) if self._members.is_in(pace.key, peer)}
 
     def limit(self, pace: Limit) -> int:
@@ -42,14 +42,15 @@ class Paces:
         return pace.among(count)
 
     def total(self, name: str) -> int:
-        """The most hosts that may switch at a time under all paces of a reference. A pace adds
-        nothing if a wider one has all its hosts."""
+        """Return the most hosts that may switch at a time under all limits of a reference. A limit
+        adds nothing if a wider placement has all its hosts."""
         labels = {pace: selector_of(pace.on).items() for pace in self.of(name)}
         wide = [labels[pace] for pace in labels if not self._members.copies_of(pace.key)]
         return sum(self.limit(pace) for pace in labels if not any(o < labels[pace] for o in wide))
 
     def recount(self, peer: str) -> list[str]:
-        """An agent may have other placements. Returns the references whose limits may differ."""
+        """Update the host counts after an agent's placements may have changed. Return the
+        references whose limits may differ."""
         changed = list[str]()
         for key, hosts in self._hosts.items():
             if self._members.is_in(key, peer) != (peer in hosts):

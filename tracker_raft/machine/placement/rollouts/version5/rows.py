@@ -1,4 +1,5 @@
-"""The rows of the table of turns, and the indexes of those of one reference. Pure."""
+"""Defines the rows that record turns under cluster version 5, and indexes them for one reference.
+Pure."""
 
 from __future__ import annotations
 
@@ -22,9 +23,9 @@ FAILED: Final = SwitchState.FAILED.value
 PACE_ID_BYTES: Final = 8
 
 Version = tuple[int, bytes]
-"""Number and content."""
+"""The number and the content id of a version."""
 Rank = tuple[int, str]
-"""Order and peer."""
+"""A position in a queue, and the peer that has it."""
 _NOBODY: Final[Rank] = (0, "")
 
 
@@ -38,17 +39,21 @@ class TurnRow(NamedTuple):
     host: str
     state: str
     order: int
-    """Among the queued rows of its reference, or among the failures. 0: it tries again, first."""
+    """The host's position among the queued hosts of its reference, or among the failures. 0 means
+    that it retries, and goes first."""
     paces: bytes = b""
-    """The ids of the paces that it waits for or counts against, in order and joined."""
+    """The ids of the ``--at-once`` limits that the host waits for or counts against, sorted and
+    concatenated."""
     asks: int = 0
-    """Times it was queued. Each changes its assignments, so the next "ask now" is a change too."""
+    """The number of times that the host was queued. Each time changes its assignments, so the agent
+    also notices the next invitation to ask."""
     message: str = ""
     previous: int = 0
     is_cleared: bool = False
-    """The host still returns, but a retry or another version has cleared its failure."""
+    """Whether a retry or another version has cleared the failure while the host is still rolling
+    back."""
     serial: int = 0
-    """Of the agent's last report in its present run."""
+    """The sequence number of the last report from the agent's current process."""
 
     @property
     def target(self) -> Version:
@@ -72,18 +77,20 @@ class TurnRow(NamedTuple):
         return self.state in (RETURNING, FAILED) and not self.is_cleared
 
     def abandoned(self) -> TurnRow | None:
-        """What is left of it without its agent."""
+        """Return the row that remains when the agent is gone. Only a failure remains."""
         return self._replace(state=FAILED, paces=b"", serial=0) if self.is_failure else None
 
     def cleared(self) -> TurnRow | None:
-        """What is left of it when its rollout begins again."""
+        """Return the row that remains when the rollout begins again. Only a running turn
+        remains."""
         if self.state == RETURNING:
             return self._replace(is_cleared=True)
         return self if self.state == SWITCHING else None
 
 
 class Line:
-    """The rows of one reference. Queued rows and failures are for the ``present`` version."""
+    """The queued, switching and failed hosts of one reference. Queued hosts and failures concern
+    the ``present`` version."""
 
     def __init__(self, present: Version | None) -> None:
         self.present = present
@@ -91,12 +98,12 @@ class Line:
         self.queued: SortedList[Rank] = SortedList()
         self.failures: SortedList[Rank] = SortedList()
         self.switching = 0
-        """Hosts that have a turn."""
+        """The number of hosts that have a turn to switch."""
         self._taken: Counter[bytes] = Counter()
-        """The same by pace."""
+        """The number of hosts that have a turn, by the id of the limit that they count against."""
         self._queues: dict[bytes, SortedList[Rank]] = {}
         self._called: dict[bytes, Rank] = {}
-        """For each pace, the last queued host for which it has a free place."""
+        """The last queued host that each limit has room for, by the limit's id."""
 
     def add(self, row: TurnRow) -> None:
         self.rows[row.peer] = row
@@ -135,8 +142,8 @@ class Line:
         return pace in self._queues
 
     def call(self, limits: dict[bytes, int]) -> list[str]:
-        """The queued hosts for which :meth:`has_place` has changed since the last call. ``limits``:
-        of each pace that has a queue."""
+        """Return the queued hosts for which :meth:`has_place` has changed since the last call.
+        ``limits`` gives the number of hosts for each limit that has a queue."""
         before, self._called, changed = self._called, {}, list[str]()
         for pace, limit in limits.items():
             queue = self._queues[pace]
@@ -148,7 +155,8 @@ class Line:
 
 
 def pace_id(pace: Limit) -> bytes:
-    """Tells the paces of a reference apart in the rows. A selector may be long."""
+    """Return a short id that tells a reference's limits apart. It hashes the selector, which may be
+    long."""
     return blake2b(pace.on.encode(), digest_size=PACE_ID_BYTES).digest()
 
 
@@ -158,7 +166,8 @@ def next_order(ranks: SortedList[Rank]) -> int:
 
 
 def carried(rows: Iterable[Row]) -> Iterator[Row]:
-    """A cluster that is restored from a backup has no leases, but its halts hold."""
+    """Return the rows that a restored cluster inherits: only failures. It has no leases, but its
+    halts hold."""
     return filter(None, (TurnRow(*row).abandoned() for row in rows))
 
 

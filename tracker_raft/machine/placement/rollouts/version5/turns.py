@@ -52,11 +52,13 @@ from tracker_raft.machine.snapshot.table import Row, Table
 from tracker_raft.protocol.turns import ReportTurn, TurnStep
 
 TURNS_MAX: Final = 100_000
-"""Rows of all references. Beyond it, each can still have one host that switches and one failure."""
+"""The limit on the turn rows of all references. Beyond it, each reference can still have one
+switching host and one failure."""
 
 
 class TurnTable:
-    """All turns. ``wake`` is called with each agent whose assignments may have changed."""
+    """Grants hosts their turns to switch, under cluster version 5. ``wake`` is called with each
+    agent whose assignments may have changed."""
 
     def __init__(
         self,
@@ -79,23 +81,24 @@ class TurnTable:
         self._wake = wake
         self._rows: SortedDict[tuple[str, str], TurnRow] = SortedDict()
         self._lines: dict[str, Line] = {}
-        """By reference. None is empty after :meth:`settle`."""
+        """The queued, switching and failed hosts of each reference. :meth:`settle` removes empty
+        entries."""
         self._by_peer: dict[str, dict[str, None]] = {}
         self._rights = namespaces.generation
         self._renamed: dict[str, None] = {}
-        """References that may have another version."""
+        """The references whose version may have changed since the last :meth:`settle`."""
         self._replaced: dict[str, None] = {}
-        """References that may have other placements."""
+        """The references whose placements may have changed since the last :meth:`settle`."""
         self._reassigned: dict[str, None] = {}
-        """Agents that may have other placements."""
+        """The agents whose placements may have changed since the last :meth:`settle`."""
         self._stirred: dict[str, None] = {}
-        """References that may have places for other hosts."""
+        """The references in which a turn may have become free for a queued host."""
 
     # -- operations -------------------------------------------------------------------------------
 
     def report(self, said: ReportTurn) -> bool:
-        """Returns whether the agent may begin its switch. Raises :class:`NotFound`,
-        :class:`Conflict` or :class:`LimitReached`."""
+        """Apply an agent's report, and return whether it may begin its switch. Raises
+        :class:`NotFound`, :class:`Conflict` or :class:`LimitReached`."""
         name, peer = said.name, said.peer
         if self._holders.require(peer).run != said.run:
             raise Conflict(f"agent {peer!r} has registered again with another run; nothing changed")
@@ -152,8 +155,9 @@ class TurnTable:
         self._replace(row, failed if is_returning else failed.abandoned() or self._retried(failed))
 
     def _retried(self, row: TurnRow) -> TurnRow | None:
-        """A paced host that has failed goes first, so a version that is still broken reaches no
-        other host."""
+        """Return a row that puts a failed host first in the queue, so that a version that is still
+        broken reaches no other host. Return None if no limit applies, the agent is gone or the
+        version has changed."""
         paces = b"".join(sorted(self._paces.ids_for(row.name, row.peer)))
         is_there = self._holders.get(row.peer) is not None
         if not paces or not is_there or row.target != self._present(row.name):
@@ -180,7 +184,7 @@ class TurnTable:
             )
 
     def retry(self, name: str) -> dict[str, Any]:
-        """The reply to ``retry_rollout``."""
+        """Clear the failures of a rollout, and return the reply to ``retry_rollout``."""
         self.settle()
         line = self._lines.get(name) or Line(None)
         failures = [line.rows[peer] for _, peer in line.failures]
@@ -189,7 +193,7 @@ class TurnTable:
         return {"cleared": len(failures)}
 
     def require_running(self, name: str) -> None:
-        """Before a pace is removed. Raises :class:`Conflict` if the rollout has halted."""
+        """Raise :class:`Conflict` if the rollout has halted. Call it before removing a limit."""
         self.settle()
         if self.is_halted(name):
             raise halted_keeps_limit(name, _first_failure(self._lines[name])["host"])
@@ -211,7 +215,8 @@ class TurnTable:
         self.agent_changed(peer)
 
     def agent_registers(self, peer: str, run: int) -> None:
-        """A new process asks for itself. It keeps the turns that its assignments show it."""
+        """Update the rows of a restarted agent. The new process must queue again, but keeps the
+        turns that its assignments show."""
         if (holder := self._holders.get(peer)) is None or holder.run == run:
             return
         self.settle()
@@ -223,7 +228,7 @@ class TurnTable:
                 self._replace(row, row._replace(serial=0))
 
     def agent_changed(self, peer: str) -> None:
-        """An agent may have other placements."""
+        """Mark an agent's rows for review, because its placements may have changed."""
         if self._paces or peer in self._by_peer:
             self._reassigned[peer] = None
 
@@ -237,7 +242,8 @@ class TurnTable:
             self._replaced[reference] = None
 
     def settle(self) -> None:
-        """Take in those changes, and wake the hosts whose turn has come."""
+        """Process the pending changes of rights, names, placements and agents, and wake the hosts
+        whose turn has come."""
         if self._rights != self._namespaces.generation:
             self._rights = self._namespaces.generation
             self._paces.rights_changed()
@@ -268,7 +274,8 @@ class TurnTable:
                 self._replace(row, row.cleared())
 
     def _reviewed(self, row: TurnRow) -> TurnRow | None:
-        """A row with the paces that apply to it now; None: it ends."""
+        """Return the row with the limits that now apply to its host, or None if the row should be
+        removed."""
         if row.state == FAILED:
             return row
         ids = self._paces.ids_for(row.name, row.peer)
@@ -290,7 +297,8 @@ class TurnTable:
                 del self._lines[name]
 
     def _replace(self, before: TurnRow | None, row: TurnRow | None) -> None:
-        """Of one reference and agent; None: no row."""
+        """Replace an agent's row ``before`` by ``row``, and update the indexes. None stands for no
+        row."""
         if row == before:
             return
         either = row or before
@@ -342,7 +350,8 @@ class TurnTable:
         return row
 
     def hint(self, name: str, peer: str) -> dict[str, Any]:
-        """The ``turn`` of an assignment. It leaves out the halt, which would wake every host."""
+        """Return the ``turn`` field of an assignment, which tells an agent its state in the
+        rollout. It leaves out the halt, which would wake every host."""
         row = self._rows.get((name, peer))
         is_paced = (row is not None and row.paces) or self._paces.ids_for(name, peer)
         hint: dict[str, Any] = {"paced": True} if is_paced else {}
@@ -362,7 +371,8 @@ class TurnTable:
         return found
 
     def summary(self, name: str, now_ms: int) -> dict[str, Any] | None:
-        """As in the reply to ``switches``; None: the reference has no rows."""
+        """Return the counts of a rollout as ``switches`` lists them, or None if the reference has
+        no rows."""
         if (line := self._lines.get(name)) is None:
             return None
         return {
@@ -377,11 +387,11 @@ class TurnTable:
         }
 
     def names(self) -> list[str]:
-        """The references that have rows."""
+        """Return the references that have queued, switching or failed hosts."""
         return [*self._lines]
 
     def hosts(self, name: str, now_ms: int) -> Callable[[str], HostView]:
-        """Describes each agent of a reference."""
+        """Return a function that gives an agent's state in the rollout of ``name``, by peer id."""
 
         def view(peer: str) -> HostView:
             if (row := self.get(name, peer)) is None:
@@ -396,16 +406,17 @@ class TurnTable:
         return view
 
     def fallback(self, name: str, peer: str) -> None:
-        """Version 5 knows no last good version."""
+        """Return None, because cluster version 5 has no last good version to fall back to."""
 
     def held(self, peer: str, placed: list[str]) -> list[str]:
-        """Version 5 keeps no link without a version."""
+        """Return no references, because under cluster version 5 an agent keeps no link without an
+        assigned version."""
         return []
 
     # -- snapshot ---------------------------------------------------------------------------------
 
     def table(self) -> Table:
-        """``turns``: the fields of :class:`TurnRow`, in their order."""
+        """Describe the snapshot table ``turns``: the fields of :class:`TurnRow`, in their order."""
         rows = self._after, row_checks.each(check_turn), self._load
         return Table("turns", "turn", itemgetter(1, 2), *rows, carried)
 
