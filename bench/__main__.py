@@ -9,20 +9,16 @@ import os
 
 import click
 
-from bench.data.choice import choice
 from bench.data.delta import delta
 from bench.data.download import download
 from bench.data.growth import growth
-from bench.data.hashing import hashing
 from bench.data.mirror import mirror
 from bench.data.origin import origin
 from bench.data.paths import paths
-from bench.data.picker import picker
 from bench.data.repair import repair
 from bench.data.rollout import rollout
 from bench.data.s3 import s3
 from bench.data.small import one, small
-from bench.data.tls import tls
 from bench.report.command import report
 from bench.swarm_sim.run import swarm
 from bench.tracker.agents import agents
@@ -54,19 +50,16 @@ def main(context: click.Context) -> None:
 main.add_command(agents)
 main.add_command(attack)
 main.add_command(capacity)
-main.add_command(choice)
 main.add_command(compare)
 main.add_command(contention)
 main.add_command(failover)
 main.add_command(delta)
 main.add_command(download)
 main.add_command(growth)
-main.add_command(hashing)
 main.add_command(mirror)
 main.add_command(origin)
 main.add_command(overload)
 main.add_command(paths)
-main.add_command(picker)
 main.add_command(publish)
 main.add_command(reads)
 main.add_command(repair)
@@ -79,7 +72,6 @@ main.add_command(one)
 main.add_command(small)
 main.add_command(steady)
 main.add_command(swarm)
-main.add_command(tls)
 
 if __name__ == "__main__":
     main(prog_name="python -m bench")

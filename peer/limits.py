@@ -18,6 +18,7 @@ from tracker_raft.support import deprecated
 from tracker_raft.support.arguments import (
     check_fields,
 )
+from tracker_raft.support.net.least_rate import PROGRESS_BYTES
 from tracker_raft.support.structs import dataclass
 
 PEER_PROTOCOL_VERSION = 1
@@ -25,30 +26,31 @@ PEER_PROTOCOL_VERSION = 1
 FRAME_BYTES_MAX = 64 * KIB
 RUN_PIECES_MAX = 64
 RUN_BYTES_MAX = 16 * MIB
-"""Of one request."""
+"""The most bytes that one request for pieces may ask for."""
 DELTA_BYTES_MAX = 4 * MIB
-"""Of the pieces of one request for outlines or deltas: the largest piece."""
+"""The most bytes of pieces that one request for outlines or deltas may cover. It equals the size of
+the largest piece."""
 HELLO_TIMEOUT_S = 5.0
-"""From accepting a connection to its hello."""
+"""How long a peer waits for the hello on a connection that it has accepted."""
 
 
 @dataclass(frozen=True, slots=True)
 class ManifestLimits:
-    """What a manifest may describe."""
+    """The limits on the size of a manifest, and on the files that it describes."""
 
     manifest_bytes_max: int = 64 * MIB
     entries_max: int = 1_000_000
-    """Files, empty directories and links together."""
+    """The most files, empty directories and links that a manifest may have together."""
     path_bytes_max: int = 4096
     segment_bytes_max: int = 255
-    """One path segment: the limit of Linux file systems."""
+    """The most bytes in one segment of a path, which is the limit of Linux file systems."""
     target_bytes_max: int = 4095
     size_max: int = 2**63 - 1
-    """Of one file, and of all files together."""
+    """The largest size in bytes of one file, and of all files together."""
     piece_bytes_min: int = PIECE_BYTES_MIN
     piece_bytes_max: int = 4 * MIB
-    """A connection holds one piece in memory, so this bounds the memory that a publisher can
-    demand."""
+    """The largest piece size. A connection holds one piece in memory, so this bounds the memory
+    that a publisher can demand."""
 
 
 @dataclass(frozen=True)
@@ -62,12 +64,15 @@ class Tuning:
     # -- the size of a request --------------------------------------------------------------------
 
     run_s: float = 0.15
-    """One run should take a peer about this long."""
+    """The time that a peer should need to send one run, which is the consecutive pieces of one
+    request."""
     run_bytes_first: int = 512 * KIB
-    """A run has this size while the peer's rate is unknown."""
+    """The size of a request to a peer whose rate is still unknown."""
     run_bytes_target: int = 2 * MIB
-    """A download requests no larger run. At this size the cost of a request disappears beside its
-    bytes, and little must be requested again when a peer is lost."""
+    """The usual upper size of one request. It is small, so that peers soon have pieces to trade."""
+    lengthens_runs: bool = True
+    """Whether a fast peer gets larger requests while a download has few peers, because each request
+    costs Python time."""
     run_pieces_max: int = RUN_PIECES_MAX
     """A download requests at most this many pieces in one run."""
 
@@ -76,10 +81,11 @@ class Tuning:
     requests_in_flight_max: int = 8
     """A peer has at most this many requests, over all connections to it."""
     requests_in_flight_crowd: int = 3
-    """The limit is lower in a crowd, because pieces that only one peer has now are available from
-    others a moment later."""
+    """The lower limit on open requests to one peer that applies when a download has many peers.
+    Pieces that only one peer has now are then available from others a moment later."""
     requests_in_flight_spared: int = 1
-    """This limit applies to a complete peer while ``many_peers - 1`` partial ones have requests."""
+    """The most open requests to a peer that has all pieces, while ``many_peers - 1`` incomplete
+    peers have requests."""
     ahead_s: float = 0.4
     """A peer gets another request while it needs less than this time for those that it has. The
     first two requests do not depend on this time."""
@@ -91,22 +97,28 @@ class Tuning:
     # -- late pieces ------------------------------------------------------------------------------
 
     steal_factor: float = 4.0
-    """A run is stolen if its owner would deliver it this many times later than the thief."""
+    """A request moves to another peer if its present peer would deliver it this many times
+    later."""
     steal_after_s: float = 0.25
-    """Nothing that arrives within this time is stolen or requested twice."""
+    """A piece that is expected within this time is neither moved to another peer nor requested
+    twice."""
     steal_after_pieces: float = 2.0
-    """The same holds for what arrives within this many usual times of a piece."""
+    """A piece that is expected within this multiple of a piece's usual time is neither moved to
+    another peer nor requested twice."""
     endgame_bytes_max: int = 4 * MIB
-    """At most this much is requested twice at any moment, over all peers. One piece always fits."""
+    """The most bytes that are requested from two peers at once, over the whole download. One piece
+    always fits."""
 
     # -- the peers of a download ------------------------------------------------------------------
 
     many_peers: int = 4
-    """This many peers are a crowd."""
+    """The number of peers from which a download counts as a crowd, and uses fewer requests and
+    connections for each."""
     far_peers_min: int = 2
     """A download reserves this many of its places for peers of other zones."""
     connections_per_peer: int = 2
-    """Two connections overlap hashing with receiving. In a crowd, one to each peer is enough."""
+    """The number of connections to each peer. Two overlap hashing with receiving. With many peers,
+    one to each is enough."""
     adds_connections: bool = True
     """A download adds connections where they pay (:mod:`peer.transfer.swarm.widening`)."""
     idle_close_s: float = 20.0
@@ -114,7 +126,7 @@ class Tuning:
     retry_min_s: float = 0.25
     """A download waits up to this long before it dials a lost peer again."""
     retry_max_s: float = 5.0
-    """That pause doubles with each failure, up to this time."""
+    """The longest pause before a lost peer is dialed again. The pause doubles with each failure."""
     ask_interval_min_s: float = 0.1
     """This is the first pause between two requests to the trackers for peers. It doubles up to
     ``PeerLimits.ask_interval_s``."""
@@ -130,17 +142,19 @@ class Tuning:
     run_bytes_max: int = RUN_BYTES_MAX
     """A seeder refuses a larger run, unless it is a single piece."""
     requests_queued_max: int = 64
-    """A peer that sends more requests ahead of the answers breaks the protocol."""
+    """The most unanswered requests that a seeder accepts. A peer that sends more breaks the
+    protocol."""
     slot_idle_s: float = 1.0
     """An upload slot that is not used for this long is free."""
     slot_turn_s: float = 10.0
     """After this time an upload slot goes to a peer that was refused one."""
     turns_max: int = 4
-    """A seeder sends this many runs at a time on a fast uplink that is full."""
+    """The number of requests that a seeder answers at a time on a fast uplink that is saturated."""
     turn_s: float = 0.2
-    """A seeder never counts a run as late before this time has passed."""
+    """The least time that sending one answer may take before a seeder counts it as late."""
     measures_uplink: bool = True
-    """A seeder adapts the two numbers above to its uplink (:mod:`peer.transfer.upload.uplink`)."""
+    """Whether a seeder adapts ``turns_max`` and ``turn_s`` to its uplink
+    (:mod:`peer.transfer.upload.uplink`)."""
     lone_peer_skips_queue: bool = True
     """While all runs go to one peer, its connections do not wait for each other."""
     tell_interval_s: float = 0.05
@@ -160,12 +174,12 @@ class PeerLimits:
     ``"30s"`` or ``"50M"``. The fields hold seconds and bytes."""
 
     up_bytes_s: int | None = None
-    """Upload rate over all connections; None: unlimited."""
+    """The limit on the upload rate over all connections. None sets no limit."""
     down_bytes_s: int | None = None
-    """Download rate of each fetch; None: unlimited."""
+    """The limit on the download rate of each fetch. None sets no limit."""
 
     fetch_peers_max: int = 16
-    """Peers that one download is connected to at a time."""
+    """The most peers that one download is connected to at a time."""
     rechoose_s: float = 5.0
     """How often a download may replace its slowest peer by one that it has not tried."""
     ask_interval_s: float = 1.5
@@ -173,15 +187,16 @@ class PeerLimits:
     connect_timeout_s: float = 3.0
     progress_timeout_s: float = 10.0
     """A connection is closed when a peer sends less than ``progress_bytes_min`` in this time."""
-    progress_bytes_min: int = 16 * KIB
+    progress_bytes_min: int = PROGRESS_BYTES
     stall_timeout_s: float = 30.0
     """A download fails after this time without a byte from any peer."""
 
     serve_connections_max: int = 64
-    """Incoming connections, each with a thread of its own. Further peers replace an idle
-    connection, or get ``busy``. More connections crowd the first peers of a swarm."""
+    """The most incoming connections, each of which has its own thread. Further peers replace an
+    idle connection, or get ``busy``. More connections crowd the first peers of a swarm."""
     upload_slots_max: int = 20
-    """Connections that receive pieces at a time; others get ``busy`` and a time to retry."""
+    """The most connections that receive pieces at a time. Others get ``busy`` and a time to
+    retry."""
     idle_timeout_s: float = 120.0
     """An incoming connection without a request for this long is closed."""
     send_timeout_s: float = 30.0

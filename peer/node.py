@@ -1,4 +1,4 @@
-"""One peer: the composition root.
+"""Builds a :class:`Peer` from its parts, and defines its public methods.
 
 ::
 
@@ -114,9 +114,9 @@ class Peer(
         settings: The :class:`Settings` that supply missing arguments. The default reads the
             environment and ``p2p.toml``.
         identity: The directory with the credentials, or ``"none"`` to connect without them.
-        bind: The ``host:port`` to serve on; port 0 picks a free port. With local trackers, the
-            default is loopback. With remote trackers, it is the address that reaches them, and
-            sharing needs an identity or ``insecure``.
+        bind: The ``host:port`` to serve on; port 0 picks a free port. With trackers on loopback,
+            the default is loopback. Otherwise it is the address that reaches them, also after that
+            has changed, and sharing needs an identity or ``insecure``.
         advertise: The ``host`` or ``host:port`` that other peers connect to. The default is
             ``bind``.
         peer_id: The name of this peer in swarms. None generates one. With an identity, the peer
@@ -198,14 +198,17 @@ class Peer(
         )
         self.zone = meant.zone
         self.settings = meant
-        """Internal: an agent takes its switch commands from them."""
+        """Internal: the settings in force for this peer. An agent takes its switch commands from
+        them."""
         self.scope = Scope()
-        """Internal: it owns the threads of this peer."""
+        """Internal: the scope that owns the threads of this peer."""
         limits, self._fetches = _with_rates(limits or PeerLimits(), meant), FetchCounters()
         self._owns_trackers, self._process = client is None, os.getpid()
         self.trackers = adapted(TrackerClient(settings=meant) if client is None else client)
-        """Internal: the trackers, whatever ``client`` is."""
-        location = TrackerLocation(self.trackers.configured)
+        """Internal: the client for the trackers, adapted to one interface whatever the type of
+        ``client``."""
+        asked = self.trackers  # a reference to this peer would keep it from being collected
+        location = TrackerLocation(asked.configured, lambda: asked.endpoints)
         try:
             tls = self._tls = _identity_of(self.trackers, meant.pieces)
             self.id = _own_id(self.id, tls)
@@ -820,7 +823,8 @@ class Peer(
     def open_content(
         self, content: bytes, path: str, stall_timeout_s: float | None, *, on_demand: bool
     ) -> BinaryIO:
-        """Internal: as :meth:`open`, for a content that was looked up before."""
+        """Internal: open the file ``path`` of a content whose name was resolved before, as
+        :meth:`open` does."""
         return opener_of(self).open_content(content, path, stall_timeout_s, on_demand=on_demand)
 
     def index(self, content: bytes, stall_timeout_s: float | None) -> Index:
@@ -945,7 +949,8 @@ class Peer(
         progress: Callable[[Progress], None] | None,
         cancel: threading.Event | None = None,
     ) -> tuple[Path, Resolved]:
-        """Internal: as :meth:`path`, and also which version it is."""
+        """Internal: return the path of a version in this host's store, as :meth:`path` does,
+        together with the resolved version."""
         request = self._request(name_or_id, signed_by, fresh, offline, deadline_s)
         request = dataclasses.replace(request, stall_timeout_s=in_seconds(stall_timeout_s))
         with cancellable(cancel, progress) as (token, report):
@@ -992,7 +997,8 @@ class Peer(
     def resolve_first(
         self, names: Sequence[str], *, fresh: bool = False, offline: bool | None = None
     ) -> Resolved:
-        """As :meth:`resolve`, for the first of these names that exists. Invalid ones do not."""
+        """Resolve the first of ``names`` that exists, as :meth:`resolve` does. Invalid names count
+        as missing."""
         if not names or parse_content_hex(names[0]) is not None:
             return self.resolve("".join(names[:1]), fresh=fresh, offline=offline)
         return self._resolver.first(self._request(names[0], (), fresh, offline, None), names)
@@ -1006,7 +1012,7 @@ class Peer(
         return self.sources.is_offline and not fresh if offline is None else offline
 
     def own_store(self, store: ContentStore) -> None:
-        """This peer is the agent of ``store``, so it is never offline by a setting."""
+        """Make this peer the agent of ``store``. It then ignores the setting ``offline``."""
         self.host.own = store
 
     def _request(
@@ -1052,8 +1058,8 @@ class Peer(
         scanned: scan.Scanned,
         on_withdrawn: Callable[[str], object] | None = None,
     ) -> None:
-        """Serve and publish what was read at an origin, wherever it is now. Raises what trackers
-        raise."""
+        """Serve the files that were read from an origin, which now lie at ``scanned``, and publish
+        them as ``name``. Errors of the trackers pass through."""
         from peer.transfer.origin.lingering import Lingering
         from peer.transfer.origin.publishing import publish_read
 
@@ -1081,7 +1087,7 @@ class Peer(
 
     @property
     def http(self) -> Address | None:
-        """Where metrics and health are served; None: nowhere."""
+        """The address at which metrics and health are served, or None if they are not."""
         return None if self._monitoring is None else self._monitoring.address
 
     @property
@@ -1132,20 +1138,23 @@ class Peer(
         self._resolver.verify(record, asked, signed_by)
 
     def verify_staged(self, record: FileRecord) -> None:
-        """Internal: as :meth:`verify`, for a staged version. It records nothing."""
+        """Internal: check the signature of a staged version, as :meth:`verify` does, but record
+        nothing."""
         self._resolver.check_staged(record)
 
     def verify_earlier(self, record: FileRecord, asked: str) -> None:
-        """Internal: as :meth:`verify`, for what ``asked`` meant before. It binds no name."""
+        """Internal: check the signature of a version that ``asked`` stood for earlier. Unlike
+        :meth:`verify`, it does not record that version as the name's current one."""
         self._resolver.check_earlier(record, asked)
 
     def verified(
         self, record: FileRecord, asked: str, signed_by: str | Sequence[str] = ()
     ) -> FileRecord:
-        """As :meth:`verify`; returns ``record``, or what has replaced it since it was looked up.
+        """Check the signature as :meth:`verify` does, and return ``record`` or the version that has
+        replaced it since the look-up.
 
-        Another process of this user may have seen that first, and then the older one is refused.
-        Raises also what trackers raise.
+        Another process of this user may have seen the newer version first, and then the older one
+        is refused. Errors of the trackers pass through.
         """
         return self._resolver.verified(record, asked, signed_by)
 
@@ -1173,21 +1182,23 @@ def _asked(wanted: Reference | bytes) -> str:
 
 
 def _until(deadline_s: Duration | None) -> float | None:
-    """Raises :class:`BadRequest` unless it is a time above 0."""
+    """Return the monotonic time at which ``deadline_s`` ends, or None without one. Raises
+    :class:`BadRequest` unless it is a time above 0."""
     return (
         None if deadline_s is None else time.monotonic() + Deadline(in_seconds(deadline_s)).seconds
     )
 
 
 def _with_rates(limits: PeerLimits, settings: Settings) -> PeerLimits:
-    """``limits``, with those rates that are set."""
+    """Return ``limits`` with the upload and download rates that ``settings`` sets."""
     rates = {"up_bytes_s": settings.up_bytes_s, "down_bytes_s": settings.down_bytes_s}
     given: dict[str, Any] = {name: rate for name, rate in rates.items() if rate is not None}
     return dataclasses.replace(limits, **given)
 
 
 def _identity_of(client: Trackers, pieces: PieceEncryption) -> PeerTls | None:
-    """That of a client with a certificate, and what the client learns about tickets."""
+    """Return the TLS setup for connections to peers, from the client's certificate and tickets.
+    None means that the client has no identity."""
     return None if client.identity is None else PeerTls(client.identity, pieces, client.tickets)
 
 

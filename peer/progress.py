@@ -1,4 +1,4 @@
-"""What a download reports while it runs and when it is done. Pure."""
+"""Defines the progress reports and the result of a download. Pure."""
 
 from __future__ import annotations
 
@@ -19,21 +19,26 @@ class Progress:
     """The state of a download at one moment."""
 
     bytes_done: int
-    """Verified and on disk."""
+    """The bytes that are verified and on disk."""
     bytes_total: int
-    """0 until the manifest has arrived."""
+    """The total size of the download. It is 0 until the manifest has arrived."""
     peers: int
-    """Connected peers."""
+    """The number of connected peers."""
     rate_bytes_s: float
-    """Average of the last few seconds."""
+    """The download rate, averaged over the last few seconds."""
     phase: str = "fetching"
-    """``fetching``; ``hashing``: existing data is checked, and the byte counts are those of the
-    check, or 0 where unknown; ``waiting``: another process fetches the content to the same place;
-    ``copying``: the store of this machine's agent has it, and the bytes are those copied so far;
-    ``verifying``: all has arrived, and is hashed once more as it is on disk.
+    """The current stage of the fetch, which is usually ``fetching``.
+
+    In ``hashing``, existing data is checked, and the byte counts are those of the check, or 0 where
+    unknown. In ``waiting``, another process fetches the content to the same place. In ``copying``,
+    the store of this machine's agent has the content, and the bytes are those copied so far. In
+    ``verifying``, everything has arrived, and is hashed once more as it is on disk.
     """
     silent_s: float | None = None
-    """The time since data last arrived, also within a piece. None: none has yet, or unknown."""
+    """The time since data last arrived, even a part of a piece. None means that none has arrived
+    yet, or that the time is unknown."""
+    reads_origin: bool = False
+    """Whether this machine is reading from the name's origin URL."""
 
 
 @deprecated.keywords(taken="bytes_by_peer", kept="bytes_resumed")
@@ -45,9 +50,10 @@ class Fetched(AsJson):
     content: ContentId
     bytes: int
     seconds: float
-    """From the first request to the trackers to the final name."""
+    """How long the fetch took, from the first request to the trackers until the files had their
+    final name."""
     peers: int
-    """Peers that sent at least one piece."""
+    """The number of peers that sent at least one piece."""
     banned: tuple[str, ...] = ()
     """Peers that sent wrong bytes or broke the protocol, each with the reason."""
     bytes_by_peer: tuple[tuple[str, int], ...] = ()
@@ -62,23 +68,24 @@ class Fetched(AsJson):
     already_there: bool = False
     """The destination already held this content; nothing was fetched or written."""
     by_agent: bool = False
-    """It came from the store of this machine's agent. The peers and bytes are those of the agent,
-    which may have served several such fetches with them."""
+    """Whether the files came from the store of this machine's agent. The peers and bytes are then
+    the agent's, whose download may have served several fetches."""
     verified_s: float | None = None
-    """For links, which read nothing: when the store last verified their bytes, in Unix time. None:
-    this fetch hashed them."""
+    """The Unix time at which the store last verified the files, if this fetch only linked them and
+    read nothing. None means that this fetch hashed them."""
     bytes_saved: int = 0
     """Bytes of changed pieces that did not travel, thanks to deltas
     (:mod:`peer.transfer.delta`)."""
     binding_age_s: float | None = None
-    """If no tracker said what the name means: the time since this host last verified that."""
+    """The age of the saved answer that resolved the name, if no tracker did: the time since this
+    host last verified it. Otherwise it is None."""
     bytes_repeated: int = 0
     """Bytes that did not travel, because an equal piece of this version was copied instead."""
     tag_version: int | None = None
-    """The version that the trackers name, if this host has given the version of its link instead.
-    ``fresh`` gives that one."""
+    """The version that the trackers name, if the fetch delivered the version of this host's link
+    instead. ``fresh=True`` fetches the trackers' version."""
     record: FileRecord | None = None
-    """The version that arrived. None: no name is known for the content."""
+    """The version that arrived. None means that no name is known for the content."""
 
     @property
     def version(self) -> int:
@@ -99,7 +106,7 @@ class Fetched(AsJson):
 
 
 class RateMeter:
-    """Bytes a second over the last :data:`RATE_WINDOW_S`."""
+    """Measures a rate in bytes per second over the last :data:`RATE_WINDOW_S`."""
 
     def __init__(self, now_s: float) -> None:
         self._samples: deque[tuple[float, int]] = deque([(now_s, 0)])

@@ -6,6 +6,7 @@ from __future__ import annotations
 import gc
 import os
 import signal
+import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -30,6 +31,10 @@ os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 
 # Trackers that tests start inherit this. A killed leader is replaced at once all the same.
 os.environ["P2P_NODE_ELECTION_TIMEOUT"] = "2000"  # ms: old releases take no unit
+
+# A failed assertion in a driver shows its values, as one in a test does.
+DRIVERS = {path.stem for path in Path(__file__).with_name("drivers").glob("*.py")}
+pytest.register_assert_rewrite(*DRIVERS - sys.modules.keys())
 
 CHAOS_SEED = 1
 WORKERS_MAX = port_range.SHARES

@@ -1,4 +1,4 @@
-"""The house rules: what the tools check, and what no tool can know.
+"""The house rules that no tool can know. ``python -m tests.quick`` runs the tools.
 
 If a test here fails, nothing a user sees is broken yet; the next change is about to be harder
 than it should be, or a rule that safety rests on (no unpickling, a pure state machine) is gone.
@@ -8,8 +8,6 @@ from __future__ import annotations
 
 import ast
 import re
-import subprocess
-import sys
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from functools import cache
@@ -74,6 +72,7 @@ PURE_WITHOUT_LABEL = {
 EDGES = {
     "tracker_raft/raft/engine/engine.py",
     "tracker_raft/raft/log/directory.py",
+    "tracker_raft/raft/startup/data_directory.py",
     "tracker_raft/raft/transport/link.py",
     "tracker_raft/raft/transport/link_tls.py",
     "tracker_raft/raft/transport/links.py",
@@ -146,34 +145,6 @@ def outside(path: Path) -> Iterator[tuple[str, int]]:
 def offenders(found: list[str], rule: str) -> None:
     """Fail with the rule and every place that breaks it."""
     assert not found, f"{rule}:\n  " + "\n  ".join(found)
-
-
-# -- the tools ------------------------------------------------------------------------------------
-
-LINT_IMPORTS = "from importlinter.cli import lint_imports_command; lint_imports_command()"
-
-
-@pytest.mark.full
-@pytest.mark.parametrize(
-    "arguments",
-    [
-        pytest.param(["-m", "ruff", "check", "."], id="ruff check"),
-        pytest.param(["-m", "ruff", "format", "--check", "."], id="ruff format"),
-        pytest.param(["-m", "mypy"], id="mypy", marks=pytest.mark.seconds(15)),
-        pytest.param(["-c", LINT_IMPORTS, "--no-logo"], id="import-linter"),
-    ],
-)
-def test_the_tools_find_nothing(arguments: list[str]) -> None:
-    """Broken: style, types or layers; the tool's own words follow."""
-    run = subprocess.run(
-        [sys.executable, *arguments],
-        cwd=ROOT,
-        stdin=subprocess.DEVNULL,
-        capture_output=True,
-        text=True,
-        timeout=240,
-    )
-    assert run.returncode == 0, f"{' '.join(arguments)}:\n{run.stdout}{run.stderr}"
 
 
 # -- what no tool can know ------------------------------------------------------------------------
@@ -489,6 +460,29 @@ def test_modules_of_tests_have_unique_names() -> None:
     """Broken: pytest runs no test at all, because it takes two modules for the same one."""
     names = Counter(path.name for path in sources("tests") if path.name.startswith("test_"))
     offenders([name for name, count in names.items() if count > 1], "one module for each name")
+
+
+def test_no_module_imports_a_module_of_tests() -> None:
+    """Broken: moving or changing one file of tests breaks another."""
+    found = [
+        f"{shown(path)}:{line} imports {module}"
+        for path in sources("tests")
+        for module, line in imported(path)
+        if module.rpartition(".")[2].startswith("test_")
+    ]
+    offenders(found, "shared code belongs in tests/drivers")
+
+
+@pytest.mark.parametrize("top", ["tests/unit", "tests/integration"])
+def test_the_folders_of_tests_mirror_the_packages(top: str) -> None:
+    """Broken: a contributor, or the quick check, does not find the tests of a package."""
+    found = [
+        shown(path)
+        for path in sources(top)
+        if path.name != "conftest.py"
+        and not (ROOT / path.parent.relative_to(ROOT / top) / "__init__.py").is_file()
+    ]
+    offenders(found, f"each folder in {top} has the path of a package")
 
 
 def test_the_protocol_document_knows_every_word() -> None:

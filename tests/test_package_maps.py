@@ -16,7 +16,7 @@ ROOT = Path(__file__).resolve().parent.parent
 ENTRIES_MAX = {"tracker_raft": 17, "peer": 19}
 UNMAPPED_MAX = 5
 """A package with no more modules than this needs no map."""
-COLLECTIONS = {"support", "admin"}
+COLLECTIONS = {"support"}
 """Their parts belong to different layers, so a contract names the parts."""
 
 PACKAGES = sorted(

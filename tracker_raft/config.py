@@ -8,12 +8,14 @@
 
 from __future__ import annotations
 
-import ipaddress
 import re
 from dataclasses import field
 from pathlib import Path
 
 from tracker_raft.errors import BadRequest
+from tracker_raft.support.address import ADDRESS_CHARS_MAX as ADDRESS_CHARS_MAX
+from tracker_raft.support.address import Address as Address
+from tracker_raft.support.address import is_loopback as is_loopback
 from tracker_raft.support.arguments import (
     check_fields,
 )
@@ -27,6 +29,7 @@ PROTOCOL_VERSION = 1
 
 ELECTION_TIMEOUT_MIN_S, ELECTION_TIMEOUT_MAX_S = 0.05, 60.0
 
+DEFAULT_CLUSTER = "p2p"
 NODE_ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 
 
@@ -42,12 +45,14 @@ class MachineLimits:
     contents_per_lease_max: int = 100_000
     peers_per_content_max: int = 100_000
     memberships_max: int = 4_000_000
-    """Pairs of peer and content in all swarms (cluster version 3)."""
+    """The most pairs of a peer and a content in all swarms together (cluster version 3)."""
     sessions_max: int = 100_000
     session_window_max: int = 256
-    """Unanswered operations of one request session, and so the replies recorded for it."""
+    """The most unanswered operations of one request session, and so the most replies recorded for
+    it."""
     session_skip_max: int = 1 << 20
-    """The largest step of a session's ``low`` number (cluster version 3)."""
+    """The largest step by which a request may raise ``low``, the lowest operation number that its
+    session still waits for (cluster version 3)."""
     session_reply_units_max: int = 1_024
     """Size of the recorded replies of one session, each rounded up to KiB. Above it new writes of
     the session are refused (cluster version 3)."""
@@ -60,44 +65,49 @@ class MachineLimits:
     changes_kept_max: int = 16_384
     """Changes of files kept for watches; a watch from an earlier position is refused."""
     tokens_max: int = 256
-    """Join tokens (cluster version 3)."""
+    """The most join tokens that the cluster holds (cluster version 3)."""
     token_uses_max: int = 1_000
     keys_max: int = 100_000
-    """Keys with a certificate, and revoked ones (cluster version 3)."""
+    """The most keys that the cluster records, whether they have a certificate or are revoked
+    (cluster version 3)."""
     namespaces_max: int = 1_000
-    """Namespaces with owners (cluster version 3)."""
+    """The most namespaces that have owners (cluster version 3)."""
     namespaces_per_owner_max: int = 16
-    """Above it only an operator can create more for the same owner."""
+    """The most namespaces that one owner may create. Only an operator can create more for that
+    owner."""
     namespace_members_max: int = 1_000
     role_requests_max: int = 10_000
     role_requests_per_key_max: int = 16
     role_requests_per_namespace_max: int = 64
-    """Without those that were accepted."""
+    """The most requests for a role in one namespace. Accepted requests do not count."""
     role_request_ttl_ms: int = 7 * 86_400_000
     names_per_key: int = 1_000_000
-    """Names that a key may publish without a quota of its own or a common one."""
+    """The most names that a key may publish if neither its own quota nor a common one is set."""
     quotas_max: int = 10_000
-    """Limits set for keys."""
+    """The most quotas that can be set for keys."""
     audit_rows_max: int = 10_000
-    """Changes kept with who made them (cluster version 3)."""
+    """The most changes that the audit trail keeps, each with its author (cluster version 3)."""
     origins_max: int = 10_000
-    """Names that are bound to an origin and not published (cluster version 3)."""
+    """The most names that are bound to an origin and not yet published (cluster version 3)."""
     origin_pieces_max: int = 1 << 20
-    """Pieces of all origins that are being read. Each takes 32 bytes until its name is
+    """The most pieces of all origins that are being read. Each takes 32 bytes until its name is
     published."""
     origin_claim_ms: int = 6_000
-    """A reader that reports nothing for this long loses its part."""
+    """A peer that reads a part of an origin loses its claim on the part if it reports nothing for
+    this long."""
     origin_idle_ms: int = 86_400_000
-    """What nobody works on for this long, and no peer serves, is forgotten."""
+    """The trackers forget what was read of an origin if nobody works on it for this long and no
+    peer serves it."""
     agents_max: int = 10_000
     agents_per_key_max: int = 1_000
-    """Without operators."""
+    """The most agents that one key may register. Operators are exempt."""
     agent_gone_ms: int = 3_600_000
-    """An agent that went stays listed for this long."""
+    """An agent whose lease has ended stays listed for this long."""
     placements_max: int = 500
-    """All of them on one agent fit into one reply."""
+    """The most placements in a cluster. They fit into one reply even if all select the same
+    agent."""
     placements_per_key_max: int = 100
-    """Without operators."""
+    """The most placements that one key may make. Operators are exempt."""
     lease_ttl_min_ms: int = 1_000
     lease_ttl_max_ms: int = 3_600_000
 
@@ -109,21 +119,22 @@ class WireLimits:
     client_frame_bytes_max: int = 1 * MIB
     link_frame_bytes_max: int = 8 * MIB
     client_connections_max: int = 10_000
-    """Client connections. Further ones get ``busy`` and are closed. Lower if the process may open
-    few files."""
+    """The most client connections. Further ones get ``busy`` and are closed. The limit is lowered
+    if the process may open few files."""
     client_pending_max: int = 256
-    """Client connections without a hello. Above it the oldest is closed."""
+    """The most client connections that have sent no hello yet. Above it the oldest is closed."""
     raft_pending_max: int = 64
-    """The same on the Raft port."""
+    """The most connections to the Raft port that have sent no hello yet. Above it the oldest is
+    closed."""
     requests_in_flight_max: int = 1_024
     """Unanswered requests of one client connection. At the limit the tracker stops reading from
     it."""
     intake_max: int = 20_000
-    """Writes in progress on one tracker; the limit falls while its log is slow."""
+    """The most writes in progress on one tracker. The limit falls while its log is slow."""
     reads_max: int = 20_000
     """Reads waiting on one tracker for a majority or for an entry; further ones get ``busy``."""
     hello_timeout_s: float = 5.0
-    """Time from accepting a connection to its hello."""
+    """The time that an accepted connection has to send its hello."""
     send_buffer_bytes_max: int = 8 * MIB
     """Unread replies of one client. Above it the connection is closed."""
     unsent_bytes_max: int = 256 * MIB
@@ -164,7 +175,8 @@ class RaftTiming:
     reconnect_min_s: float = 0.01
     reconnect_max_s: float = 0.5
     entry_bytes_max: int = 512 * KIB
-    """Size of one log entry. At most half of a batch, so that PySyncObj never chunks it (S15)."""
+    """The largest size of one log entry. It is at most half of a batch, so that PySyncObj never
+    chunks an entry (S15)."""
     append_batch_bytes: int = 2 * MIB
 
     @property
@@ -184,7 +196,8 @@ class RaftTiming:
 
     @property
     def stagger_s(self) -> float:
-        """Delay between candidates by rank: enough for the first one to win."""
+        """The delay between one candidate of an election and the next in rank. It is long enough
+        for the first one to win."""
         return self.election_timeout_s / 10
 
     def __post_init__(self) -> None:
@@ -222,74 +235,9 @@ class SnapshotPolicy:
     offer_period_s: float = 0.5
 
 
-ADDRESS_CHARS_MAX = 262
-"""A host name of 253 characters, brackets, a colon and a port."""
-
-
-@dataclass(frozen=True, slots=True, order=True)
-class Address:
-    """A host and a TCP port. ``str()`` gives ``host:port`` (IPv6 hosts in brackets)."""
-
-    host: str
-    port: int
-
-    @classmethod
-    def parse(cls, text: object) -> Address:
-        """Parse ``host:port`` or ``[v6]:port``. Raises :class:`BadRequest` for anything else."""
-        if isinstance(text, str) and "/" in text[:ADDRESS_CHARS_MAX]:
-            scheme, mark, rest = text.rpartition("://")
-            place = rest.partition("/")[0].rpartition("@")[2][:ADDRESS_CHARS_MAX]
-            # Only the host and the port are shown: a join line has a secret, a URL a password.
-            raise BadRequest(
-                f"address {scheme + mark + place + '/...'!a}: expected host:port, not a URL; leave "
-                f"out everything before the host and after the port, as in {place or 'host:7000'}"
-            )
-        address = cls.logged(text)
-        labels = address.host.removesuffix(".").split(".")
-        if ":" not in address.host and not all(0 < len(label) <= 63 for label in labels):
-            raise BadRequest(f"address {text!r}: each label of a host name has 1 to 63 characters")
-        return address
-
-    @classmethod
-    def logged(cls, text: object) -> Address:
-        """Parse an address in the log. Raises :class:`BadRequest`.
-
-        The check never changes, because all releases must agree on it. It accepts some host names
-        that no resolver does.
-        """
-        if type(text) is not str:
-            raise BadRequest(f"address is {type(text).__name__}, expected text: host:port")
-        if len(text) > ADDRESS_CHARS_MAX:
-            raise BadRequest(f"address of {len(text)} characters, limit {ADDRESS_CHARS_MAX}")
-        host, colon, port = text.rpartition(":")
-        if host.startswith("[") and host.endswith("]"):
-            host = host[1:-1]
-        elif ":" in host:
-            raise BadRequest(f"address {text!a}: an IPv6 host needs brackets, as in [::1]:7000")
-        if not colon or not host or not port.isascii() or not port.isdigit():
-            raise BadRequest(f"address {text!a}: expected host:port")
-        number = int(port)
-        if not 0 < number < 65536 or len(host) > 253 or any(c <= " " or c > "~" for c in host):
-            raise BadRequest(f"address {text!a}: expected a host name and a port from 1 to 65535")
-        return cls(host, number)
-
-    def __str__(self) -> str:
-        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
-
-
-def is_loopback(host: str) -> bool:
-    """Whether ``host`` is a loopback address or ``localhost``."""
-    if host == "localhost":
-        return True
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return False
-
-
 def require_loopback(what: str, address: Address, insecure: bool) -> None:
-    """Refuse to listen on other than loopback addresses without ``insecure``: there is no
-    authentication yet."""
+    """Refuse to accept unauthenticated connections on any address but loopback, unless
+    ``insecure`` allows it."""
     if not insecure and not is_loopback(address.host):
         raise BadRequest(
             f"{what} {address} is not a loopback address and connections are not authenticated; "
@@ -314,7 +262,7 @@ class Member:
 
 
 HTTP_PORT_OFFSET = 80
-"""The default HTTP port of a tracker is so far above its port for clients."""
+"""The distance from a tracker's port for clients up to its default HTTP port."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -323,24 +271,27 @@ class HttpConfig:
 
     bind: Address
     is_default: bool = False
-    """Nobody chose the address, so another port will do if that one is in use."""
+    """Whether the address is the default and not the user's choice. Then another port will do if
+    this one is in use."""
     is_open: bool = False
-    """Everybody who reaches the port may see everything."""
+    """Whether everybody who reaches the port may see everything."""
     certificate: Path | None = None
     """The operator's certificate for HTTPS, with its chain (PEM)."""
     key: Path | None = None
-    """Its private key; None: it is in the same file."""
+    """The private key of ``certificate``. None means that the key is in the certificate's file."""
 
     @classmethod
     def default(cls, client_port: int) -> HttpConfig:
-        """On loopback, with a port that follows from that for clients."""
+        """Return a configuration that listens on loopback, on a port derived from
+        ``client_port``."""
         port = client_port + HTTP_PORT_OFFSET
         return cls(Address("127.0.0.1", port if port < 65536 else 0), is_default=True)
 
 
 @dataclass(frozen=True, slots=True)
 class NodeConfig:
-    """One tracker process. It listens on the bind addresses and announces the advertised ones."""
+    """The configuration of one tracker process. It listens on the bind addresses and announces the
+    advertised ones."""
 
     node: str
     data_dir: Path
@@ -349,19 +300,20 @@ class NodeConfig:
     client_bind: Address
     raft_bind: Address
     client_advertised: Address
-    cluster: str = "p2p"
+    cluster: str = DEFAULT_CLUSTER
     """Name of the cluster. Links and directories of other clusters are refused."""
     insecure: bool = False
     identity: Path | None = None
-    """Directory with the credentials of this tracker (:mod:`tracker_raft.identity`). Both ports
-    then accept only TLS with certificates of the cluster. None: no authentication."""
+    """The directory with the credentials of this tracker (:mod:`tracker_raft.identity`). Both ports
+    then accept only TLS with certificates of the cluster. None means no authentication."""
     http: HttpConfig | None = None
-    """None: no HTTP port."""
+    """The configuration of the tracker's HTTP port. None means that it has no such port."""
     joining: bool = False
     """This node joins an existing cluster: ``members`` has addresses to connect to, and the log
     defines the configuration."""
     founded: tuple[Member, ...] = ()
-    """The founding members at their first addresses; empty: those in ``members``."""
+    """The founding members of the cluster, at their first addresses. If empty, ``members`` are the
+    founders."""
     timing: RaftTiming = field(default_factory=RaftTiming)
     limits: WireLimits = field(default_factory=WireLimits)
     snapshots: SnapshotPolicy = field(default_factory=SnapshotPolicy)
@@ -381,17 +333,26 @@ class NodeConfig:
             require_loopback("HTTP address", self.http.bind, insecure=False)
 
 
+class DefaultSeconds(float):
+    """A time that the user has not chosen. Programs that read it get an ordinary number."""
+
+
+USUAL_SILENCE_S = DefaultSeconds(0.08)
+
+
 @dataclass(frozen=True, slots=True)
 class ClientConfig:
     """How a :class:`~tracker_raft.client.TrackerClient` behaves. Times and sizes may be given as
     text, such as ``"30s"`` or ``"1MiB"``. The fields hold seconds and bytes."""
 
     deadline_s: float = 10.0
-    """Default for a whole call, including retries and failovers."""
+    """The default time limit of a whole call, including retries and failovers."""
     connect_timeout_s: float = 1.0
-    silence_s: float = 0.08
+    silence_s: float = USUAL_SILENCE_S
     """A tracker silent for this long is pinged. If it does not reply to the ping within the same
-    time, the client retries the request at the next tracker."""
+    time, the client retries the request at the next tracker. The default is 0.08, or less if the
+    trackers reply promptly and their election time-out is below 0.2 s. The client never shortens a
+    value that you give."""
     attempt_timeout_s: float = 1.5
     """Time for a responsive tracker to reply before the client tries the next one."""
     backoff_min_s: float = 0.005

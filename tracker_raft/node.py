@@ -1,13 +1,13 @@
-"""The composition root of one tracker process.
+"""Builds and runs one tracker process.
 
-``p2p-cluster node`` calls :func:`run`. All parts are created here and passed to those that use
-them.
+``p2p-cluster node`` calls :func:`run`. :class:`Tracker` recovers the data directory, and creates
+the links to the other trackers, the Raft replica, the server for clients and the monitoring. Each
+part is created here and passed to the parts that use it.
 """
 
 from __future__ import annotations
 
 import asyncio
-import fcntl
 import gc
 import logging
 import os
@@ -15,8 +15,7 @@ import secrets
 import signal
 import sys
 import time
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -34,6 +33,7 @@ from tracker_raft.raft.log.inline_sync import DiskTrust
 from tracker_raft.raft.log.segments import Identity
 from tracker_raft.raft.membership.known_identities import KnownIdentities
 from tracker_raft.raft.replica import Replica
+from tracker_raft.raft.startup.data_directory import REMOVED_NAME, owned, why_removed
 from tracker_raft.raft.startup.load import recover
 from tracker_raft.raft.transport.link_tls import LinkTls
 from tracker_raft.raft.transport.links import TcpLinks
@@ -43,20 +43,17 @@ from tracker_raft.server.server import Server
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.system import descriptors, readiness, real_time
 from tracker_raft.support.system.few_events import FewEvents
-from tracker_raft.support.system.own_files import FILE_MODE, make_directories, open_own
+from tracker_raft.support.system.own_files import open_own
 
 log = logging.getLogger(__name__)
 
-LOCK_NAME = "lock"
-REMOVED_NAME = "removed"
-"""File in the data directory of a removed node, with the reason."""
 SWITCH_S = 0.0005
-"""Interval for switching threads, instead of Python's 5 ms. Under load all clients wait for the
-thread that syncs the journal."""
+"""The interval at which Python switches threads, instead of its usual 5 ms. It is short because
+under load all clients wait for the thread that syncs the journal."""
 LOOK_S = 2.0
-"""Interval for checking that the data directory still exists."""
+"""The interval between checks that the data directory still exists."""
 DRAIN_S = 1.0
-"""Time for requests in progress when the tracker stops."""
+"""The time that requests in progress get to finish when the tracker stops."""
 
 
 def run(config: NodeConfig) -> None:
@@ -75,7 +72,7 @@ def run(config: NodeConfig) -> None:
 
 class _Loop(asyncio.SelectorEventLoop):
     """An event loop that handles a limited number of events per turn. Its clock is a built-in
-    function: it is read about 24 times per write."""
+    function for speed, because it is read about 24 times per write."""
 
     time = time.monotonic  # built in, so it does not become a method
 
@@ -105,44 +102,8 @@ def within_descriptors(config: NodeConfig, available: int) -> NodeConfig:
     return replace(config, limits=limits)
 
 
-@contextmanager
-def owned(directory: Path) -> Iterator[None]:
-    """Lock the data directory for this process, and create it if it does not exist.
-
-    Both the directory and a file in it are locked. The file can be deleted while it is in use, and
-    some network file systems only lock files.
-
-    Raises :class:`LocalError` if it is in use or cannot be used.
-    """
-    with ExitStack() as stack:
-        try:
-            make_directories(directory)
-            flags = os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC
-            lock = os.open(directory / LOCK_NAME, flags, FILE_MODE)
-            stack.callback(os.close, lock)
-            whole = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-            stack.callback(os.close, whole)
-        except OSError as error:
-            why = error.strerror or error
-            raise LocalError(f"data directory {directory}: {why}; nothing was started") from error
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            try:
-                fcntl.flock(whole, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except BlockingIOError:
-                raise
-            except OSError as error:
-                log.info("only a file in data directory %s can be locked: %s", directory, error)
-        except BlockingIOError:
-            raise LocalError(
-                f"data directory {directory} is in use by another process; nothing was started. A "
-                f"tracker probably runs there already, and each tracker needs its own directory"
-            ) from None
-        yield
-
-
 def require_there(directory: Path, held: int) -> None:
-    """Raises :class:`OSError` if ``directory`` is no longer the one open as descriptor ``held``.
+    """Raise :class:`OSError` if ``directory`` is no longer the one open as descriptor ``held``.
 
     Deleted files can still be written and synced without an error, but their data is lost.
     """
@@ -157,18 +118,9 @@ def require_there(directory: Path, held: int) -> None:
         )
 
 
-def why_removed(directory: Path) -> str | None:
-    """Why the node of this directory was removed from its cluster; None if it was not."""
-    marked = directory / REMOVED_NAME
-    if not marked.exists():
-        return None
-    # A power loss may have taken the reason. The file alone counts.
-    return marked.read_text(encoding="utf-8").strip() or "this node was removed from the cluster"
-
-
 def credentials_of(config: NodeConfig) -> Credentials | None:
-    """The credentials of this tracker; None: the cluster has no identity. Raises
-    :class:`LocalError` if they belong to another."""
+    """Load the credentials of this tracker, or return None if the cluster has no identity. Raises
+    :class:`LocalError` if they are not this tracker's."""
     if config.identity is None:
         return None
     credentials = Credentials(config.identity)
@@ -182,7 +134,7 @@ def credentials_of(config: NodeConfig) -> Credentials | None:
 
 
 def as_founded(config: NodeConfig, known: KnownIdentities) -> NodeConfig:
-    """The configuration with the founding members that this directory was first started with.
+    """Return ``config`` with the founding members that the data directory was first started with.
 
     After that, the log defines the members, and the configuration only their addresses. Another
     list would define another cluster. The first addresses are kept too, to detect members that have
@@ -249,7 +201,7 @@ def report_when_ready(
 
 
 class Tracker:
-    """One tracker process: creates its parts and connects them."""
+    """One tracker process. It creates its parts and connects them."""
 
     def __init__(self, config: NodeConfig) -> None:
         self.config = config
@@ -325,7 +277,8 @@ class Tracker:
     def _make_server(
         self, replica: Replica, links: TcpLinks, protection: Protection
     ) -> tuple[OwnIdentity, Admin, Server]:
-        """What clients connect to, and what it needs."""
+        """Create the tracker's own identity, its handler of control operations, and the server for
+        clients."""
         config = self.config
         place = config.identity or config.data_dir / DIRECTORY
         own = OwnIdentity(place, protection, replica, links, self.boundary)
@@ -375,7 +328,8 @@ class Tracker:
         look()
 
     def _look_at_disk(self, held: int) -> None:
-        """Raises as :func:`require_there`."""
+        """Refresh the facts about the disk. Raises :class:`OSError` if the data directory is no
+        longer the one open as descriptor ``held``."""
         require_there(self.config.data_dir, held)
         self._disk = DiskFacts.of(self.config.data_dir)
 
@@ -389,8 +343,8 @@ class Tracker:
         raise LocalError(f"node {self.config.node} stopped: {reason}")
 
     def _listen(self, loop: asyncio.AbstractEventLoop) -> asyncio.Event:
-        """Install the handlers for signals and for unhandled exceptions. Returns what signals
-        set."""
+        """Install the handlers for signals and for unhandled exceptions. Return the event that a
+        signal to stop sets."""
         stop = asyncio.Event()
         loop.set_exception_handler(self._unhandled)
         for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):

@@ -1,1 +1,1 @@
-"""Benchmarks of the peers: downloads, small files, hashing, TLS, peer selection."""
+"""Benchmarks of the peers: downloads, small files, deltas, origins, gateways and rollouts."""

@@ -97,6 +97,7 @@ class OurFleet:
         *,
         command: Sequence[str] = NODE_COMMAND,
         secure: bool = False,
+        election_timeout_s: float | None = None,
     ) -> None:
         """``command``: what to run in the place of ``python -m tracker_raft node``. ``secure``:
         with identity, everything by TLS."""
@@ -104,12 +105,19 @@ class OurFleet:
         self.network = network
         self._command = command if network is None or secure else (*command, "--insecure")
         self._secure = secure
+        self._election_timeout_s = election_timeout_s
         self.nodes: list[str] = []
         self._cluster: Cluster
 
     def __enter__(self) -> Self:
         hosts = LOOPBACK if self.network is None else self.network.hosts
-        launch = Launch(tied=True, command=self._command, hosts=hosts, secure=self._secure)
+        launch = Launch(
+            tied=True,
+            command=self._command,
+            hosts=hosts,
+            secure=self._secure,
+            election_timeout_s=self._election_timeout_s,
+        )
         self._cluster = Cluster(bring_up(self.folder, 3, None, time.monotonic() + READY_S, launch))
         self.nodes = list(self._cluster.nodes)
         return self

@@ -7,6 +7,7 @@ it. Two connections carry one half each. It imports nothing of ours, because its
 from __future__ import annotations
 
 import hashlib
+import mmap
 import socket
 import ssl
 import sys
@@ -32,7 +33,8 @@ def send(file: str, host: str, certificate: str, key: str) -> None:
         with tls.wrap_socket(plain, server_side=True) as link, Path(file).open("rb", 0) as source:
             half = _half(Path(file).stat().st_size, link.recv(1) == b"\1")
             source.seek(half.start)
-            buffer = memoryview(bytearray(PIECE_BYTES))
+            # Some processors fill a bytearray from a file six times slower.
+            buffer = memoryview(mmap.mmap(-1, PIECE_BYTES, flags=mmap.MAP_PRIVATE))
             for offset in half:
                 link.sendall(buffer[: source.readinto(buffer[: half.stop - offset])])
 

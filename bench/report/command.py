@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import tempfile
+import time
 import tomllib
 from collections.abc import Callable, Iterator
 from dataclasses import asdict
@@ -39,6 +40,7 @@ CASES: dict[str, Case] = {
         transfers.large_file,
         costs.cpu,
         costs.lock,
+        costs.lock_shard,
         transfers.small_file,
         transfers.capped_flows,
         transfers.far_seeder,
@@ -82,16 +84,17 @@ def report(
     release, machine = project["project"]["version"], MACHINE.format(**result.machine)
     cases: dict[str, Measured] = {}
     for name in chosen or CASES:
-        rows = []
+        rows, begun_s = [], time.monotonic()
         with tempfile.TemporaryDirectory(prefix="bench-") as folder:
             try:
                 for figure in CASES[name](Path(folder), transfers.Scale(runs, scale)):
                     rows.append(row := figure.row())
-                    click.echo(page.line(row, release), err=True)
+                    click.echo(page.line(row), err=True)
                     result.figures[figure.case] = {**asdict(figure), "ratio": row.ratio}
             except (OSError, ImportError, RuntimeError, SubprocessError) as error:
                 click.echo(f"{name}: {error}", err=True)  # the other cases are still worth having
                 result.absent[name] = str(error).partition("\n")[0]
+        click.echo(f"{name} took {time.monotonic() - begun_s:.0f} s", err=True)
         if rows:
             cases[name] = Measured(release, machine, rows)
         if write and name not in result.absent:

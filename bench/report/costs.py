@@ -137,13 +137,22 @@ def _held_s(output: Path) -> float:
 
 
 def lock(folder: Path, scale: Scale) -> Iterator[Figure]:
-    mib = scale.of(1024)
+    yield from _lock(folder, scale.of(1024), scale.rounds)
+
+
+def lock_shard(folder: Path, scale: Scale) -> Iterator[Figure]:
+    """Measure a model's shard of 5 GB, whose pieces are four times as large."""
+    yield from _lock(folder, scale.of(5 * 10**9 // MIB), scale.rounds)
+
+
+def _lock(folder: Path, mib: int, rounds: int) -> Iterator[Figure]:
     outputs = {end: folder / f"{end}.samples" for end in ("receiver", "seeder")}
     # py-spy may fail when its child ends first, so the copy tells whether the command worked.
     sampled = "sh", "-c", '"$@" || true', "sh", *_sampler(outputs["receiver"]), "--"
     held = defaultdict[tuple[str, str], list[float]](list)
-    with _two_ways(folder, mib) as (pair, get, loop), WarmMemory(2 * mib * MIB) as memory:
-        for _ in range(scale.rounds):
+    warm_mib = mib + min(mib, 1024)
+    with _two_ways(folder, mib) as (pair, get, loop), WarmMemory(warm_mib * MIB) as memory:
+        for _ in range(rounds):
             for label, way in (("get", get), ("bare", loop)):
                 with memory.lend(), _sampling(way.sender, outputs["seeder"]):
                     pair.taker.run(*sampled, *way.command)
@@ -151,5 +160,6 @@ def lock(folder: Path, scale: Scale) -> Iterator[Figure]:
                 for end, output in outputs.items():
                     held[end, label].append(_held_s(output) * 1024 / mib)
     for end in outputs:
-        case, limit = f"the {end} holds the interpreter lock", f"the {end}'s interpreter lock"
+        case = f"the {end} holds the interpreter lock, for a file of {mib:,} MiB"
+        limit = f"the {end}'s interpreter lock, for a file of {mib:,} MiB"
         yield Figure(case, BARE, "s/GiB", held[end, "get"], held[end, "bare"], limit=limit)

@@ -1,16 +1,15 @@
-"""Figures that other benchmarks measure, each run as a command."""
+"""Figures that other benchmarks measure."""
 
 from __future__ import annotations
 
 import json
-import statistics
 import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from bench.harness.measure import ROOT
+from bench.harness.measure import ROOT, Result
 from bench.report.figure import Figure
 from bench.report.transfers import Scale
 from bench.rivals import etcd
@@ -45,21 +44,20 @@ def _require_etcd() -> None:
 
 def failed_leader(folder: Path, scale: Scale) -> Iterator[Figure]:
     _require_etcd()
-    faults = 4 * scale.rounds
-    kinds = "--kind", "kill", "--kind", "stop"
-    found = _Outcome(folder, "failover", *kinds, "--faults", faults, "--rival", failover.ETCD_TUNED)
-    for kind, case in (("kill", "killed"), ("stop", "silent")):
-        ours, theirs = (
-            found.values(f"{contender} {kind}", "attached_ms")
-            for contender in (failover.SECURE, failover.ETCD_TUNED)
-        )
-        yield Figure(
-            f"{case} leader: until the next acknowledged write",
-            "etcd tuned to 50 ms, unencrypted",
-            "ms",
-            ours,
-            [statistics.median(theirs)] * len(ours),  # faults are not paired
-        )
+    faults = 3 * scale.rounds
+    settings = failover.Settings(faults, faults, idle_s=0, load_s=0, logs=None)
+    found = Result("failover", {})
+    for kind, fault in (("kill", "is killed"), ("stop", "hangs")):
+        for pair, timeouts in (
+            ([failover.SECURE, failover.ETCD], "default election time-outs"),
+            ([failover.TUNED, failover.ETCD_TUNED], "election time-outs of 50 ms"),
+        ):
+            failover.run_kind(kind, pair, settings, found)
+            if found.absent:
+                raise RuntimeError(f"some faults were not measured: {found.absent}")
+            ours, theirs = (found.values(f"{one} {kind}", "attached_ms") for one in pair)
+            case = f"writes resume after the leader {fault}, {timeouts}"
+            yield Figure(case, "etcd, unencrypted", "ms", ours, theirs)
 
 
 def writes(folder: Path, scale: Scale) -> Iterator[Figure]:
@@ -117,7 +115,7 @@ def mirror(folder: Path, scale: Scale) -> Iterator[Figure]:
         )
         yield Figure(f"{client} reads {megabytes} MB from a warm agent", "nginx", "s", ours, theirs)
     case = "peak memory of a mirroring agent"
-    yield Figure(case, "the goal", "MiB", [figures["agent_mib"]], [200])
+    yield Figure(case, "our budget", "MiB", [figures["agent_mib"]], [200])
 
 
 def lost_copy(folder: Path, scale: Scale) -> Iterator[Figure]:

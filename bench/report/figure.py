@@ -44,7 +44,7 @@ class Figure:
     unit: str
     ours: Sequence[float]
     theirs: Sequence[float]
-    """One value for each of ``ours``, from the same round."""
+    """As many values as ``ours``, from the same run."""
     note: str = ""
     limit: str = ""
     """What is busy for these seconds per GiB, if a ceiling of the rate follows from them."""

@@ -11,29 +11,35 @@ from bench.report.figure import Measured
 
 @dataclass(frozen=True, slots=True)
 class Headline:
+    """One row of a case, in words for a reader who has not seen the other rows."""
+
     case: str
-    words: str = ""
-    """They choose the first row of the case that has them in its text or in its rival's name."""
-    with_note: bool = False
+    position: int
+    """The row's place in its case, from 0. So the row's own words may change."""
+    text: str
 
     def line(self, cases: Mapping[str, Measured]) -> str:
-        for row in cases[self.case].rows if self.case in cases else ():
-            if self.words in row.case or self.words in row.beside:
-                text = f"{row.case} ({row.note})" if self.with_note and row.note else row.case
-                ours, theirs = page.shown(row.ours, row.unit), page.shown(row.theirs, row.unit)
-                return f"| {text} | {ours} | {row.beside}: {theirs} |"
-        return f"| `{self.case}` | not measured | |"
+        rows = cases[self.case].rows if self.case in cases else ()
+        if self.position >= len(rows):
+            return f"| {self.text} | not measured | |"
+        row = rows[self.position]
+        ours, theirs = page.shown(row.ours, row.unit), page.shown(row.theirs, row.unit)
+        return f"| {self.text} | {ours} | {row.beside}: {theirs} |"
 
 
+RESUME = "writes resume after the trackers' leader"
 HEADLINES = (
-    Headline("swarm", "libtorrent"),
-    Headline("swarm-32", "libtorrent"),
-    Headline("failed-leader", "killed"),
-    Headline("failed-leader", "silent"),
-    Headline("step", with_note=True),
-    Headline("mirror", "through the mirror"),
-    Headline("writes", "idle"),
-    Headline("large-file", "curl"),
+    Headline("swarm", 1, "a file of 100 MB reaches 8 hosts, each with an uplink of 40 Mbit/s"),
+    Headline("swarm-32", 1, "a file of 40 MB reaches 32 hosts, each with an uplink of 10 Mbit/s"),
+    Headline("failed-leader", 0, f"{RESUME} is killed, both systems at their defaults"),
+    Headline("failed-leader", 2, f"{RESUME} hangs, both systems at their defaults"),
+    Headline("failed-leader", 3, f"{RESUME} hangs, both systems at an election time-out of 50 ms"),
+    Headline(
+        "step", 0, "a model of 1 GiB is updated on another host after 1 % of its values change"
+    ),
+    Headline("mirror", 0, "8 hosts load one model through the Hugging Face mirror"),
+    Headline("writes", 0, "three idle trackers store one write on their disks"),
+    Headline("large-file", 0, "one host downloads a file of 1 GiB from another, and verifies it"),
 )
 
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
-from bench.data.tls import make_certificate
+from bench.harness.certificates import make_certificate
 from bench.harness.containers import Containerd, DockerRegistry, containerd, missing
 from bench.harness.hosts import Host, hosts, on_each
 from bench.harness.memory import WarmMemory
@@ -138,4 +138,4 @@ def image_memory(folder: Path, scale: Scale) -> Iterator[Figure]:
         status = Path(f"/proc/{agent}/status").read_text(encoding="utf-8")
     peak_mib = int(re.findall(r"VmHWM:\s*(\d+)", status)[0]) / 1024
     case = f"peak memory of an agent that mirrors a layer of {megabytes:,} MB"
-    yield Figure(case, "the goal", "MiB", [peak_mib], [MEMORY_GOAL_MIB])
+    yield Figure(case, "our budget", "MiB", [peak_mib], [MEMORY_GOAL_MIB])

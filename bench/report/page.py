@@ -1,4 +1,4 @@
-"""The report as text: the table of ``docs/performance.md``, and its plot. Pure."""
+"""The report as text: the tables of ``docs/performance.md``, and their plot. Pure."""
 
 from __future__ import annotations
 
@@ -13,6 +13,19 @@ PLOT = "pictures/performance.svg"
 ROW_PX, LABELS_PX, HALF_PX = 36, 480, 190
 OCTAVES = 5
 """The plot reaches from 1/32 to 32."""
+GROUPS = {
+    "Fleets": (
+        *("swarm", "swarm-16", "swarm-16-slow", "swarm-32"),
+        *("first-push", "turn", "lost-copy"),
+    ),
+    "One download": ("large-file", "small-file", "many-files", "capped-flows", "far-seeder"),
+    "CPU time and memory": ("cpu", "lock", "lock-shard", "memory"),
+    "New versions": ("step", "deltas"),
+    "Mirrors": ("mirror", "image-fleet", "image-alone", "image-memory"),
+    "Trackers": ("failed-leader", "writes"),
+}
+"""The headings of the page, and the cases under each."""
+OTHERS = "Other cases"
 CEILINGS = (
     "Each ceiling is one GiB divided by the measured seconds; no transfer was timed at that rate. "
     "The ceilings of cores add up. The interpreter lock limits one process, however many cores it "
@@ -23,26 +36,52 @@ CEILINGS = (
 def shown(value: float, unit: str) -> str:
     if unit == "s" and value < 1:
         value, unit = 1000 * value, "ms"
-    return f"{value:,.0f} {unit}" if value >= 100 else f"{value:.3g} {unit}"
+    text = f"{value:,.0f} {unit}" if value >= 100 else f"{value:.3g} {unit}"
+    return "1 copy" if text == "1 copies" else text
+
+
+def grouped(cases: Mapping[str, Measured]) -> dict[str, dict[str, Measured]]:
+    """The cases under each heading that has any."""
+    left = dict(cases)
+    groups = {
+        heading: {name: left.pop(name) for name in names if name in left}
+        for heading, names in GROUPS.items()
+    }
+    return {heading: own for heading, own in {**groups, OTHERS: left}.items() if own}
 
 
 def rows_of(cases: Mapping[str, Measured]) -> list[Row]:
-    return [row for measured in cases.values() for row in measured.rows]
+    """All rows, in the order of the page."""
+    return [row for own in grouped(cases).values() for one in own.values() for row in one.rows]
 
 
-def line(row: Row, release: str) -> str:
+def line(row: Row, release: str = "") -> str:
     case = f"{row.case} ({row.note})" if row.note else row.case
     ours, theirs = shown(row.ours, row.unit), shown(row.theirs, row.unit)
-    cells = case, ours, row.beside, theirs, f"**{row.ratio:.2f}**", str(row.rounds), release
-    return f"| {' | '.join(cells)} |"
+    cells = case, ours, row.beside, theirs, f"**{row.ratio:.2f}**", str(row.rounds)
+    return f"| {' | '.join(cells)} |" + (f" {release} |" if release else "")
 
 
-def table(cases: Mapping[str, Measured]) -> list[str]:
-    return [
-        "| case | ours | compared with | theirs | ratio | rounds | release |",
-        "|---|--:|---|--:|--:|--:|---|",
-        *(line(row, one.release) for one in cases.values() for row in one.rows),
+def table(cases: Mapping[str, Measured], *, with_release: bool = False) -> list[str]:
+    title, rule = (" release |", "---|") if with_release else ("", "")
+    lines = [
+        f"| case | ours | compared with | theirs | ratio | rounds |{title}",
+        f"|---|--:|---|--:|--:|--:|{rule}",
     ]
+    for one in cases.values():
+        lines += [line(row, one.release if with_release else "") for row in one.rows]
+    return lines
+
+
+def provenance(cases: Mapping[str, Measured]) -> str:
+    """Names the release and the machine. If there are several, it lists the cases of each."""
+    names: dict[str, list[str]] = {}
+    for name, one in cases.items():
+        names.setdefault(f"{one.release} on {one.machine}", []).append(f"`{name}`")
+    if len(names) == 1:
+        return f"All rows were measured with release {next(iter(names))}."
+    items = (f"- Release {setting}: {', '.join(own)}." for setting, own in names.items())
+    return "\n".join(("The rows come from different releases or machines:", "", *items))
 
 
 def ceilings(rows: Sequence[Row]) -> list[str]:
@@ -56,18 +95,17 @@ def ceilings(rows: Sequence[Row]) -> list[str]:
     if not lines:
         return []
     head = "| limit | measured | computed ceiling | as a link |", "|---|--:|--:|--:|"
-    return ["### Ceilings (computed)", "\n".join((*head, *lines)), CEILINGS]
+    return ["## Ceilings (computed)", "\n".join((*head, *lines)), CEILINGS]
 
 
 def section(cases: Mapping[str, Measured]) -> str:
     """What stands between :data:`BEGIN` and :data:`END`."""
-    names: dict[str, list[str]] = {}
-    for name, one in cases.items():
-        names.setdefault(f"Release {one.release} on {one.machine}", []).append(f"`{name}`")
-    where = "\n".join(f"- {setting}: {', '.join(own)}." for setting, own in names.items())
-    picture = f"![The ratios of the table as bars, on a logarithmic scale.]({PLOT})"
-    parts = "\n".join(table(cases)), where, picture, *ceilings(rows_of(cases))
-    return "\n\n".join((BEGIN, *parts, END))
+    is_mixed = len({one.release for one in cases.values()}) > 1
+    parts = [provenance(cases)]
+    for heading, own in grouped(cases).items():
+        parts += [f"## {heading}", "\n".join(table(own, with_release=is_mixed))]
+    parts += ["## All ratios", f"![The ratios as bars, on a logarithmic scale.]({PLOT})"]
+    return "\n\n".join((BEGIN, *parts, *ceilings(rows_of(cases)), END))
 
 
 def replaced(page: str, new_section: str) -> str:

@@ -15,6 +15,7 @@ from bench.harness.hosts import hosts
 from bench.harness.measure import MIB, random_file
 from bench.harness.memory import WarmMemory
 from bench.harness.waiting import wait_until
+from bench.report import bare_step
 from bench.report.figure import Figure
 from bench.report.transfers import Scale
 
@@ -33,9 +34,21 @@ def _train(old: Path, new: Path) -> None:
                 values.tofile(target)
 
 
+def _bare_s(old: Path, new: Path, memory: WarmMemory) -> float:
+    target = new.with_name("rebuilt")
+    os.sync()
+    with memory.lend():
+        begun_s = time.perf_counter()
+        bare_step.rebuild(old, new, target)
+        took_s = time.perf_counter() - begun_s
+    subprocess.run(["diff", "-rq", new, target], check=True)
+    shutil.rmtree(target)
+    return took_s
+
+
 def step(folder: Path, scale: Scale) -> Iterator[Figure]:
     mib = scale.of(1024)
-    firsts, steps, sent = [], [], 0
+    firsts, steps, bares, sent = [], [], [], 0
     with hosts(2, folder) as (trainer, server), WarmMemory(2 * mib * MIB) as memory:
         server.serve("agent", "--paths", server.home / "paths")
         wait_until(lambda: " live" in trainer.p2p("agents"), "the agent reports")
@@ -63,13 +76,22 @@ def step(folder: Path, scale: Scale) -> Iterator[Figure]:
             before = trainer.sent_bytes()
             steps.append(switch_s(new, f"m{number}", place=False))
             sent += trainer.sent_bytes() - before
+            bares.append(_bare_s(old, new, memory))
             shutil.rmtree(old)
             shutil.rmtree(new)
+    case = f"1 % of a {mib:,} MiB model changes: from `push` until another host has switched to it"
     yield Figure(
-        f"1 % of {mib:,} MiB changes: from `push` until the path has switched",
-        "the first push",
+        case,
+        "pushing the whole model over the same unlimited link",
         "s",
         steps,
         firsts,
         f"{100 * sent / scale.rounds / mib / MIB:.3g} % of the bytes were sent",
+    )
+    yield Figure(
+        f"that update of {mib:,} MiB, beside the least work that it needs",
+        "a bare Python loop that hashes, patches and syncs locally",
+        "s",
+        steps,
+        bares,
     )

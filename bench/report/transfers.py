@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from bench.data.tls import make_certificate
+from bench.harness.certificates import make_certificate
 from bench.harness.children import End
 from bench.harness.hosts import FRAME_OVERHEAD, PROGRAM, Host, hosts
 from bench.harness.measure import MIB, random_file, same_and_remove
@@ -188,19 +188,27 @@ def capped_flows(folder: Path, scale: Scale) -> Iterator[Figure]:
 def many_files(folder: Path, scale: Scale) -> Iterator[Figure]:
     count = scale.of(50_000)
     with hosts(2, folder) as (giver, taker):
-        pair, source = Pair(giver, taker), giver.home / "tree"
+        source = giver.home / "tree"
         for number in range(count):
             (place := source / str(number // 500)).mkdir(parents=True, exist_ok=True)
             (place / str(number)).write_bytes(os.urandom(10_000))
         giver.serve("share", "tree", "--name", "tree")
 
+        def get_s(*options: str) -> float:
+            """Time one get. Its copy stays, because ext4 creates files slowly after deletions."""
+            copy = taker.home / f"copy-{time.monotonic_ns()}"
+            os.sync()
+            begun_s = time.perf_counter()
+            taker.p2p("get", "tree", "-o", copy, *options)
+            took_s = time.perf_counter() - begun_s
+            subprocess.run(["diff", "-rq", source, copy], check=True)
+            return took_s
+
         def through_a_new_agent() -> float:
             agent = taker.serve("agent", "--store", f"store-{time.monotonic_ns()}")
-            os.sync()
-            took_s = pair.get(source)()
+            took_s = get_s()
             agent.terminate()
             agent.wait()
-            os.sync()
             return took_s
 
         yield Figure.in_turns(
@@ -208,7 +216,7 @@ def many_files(folder: Path, scale: Scale) -> Iterator[Figure]:
             "`get --no-agent`",
             min(scale.rounds, 3),
             through_a_new_agent,
-            pair.get(source, "--no-agent"),
+            lambda: get_s("--no-agent"),
         )
 
 
@@ -218,4 +226,6 @@ def memory(folder: Path, scale: Scale) -> Iterator[Figure]:
         source = Pair(giver, taker).share("huge", mib * MIB)
         peak = taker.run(sys.executable, "-c", PEAK_MEMORY, *PROGRAM, "get", "huge", "-o", "copy")
         same_and_remove(source, taker.home / "copy")
-    yield Figure(f"peak memory of a `get` of {mib:,} MiB", "the goal", "MiB", [float(peak)], [100])
+    yield Figure(
+        f"peak memory of a `get` of {mib:,} MiB", "our budget", "MiB", [float(peak)], [100]
+    )

@@ -51,7 +51,7 @@ def turn(folder: Path, scale: Scale) -> Iterator[Figure]:
         slowest = [slowest_s(2 + number) for number in range(rounds)]
     yield Figure(
         f"a turn passes to the next of {AGENTS} hosts",
-        "the goal",
+        "our budget",
         "s",
         slowest,
         [GOAL_S] * rounds,

@@ -43,12 +43,11 @@ origins."""
 @dataclass(frozen=True, slots=True)
 class Degrading:
     """A part of the peers, drawn by the seed, whose uploads fall to ``factor`` at a time drawn
-    between 0 and ``until_s``, and are mended ``for_s`` later; 0: never."""
+    between 0 and ``until_s``."""
 
     part: float = 0.0
     factor: float = 0.05
     until_s: float = 20.0
-    for_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)

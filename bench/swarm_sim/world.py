@@ -136,10 +136,7 @@ class World:
         everybody = [*self.fetchers, *(self.seeders if len(self.seeders) > 1 else ())]
         for node in self.chance.sample(everybody, round(worse.part * len(everybody))):
             at_s = self.chance.uniform(0.0, worse.until_s)
-            good = node.up.capacity
-            self.after(at_s, self._change, (node, good * worse.factor))
-            if worse.for_s:
-                self.after(at_s + worse.for_s, self._change, (node, good))
+            self.after(at_s, self._change, (node, node.up.capacity * worse.factor))
 
     def zone_of(self, node: Node) -> str:
         return f"rack{node.rack}" if self._racks and self.scenario.zones else ""

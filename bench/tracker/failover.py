@@ -34,16 +34,25 @@ from bench.tracker.faults import Fault
 from bench.tracker.load import Generator, Writes, sessions
 from bench.tracker.observers import observed
 from tracker_raft.errors import P2PError
+from tracker_raft.raft.election.timeout import SLOT_S, SLOTS
 from tracker_raft.testing.namespaces import NamespaceNetwork, why_unavailable
 
 OURS, ETCD, ETCD_TUNED, STOCK = "tracker-raft", "etcd", "etcd 50/5", "pysyncobj"
 SECURE, OBSERVED = "tracker-raft secure", "tracker-raft observed"
+TUNED, TUNED_S = "tracker-raft 50", 0.05
+"""Ours with identity, at the election time-out of the tuned etcd."""
+VARIANTS = (SECURE, TUNED, OBSERVED)
 RIVALS = (ETCD, ETCD_TUNED, STOCK)
 ROLL, IDLE, LOAD = "roll", "idle", "load"
 KINDS = (*map(str, Fault), ROLL, IDLE, LOAD)
 KINDS_BY_DEFAULT = ("kill", "term", "stop", "drop", ROLL)
+SILENT = (Fault.STOP, Fault.DROP, Fault.SPLIT)
 BLOCK = 10
 """Faults of one contender before the next one's turn."""
+PERIOD_S = SLOTS * SLOT_S
+"""Trackers judge over this time whether their machine is busy. The start and a fault within it, or
+two faults, raise a time-out of 50 ms. So faults that wait for that time-out are this far apart, for
+all contenders of the run."""
 BROKEN_MAX = 3
 """Turns of a contender that broke off, after which it is struck no more."""
 LOAD_CONNECTIONS = 6
@@ -69,7 +78,7 @@ class Settings:
         """How many samples a contender gives of a kind."""
         if kind in (IDLE, LOAD):
             return 1
-        count = self.faults if contender in (OURS, SECURE, OBSERVED) else self.rival_faults
+        count = self.faults if contender in (OURS, *VARIANTS) else self.rival_faults
         return -(-count // BLOCK) if kind == ROLL else count
 
 
@@ -77,6 +86,8 @@ def make_fleet(contender: str, folder: Path, network: NamespaceNetwork | None) -
     """A context manager that gives a :class:`Fleet`."""
     if contender in (OURS, SECURE, OBSERVED):
         return OurFleet(folder, network, secure=contender == SECURE)
+    if contender == TUNED:
+        return OurFleet(folder, network, secure=True, election_timeout_s=TUNED_S)
     if contender == STOCK:
         return stock.StockFleet(folder, network)
     return etcd.EtcdFleet(folder, network, etcd.TUNED if contender == ETCD_TUNED else ())
@@ -148,6 +159,7 @@ def run_kind(kind: str, contenders: list[str], settings: Settings, result: harne
     measure = measure_of(kind, settings)
     left = {name: settings.rounds(name, kind) for name in contenders}
     numbers = {name: itertools.count(1) for name in contenders}
+    period_s = PERIOD_S if TUNED in contenders and kind in SILENT else 0.0
     broken: Counter[str] = Counter()
     for block in itertools.count(1):
         for name in filter(left.get, contenders):
@@ -160,7 +172,10 @@ def run_kind(kind: str, contenders: list[str], settings: Settings, result: harne
                 )
                 try:
                     with running(name, kind, place, settings) as fleet:
+                        due_s = time.monotonic() + period_s
                         for number in itertools.islice(numbers[name], count):
+                            time.sleep(max(0.0, due_s - time.monotonic()))
+                            due_s = time.monotonic() + period_s
                             sample = harness.Sample(subject, number, measure(fleet))
                             result.samples.append(sample)
                             told(sample, settings.logs, place.name)
@@ -195,7 +210,7 @@ def figures(result: harness.Result) -> dict[str, Any]:
         found[subject] = figure(result, subject)
     for kind in Fault:
         ours = result.values(f"{OURS} {kind}", "attached_ms")
-        for rival in (SECURE, OBSERVED, *RIVALS):
+        for rival in (*VARIANTS, *RIVALS):
             theirs = result.values(f"{rival} {kind}", "attached_ms")
             if ours and theirs:
                 medians = statistics.median(ours), statistics.median(theirs)
@@ -238,7 +253,7 @@ def lines(result: harness.Result) -> list[str]:
         for name in subjects:
             if kind in tuple(Fault):
                 shown.append(f"{name:28}" + histogram(result.values(name, "attached_ms")))
-        for rival in (SECURE, OBSERVED, *RIVALS):
+        for rival in (*VARIANTS, *RIVALS):
             if one := result.figures.get(f"ours_to_{rival} {kind}"):
                 shown.append(f"ours / {rival}: {one['of_medians']:.3f} (of the medians)")
     shown += [f"{name}: absent, {why}" for name, why in result.absent.items()]
@@ -328,6 +343,7 @@ def histogram(values: list[float]) -> str:
 @click.option(
     "--secure/--no-secure", default=True, help="Ours also with identity, as users run it."
 )
+@click.option("--tuned", is_flag=True, help="Also ours with identity and a time-out of 50 ms.")
 @click.option(
     "--observed",
     "is_observed",
@@ -356,6 +372,7 @@ def failover(
     rival_faults: int | None,
     rivals: tuple[str, ...],
     secure: bool,
+    tuned: bool,
     is_observed: bool,
     names: int,
     idle_seconds: float,
@@ -379,7 +396,7 @@ def failover(
             "names": names,
         },
     )
-    extra = [*[SECURE][:secure], *[OBSERVED][:is_observed]]
+    extra = [*[SECURE][:secure], *[TUNED][:tuned], *[OBSERVED][:is_observed]]
     contenders = [OURS, *extra, *rivals_found(rivals, result)]
     unavailable = why_unavailable() if any(map(needs_network, kinds)) else None
     if keep_logs is not None:

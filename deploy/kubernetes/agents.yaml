@@ -24,20 +24,38 @@ spec:
         - {key: amd.com/gpu, operator: Exists}
         - {key: sku, operator: Equal, value: gpu}
       securityContext:
+        runAsNonRoot: true
         runAsUser: 10001
         runAsGroup: 10001
         seccompProfile: {type: RuntimeDefault}
       initContainers:
         # The kubelet creates host directories for root, and fsGroup does not apply to them.
+        # Files of an earlier user change hands. chown takes a directory last, so it can resume.
         - name: directories
           image: p2p-cluster
           command:
             - sh
             - -c
             - |
-              install -d -o 10001 -g 10001 -m 755 /data /data/paths &&
-              install -d -o 10001 -g 10001 -m 700 /home/p2p
+              saved=/home/p2p/.config/p2p-cluster/identity/trackers.txt
+              if [ -s $saved ] && [ "$(stat -c %u $saved)" != "$OWNER" ] && ! grep -qF ".p2p-tracker.$NAMESPACE.svc" $saved; then
+                echo "this directory belongs to the release of $(head -n 1 $saved); give each release its own agents.hostPath" >&2
+                exit 1
+              fi
+              for old in /data/store /data/paths /home/p2p/.[!.]*; do
+                [ -e "$old" ] || continue
+                was=$(stat -c %u "$old")
+                [ "$was" = "$OWNER" ] || chown -hR --from="$was" "$OWNER:$GROUP" "$old" || exit
+              done
+              install -d -o "$OWNER" -g "$GROUP" -m 755 /data /data/paths &&
+              install -d -o "$OWNER" -g "$GROUP" -m 700 /home/p2p
+          env:
+            - name: NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - {name: OWNER, value: "10001"}
+            - {name: GROUP, value: "10001"}
           securityContext:
+            runAsNonRoot: false
             runAsUser: 0
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -56,7 +74,6 @@ spec:
             - name: P2P_JOIN
               valueFrom: {secretKeyRef: {name: p2p-join-peers, key: line}}
           securityContext:
-            runAsNonRoot: true
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
@@ -71,6 +88,7 @@ spec:
             - agent
             - --store=/data/store
             - --limit=200G
+            - --reserve=20%
             - --paths=/data/paths
             - --readable-by=all
             - --listen=[$(POD_IP)]:7100
@@ -93,7 +111,6 @@ spec:
           resources:
             requests: {cpu: 250m, memory: 256Mi}
           securityContext:
-            runAsNonRoot: true
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A switch command that loads P2P_SWITCH_PATH into SGLang, and then watches the server's health.
+"""A switch command that loads P2P_SWITCH_PATH into SGLang, and then checks output and health.
 
 Start SGLang with the placed name's link as --model-path, and without --served-model-name.
 The server and this script need the same SGLANG_ADMIN_API_KEY. If the server also has an
@@ -11,17 +11,25 @@ from __future__ import annotations
 
 import json
 import os
+from typing import Any
 
-from reloading import Failure, Server, main
+from reloading import Failure, Output, Question, Server, main
+
+
+def model_info(server: Server) -> dict[str, Any]:
+    try:
+        info = json.loads(server.call("GET", "/model_info"))
+    except ValueError:
+        info = None
+    if not isinstance(info, dict) or "served_model_name" not in info:
+        raise Failure("/model_info names no model; check --url and SGLang's version")
+    return info
 
 
 def load(server: Server, path: str) -> None:
     """SGLang renames its model to the path that it is sent. So this sends the present name, which
     must be the link that the agent has just switched."""
-    try:
-        name = str(json.loads(server.call("GET", "/model_info"))["served_model_name"])
-    except (ValueError, LookupError, TypeError) as error:
-        raise Failure("/model_info names no model; check --url and SGLang's version") from error
+    name = str(model_info(server)["served_model_name"])
     if not name.startswith("/") or os.path.realpath(name) != os.path.realpath(path):
         raise Failure(
             "start SGLang with the link's absolute path as --model-path, and without "
@@ -36,5 +44,37 @@ def load(server: Server, path: str) -> None:
     )
 
 
+def probe(server: Server, question: Question) -> Output | None:
+    """Ask for a completion, or an embedding. A prefill or decode server gives none by itself."""
+    info = model_info(server)
+    if info.get("disaggregation_mode") in ("prefill", "decode"):
+        return None
+    if not info.get("is_generation", True):
+        return server.ask("/encode", {"text": question.prompt}, embedding_in)
+    greedy = {"max_new_tokens": question.tokens, "temperature": 0}
+    body = {"text": question.prompt, "sampling_params": greedy, "return_logprob": True}
+    return server.ask("/generate", body, completion_in)
+
+
+def completion_in(answer: Any) -> Output:
+    tokens = answer["meta_info"]["output_token_logprobs"]
+    return Output([token[0] for token in tokens], str(answer["text"]))
+
+
+def embedding_in(answer: Any) -> Output:
+    return Output(numbers_in(answer["embedding"]))
+
+
+def numbers_in(found: object) -> list[object]:
+    """Flatten a vector, a vector for each token, a sparse vector, or a cross-encoder's score."""
+    if isinstance(found, dict):
+        found = list(found.values())
+    if isinstance(found, list):
+        return [number for part in found for number in numbers_in(part)]
+    return [found]
+
+
 if __name__ == "__main__":
-    main(__doc__, url="http://127.0.0.1:30000", key_variable="SGLANG_API_KEY", load=load)
+    main(
+        __doc__, url="http://127.0.0.1:30000", key_variable="SGLANG_API_KEY", load=load, probe=probe
+    )

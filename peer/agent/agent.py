@@ -8,12 +8,14 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import Final, NoReturn, Self
 
 from peer.agent.core import AgentCore
 from peer.agent.heartbeat import Cloned
 from peer.agent.interfaces import AgentPeer, Origins
+from peer.agent.labels_file import LabelsFile
 from peer.agent.ownership import forget_peer_id
 from peer.agent.paths import ASK_S, PlacedPaths
 from peer.agent.reports import with_zone
@@ -25,24 +27,29 @@ from peer.fetching.fetcher import Fetcher
 from peer.store import ContentStore, Upkeep
 from peer.store.local.directory import Readers
 from peer.store.local.location import advertised
+from peer.store.reserve_watch import watch_reserve
 from peer.trackers import Trackers
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system.user_dirs import user_state
 
 WATCH_S: Final = 1.0
-"""Between two looks at what the agent needs."""
+"""The interval at which the agent checks that it still has its store, socket and threads."""
 
 _log = logging.getLogger(__name__)
 
 
 class Agent:
-    """Serves, fetches and keeps, from :meth:`start` until :meth:`close`. A context manager.
+    """An agent that serves, fetches and keeps versions from :meth:`start` until :meth:`close`. It
+    is a context manager.
 
-    ``store`` and ``peer`` are its own (:func:`~peer.agent.ownership.owned`), and the caller closes
-    ``peer`` after it. ``fetcher`` runs the fetches of that peer. Programs of this user ask the
-    agent at ``socket``. Placements select it by its ``labels``. ``on_event`` gets lines for people.
+    The agent must own ``store`` and ``peer`` (:func:`~peer.agent.ownership.owned`), and the caller
+    closes ``peer`` after the agent. ``fetcher`` runs the fetches of that peer. Programs of this
+    user ask the agent at ``socket``. Placements select the agent by its ``labels``. ``on_event``
+    receives log lines for people.
+
     The placed names appear in the directory ``paths``, by default in the store, and ``readers`` may
-    read it too. ``commands`` run when placed names switch.
+    read it too. ``commands`` run when placed names switch. ``labels_file`` has more labels, which
+    may change.
     """
 
     def __init__(
@@ -58,7 +65,9 @@ class Agent:
         paths: Path | None = None,
         readers: Readers | None = None,
         commands: SwitchCommands | None = None,
+        labels_file: Path | None = None,
     ) -> None:
+        file = None if labels_file is None else LabelsFile(labels_file, labels or {}, on_event)
         with ExitStack() as ends:
             self._store = store
             self._watchdog = Watchdog(store.directory, socket, trackers.identity, peer.scope)
@@ -73,7 +82,7 @@ class Agent:
             ends.enter_context(advertised(store.directory, socket))
             peer.listen()
             self.scope = ends.enter_context(peer.scope.child())
-            labels = with_zone(labels or {}, peer.zone)
+            labels = with_zone(file.labels if file else labels or {}, peer.zone)
             self.core = AgentCore(
                 self.scope,
                 store,
@@ -86,15 +95,23 @@ class Agent:
                 commands=commands,
             )
             ends.callback(self.core.close)
+            relabel = self.core.heartbeat.relabel
             if trackers.identity is not None:
-                relabel = self.core.heartbeat.relabel
                 signers = SignersLabel(labels, trackers.identity, user_state(), relabel)
                 self.scope.every("agent-signers", signers.step, first_s=signers.step(0.0))
+                relabel = signers.relabel
+            if file is not None:
+                step = partial(file.step, lambda found: relabel(with_zone(found, peer.zone)))
+                self.scope.every("agent-labels", step)
             ends.callback(Upkeep(store, self.scope).close)
+            # The store measures the disk before the content is withdrawn, and an open file frees
+            # nothing.
+            store.watch_removals(lambda _: fetcher.sources.service.close_idle_files())
+            watch_reserve(store, self.scope, on_event)
             self._ends = ends.pop_all()
 
     def start(self, bound: Origins | None = None, repos: Origins | None = None) -> None:
-        """See :meth:`AgentCore.start`."""
+        """Start the agent's loops. :meth:`AgentCore.start` describes the arguments."""
         self.core.start(bound, repos)
 
     def wait(self) -> NoReturn:
@@ -112,7 +129,8 @@ class Agent:
         raise fatal
 
     def close(self) -> None:
-        """Stop fetching, and tell the trackers. What has arrived is kept. Idempotent."""
+        """Stop fetching, and notify the trackers. The store keeps what has arrived. A second call
+        does nothing."""
         self._ends.close()
 
     def __enter__(self) -> Self:

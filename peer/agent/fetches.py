@@ -28,13 +28,13 @@ from tracker_raft.protocol.failure_phrases import NO_ROOM
 from tracker_raft.support.output.units import size
 
 FETCHES_MAX: Final = 64
-"""At a time. Each has some threads."""
+"""The most fetches that an agent runs at once. Each uses several threads."""
 
 _log = logging.getLogger(__name__)
 
 
 class ContentFetch(Job[Fetched]):
-    """One content on its way into the store. It is done once the content is there. Any thread."""
+    """A job that fetches one content into the store. Any thread may use it."""
 
     def __init__(self, content: bytes, name: str, work: Callable[[ContentFetch], Fetched]) -> None:
         super().__init__()
@@ -42,7 +42,8 @@ class ContentFetch(Job[Fetched]):
         self.name = name
         self.moment = Progress(0, 0, 0, 0.0)
         self.hashing: Progress | None = None
-        """While the files that the store has of it already are hashed."""
+        """The progress of hashing the files that the store already has. None means that no hashing
+        runs."""
         self._work = work
         self._download: Download | None = None
         self._changed = threading.Condition()
@@ -56,7 +57,8 @@ class ContentFetch(Job[Fetched]):
 
     @property
     def silent_s(self) -> float:
-        """See :attr:`Download.silent_s`."""
+        """How long the download has been silent (:attr:`Download.silent_s`). It is infinite before
+        the download begins."""
         return math.inf if self._download is None else self._download.silent_s
 
     def began(self, download: Download) -> None:
@@ -68,7 +70,8 @@ class ContentFetch(Job[Fetched]):
             self._changed.notify_all()
 
     def download(self) -> Download | None:
-        """Waits until there is one. None: the fetch has ended without."""
+        """Wait until the download has begun, and return it. None means that the fetch has ended
+        without a download."""
         with self._changed:
             self._changed.wait_for(lambda: self._download is not None or self.done.done())
         return self._download
@@ -78,7 +81,7 @@ class ContentFetch(Job[Fetched]):
 
 
 class Fetches:
-    """All fetches of one agent, which end with ``scope``. Any thread."""
+    """All fetches of one agent, which end with ``scope``. Any thread may call its methods."""
 
     def __init__(
         self,
@@ -89,9 +92,11 @@ class Fetches:
         serving: StoreServing,
         on_event: Callable[[str], object] = _log.info,
     ) -> None:
-        """``on_event`` gets a line for people when a fetch begins, ends or fails."""
+        """Prepare to fetch into ``store``. ``on_event`` receives a log line when a fetch begins,
+        ends or fails."""
         self.giving_way: Mapping[bytes, Collection[bytes]] = {}
-        """This maps contents to the last good versions whose room they take if they must."""
+        """The last good versions that the fetch of each content may evict if there is no other
+        room."""
         self._store, self._trackers, self._transfers = store, trackers, transfers
         self._serving, self._on_event = serving, on_event
         self._jobs: Jobs[bytes, ContentFetch] = Jobs(
@@ -99,8 +104,11 @@ class Fetches:
         )
 
     def check_right(self, content: bytes) -> None:
-        """With identity, peers give a content only to those who may read a name of it. Raises
-        :class:`NotFound` at once, where a download would look for peers for a while."""
+        """Raise :class:`NotFound` if the agent may read no name of ``content``.
+
+        In a cluster with identity, peers would refuse such a content, and a download would search
+        for a while before it failed.
+        """
         if self._trackers.identity is not None:
             try:
                 self._trackers.lookup(content)
@@ -118,13 +126,13 @@ class Fetches:
         return self._jobs.running()
 
     def join(self, content: bytes, name: str = "") -> ContentFetch:
-        """The fetch of ``content``, which begins if there is none. ``name``: by which it was asked
-        for. Each call needs one of :meth:`leave`. Raises :class:`Busy`."""
+        """Join the running fetch of ``content``, or start one. ``name`` is the name that the caller
+        asked for. Match each call with one of :meth:`leave`. Raises :class:`Busy`."""
         return self._jobs.join(content, partial(ContentFetch, content, name, self._run))
 
     def leave(self, fetch: ContentFetch, *, linger_s: float = 0.0) -> None:
-        """A caller needs it no more. What has arrived is kept for the next one. ``linger_s``: keep
-        it going so long."""
+        """Record that one caller no longer needs ``fetch``, which goes on for at least
+        ``linger_s``. The data that has arrived is kept for the next caller."""
         self._jobs.leave(fetch, linger_s=linger_s)
 
     # -- one fetch --------------------------------------------------------------------------------
@@ -187,7 +195,8 @@ class Fetches:
             if any(one not in self._store.snapshot().stored for one in good):
                 self._on_event(
                     f"{_title(fetch)}: removed the last good version to make room, so a rollback "
-                    f"must fetch it again. Raise the agent's --limit to keep it"
+                    f"must fetch it again. Raise the agent's --limit to keep it, or free disk "
+                    f"space"
                 )
         finally:
             fetch.hashing = None

@@ -1,4 +1,5 @@
-"""What only one agent can have: a store with its peer id, and the socket of the user."""
+"""Ensures that only one agent owns a store with its peer id, and only one listens at the user's
+socket."""
 
 from __future__ import annotations
 
@@ -30,8 +31,9 @@ from tracker_raft.support.system.this_machine import host_name
 OWNER_NAME: Final = "agent"
 """The file in a store that its agent has locked. It has the peer id."""
 _REGISTERS: Final = "registers"
-"""Its second line, for which release 0.2.0 takes a new id. That release evicts without asking, so
-it must not carry on a lease under which copies count."""
+"""The second line of the store's ``agent`` file, which makes release 0.2.0 take a new peer id. That
+release evicts without asking the trackers, so it must not continue a lease under which they count
+copies."""
 PEER_BYTES_MAX: Final = 1024
 SOCKET_PATH_BYTES_MAX: Final = 107
 WAITING_MAX: Final = 1024
@@ -63,7 +65,8 @@ def owned(store: Path) -> Iterator[str]:
 
 
 def _open_to_lock(place: Path) -> int:
-    """On a read-only disk, an agent still serves what it has and reports what it cannot get."""
+    """Open the lock file, for reading only if the disk is read-only. On such a disk an agent still
+    serves what it has, and reports what it cannot get."""
     try:
         return open_own(place, os.O_RDWR | os.O_CREAT)
     except OSError as error:
@@ -73,9 +76,12 @@ def _open_to_lock(place: Path) -> int:
 
 
 def _peer_id(place: Path) -> str:
-    """The one in the file. A new one if there is none, or if the store was copied from another
-    host: two peers with one id would end each other's lease. Clones with one host name learn of
-    each other from the trackers (:class:`~peer.agent.heartbeat.Cloned`)."""
+    """Return the peer id in the file ``place``, or write a new one there.
+
+    The id is new if the file has none, or if the store was copied from another host, because two
+    peers with one id would end each other's lease. Clones with the same host name learn of each
+    other from the trackers (:class:`~peer.agent.heartbeat.Cloned`).
+    """
     text = (DISK.read(place) or b"")[:PEER_BYTES_MAX].decode("ascii", "replace")
     kept, peer = text.partition("\n")[0].strip(), f"{host_name()}-{secrets.token_hex(4)}"
     with suppress(BadRequest):
@@ -89,15 +95,16 @@ def _peer_id(place: Path) -> str:
 
 
 def forget_peer_id(store: Path) -> None:
-    """The next agent of this store takes a new id. Raises :class:`LocalError`."""
+    """Erase the store's peer id, so that its next agent takes a new one. Raises
+    :class:`LocalError`."""
     with explained(f"write {store / OWNER_NAME}"):
         DISK.overwrite(store / OWNER_NAME, b"")
 
 
 @contextmanager
 def listening(named: str | None) -> Iterator[tuple[Path, socket.socket]]:
-    """Listen where the programs of this user look for their agent. ``named``: the setting
-    ``agent``. Raises :class:`LocalError`, also if another agent is there."""
+    """Listen at the Unix socket where this user's programs look for their agent. ``named`` is the
+    setting ``agent``. Raises :class:`LocalError`, also if another agent listens there."""
     if named == NO_AGENT:
         raise LocalError(
             "the setting 'agent' is 'none', so no program would find this agent; unset P2P_AGENT, "
@@ -132,7 +139,8 @@ def listening(named: str | None) -> Iterator[tuple[Path, socket.socket]]:
 
 
 def _require_private(directory: Path) -> None:
-    """Raises :class:`LocalError` if another user could replace a socket in this directory."""
+    """Check that no other user could replace a socket in ``directory``. Raises
+    :class:`LocalError`."""
     try:
         require_own_directory(directory)
     except LocalError:
@@ -143,7 +151,8 @@ def _require_private(directory: Path) -> None:
 
 
 def _keep_from_cleaning(directory: Path, ends: ExitStack) -> None:
-    """systemd-tmpfiles deletes old files in ``/tmp``, except in a locked directory."""
+    """Lock ``directory`` until ``ends`` closes, because systemd-tmpfiles deletes old files in
+    ``/tmp`` unless their directory is locked."""
     fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     ends.callback(os.close, fd)
     with suppress(OSError):  # the watchdog notices a lost socket
@@ -151,20 +160,21 @@ def _keep_from_cleaning(directory: Path, ends: ExitStack) -> None:
 
 
 def _require_free(place: Path) -> None:
-    """Raises :class:`LocalError` if an agent answers there. One that was killed has left a socket
-    that nobody answers."""
+    """Raise :class:`LocalError` if an agent answers at the socket ``place``. The dead socket of a
+    killed agent counts as free."""
     try:
         connect(place).close()
     except (FileNotFoundError, ConnectionRefusedError):
         return
     raise LocalError(
         f"another agent of this user answers at {place}; nothing was started. Stop it with "
-        f"'p2p-cluster agent --stop', or set P2P_AGENT to another socket for a second agent"
+        f"'agent --stop' (without --store), or set P2P_AGENT to another socket for a second agent"
     )
 
 
 def _listen(listener: socket.socket, place: Path) -> None:
-    """The socket gets its name once it is private and answers."""
+    """Listen under a temporary name, and rename the socket to ``place`` once it is private and
+    accepts connections."""
     beside = Path(f"{place}.new")
     for taken in (place, beside):
         if os.path.lexists(taken) and not taken.is_socket():

@@ -27,42 +27,48 @@ from typing import Final
 
 from peer.agent import command_watcher as watcher
 from peer.agent.command_output import CommandOutput
-from peer.agent.switch_commands import Interrupted, Switch
+from peer.agent.switch_commands import NO_SERVER, Interrupted, Switch
 from peer.tasks import Cancel
 from peer.tasks.scope import Closing
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.protocol.fields import brief
 from tracker_raft.settings import Settings
+from tracker_raft.settings.switches import NO_SERVER_STATUS, command_and_limit
 from tracker_raft.support.output.escape import shown
-from tracker_raft.support.switch_settings import command_and_limit
 from tracker_raft.support.system.locks import lock_within
 from tracker_raft.support.system.own_files import make_directories, open_own, other_writer
 from tracker_raft.support.system.readiness import SOCKET_ENV
 
 LOCKS: Final = "switch-locks"
-"""A directory of the store."""
+"""The directory in the store that holds a lock file for each switch command."""
 GRACE_S: Final = 5.0
-"""Between SIGTERM and SIGKILL."""
+"""How long a switch command may take to end after SIGTERM before it gets SIGKILL."""
 LOOK_S: Final = 0.05
-"""Between two looks at the token, or at a lock that is taken."""
+"""The interval at which a run checks whether it was cancelled, or whether a taken lock is free."""
 MARK_ENV: Final = "P2P_SWITCH_RUN"
 META_ENV: Final = "P2P_SWITCH_META_"
-"""A key of the metadata follows it, in upper case."""
+"""The prefix of the environment variables that pass a version's metadata to a switch command. The
+key follows in upper case."""
 SECRETS: Final = frozenset(
     {"P2P_JOIN", "P2P_NODE_JOIN", "HF_TOKEN", "HUGGING_FACE_HUB_TOKEN"}
     | {"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"}
 )
-"""Variables that let this host join, or read origins. A command's last line goes to the cluster."""
+"""The environment variables that are withheld from switch commands, because a command's last line
+goes to the cluster. They let this host join, or read origins."""
 
 _MARKS_NS: Final = 10**18
-"""A time below this one, in 2001, is a mark."""
+"""The bound, a time in 2001, below which a lock file's modification time is no real time but the
+random mark of a run."""
 _READ_BYTES: Final = 1 << 20
-"""The most that a pipe holds."""
+"""The size of one read of a command's output, which is the most that a pipe holds."""
 
 
 def check_commands(settings: Settings, store: Path, paths: Path | None) -> None:
-    """Raises :class:`BadRequest` for a command that the shell cannot parse, and for commands in a
-    file that somebody else can change. Publishers can change what is in ``store`` and ``paths``."""
+    """Check that the switch commands in ``settings`` are valid and safe to run.
+
+    Raises :class:`BadRequest` for a command that the shell cannot parse, and for commands in a file
+    that somebody else can change. Publishers can change what is in ``store`` and ``paths``.
+    """
     if (file := settings.commands_file) is not None:
         refused = f"{file} sets switch commands, but"
         for directory in filter(None, (store, paths)):
@@ -86,7 +92,7 @@ def check_commands(settings: Settings, store: Path, paths: Path | None) -> None:
 def shell_commands(
     settings: Settings, store: Path, on_event: Callable[[str], object]
 ) -> ShellCommands | None:
-    """None if ``settings`` have no command."""
+    """Return the runner of the switch commands in ``settings``, or None if there are none."""
     return ShellCommands(settings, store / LOCKS, on_event) if _commands(settings) else None
 
 
@@ -96,7 +102,8 @@ def _commands(settings: Settings) -> list[str]:
 
 
 class ShellCommands:
-    """:class:`~peer.agent.switch_commands.SwitchCommands` with processes. Any thread."""
+    """Runs switch commands as shell processes. It implements
+    :class:`~peer.agent.switch_commands.SwitchCommands`. Any thread may call it."""
 
     def __init__(
         self,
@@ -151,6 +158,8 @@ class ShellCommands:
             return None
         if cancel.is_set():
             raise Closing("the switch command was stopped")
+        if outcome == str(NO_SERVER_STATUS):
+            return NO_SERVER
         if outcome in ("", watcher.STOPPED):
             raise Interrupted("another process has ended the watcher of the switch command")
         return output.failure(_cause(outcome, limit_s))
@@ -159,7 +168,8 @@ class ShellCommands:
     def _locked(
         self, command: str, cancel: Cancel, log: Callable[[list[str]], None]
     ) -> Iterator[tuple[int, str]]:
-        """The lock of ``command``, and the mark of a new run."""
+        """Hold the lock of ``command``. Yield its descriptor, and the random mark that identifies
+        the processes of this run."""
         make_directories(self._locks)
         name = hashlib.sha256(os.fsencode(command)).hexdigest()
         lock = open_own(self._locks / name, os.O_RDWR | os.O_CREAT)
@@ -191,7 +201,8 @@ class ShellCommands:
         on_start: Callable[[], None],
         on_output: Callable[[bytes], None],
     ) -> str:
-        """The watcher's line; empty if it was killed."""
+        """Run the command under a watcher process, and return the outcome that the watcher prints.
+        The result is empty if the watcher was killed."""
         with ExitStack() as ends:
             read_end, write_end = os.pipe()
             ends.callback(os.close, read_end)
@@ -230,13 +241,15 @@ class ShellCommands:
 
 
 def _mark_of(lock: int) -> str:
-    """From the time as the file system has rounded it."""
+    """Derive the id of a run from its lock file's inode and modification time, as the file system
+    has rounded it."""
     found = os.fstat(lock)
     return hashlib.sha256(f"{found.st_ino} {found.st_mtime_ns}".encode()).hexdigest()[:32]
 
 
 def _stop(process: subprocess.Popen[bytes]) -> None:
-    """Tell a watcher to go. A byte does so even if a fork of this process keeps the pipe open."""
+    """Tell a watcher process to stop. Writing a byte works even if a fork of this process keeps the
+    pipe open."""
     assert process.stdin is not None
     if not process.stdin.closed:
         with suppress(BrokenPipeError):
@@ -253,6 +266,7 @@ def _environment(switch: Switch) -> dict[str, str]:
         "P2P_SWITCH_VERSION": str(switch.version),
         "P2P_SWITCH_PATH": str(switch.path.absolute()),
         "P2P_SWITCH_PREVIOUS_PATH": "" if previous is None else str(previous.absolute()),
+        "P2P_SWITCH_RETURN": "1" if switch.is_return else "",
         "P2P_SWITCH_PUBLISHED_AT": "" if at is None else f"{at:%Y-%m-%dT%H:%M:%SZ}",
         "P2P_SWITCH_PUBLISHER": switch.publisher,
         "P2P_SWITCH_META": json.dumps(dict(switch.meta)),

@@ -6,6 +6,7 @@ agents of release 0.3.0 have none, whatever they accept.
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final
@@ -23,7 +24,8 @@ LOOK_S: Final = 1.0
 
 
 class SignersLabel:
-    """``state``: the directory of this user's known signers. ``on_change`` gets all labels."""
+    """Keeps the host's label ``signers`` in line with the signers that it accepts. ``state`` is the
+    directory of this user's known signers. ``on_change`` receives all labels."""
 
     def __init__(
         self,
@@ -38,6 +40,13 @@ class SignersLabel:
         """Inode and time of the file when it was last read."""
         self._has_admitted = False
         self._value = ""
+        self._lock = threading.Lock()
+
+    def relabel(self, labels: Mapping[str, str]) -> None:
+        """Replace the other labels. Any thread may call it."""
+        with self._lock:
+            self._labels = labels
+            self._on_change(with_signers(labels, self._value))
 
     def step(self, _now_s: float) -> float:
         try:
@@ -47,13 +56,14 @@ class SignersLabel:
             value = FIRST_ONLY
         except (OSError, UnicodeDecodeError, P2PError):  # that is reported with each name
             value = ""
-        if value != self._value:
-            self._value = value
-            self._on_change(with_signers(self._labels, value))
+        with self._lock:
+            if value != self._value:
+                self._value = value
+                self._on_change(with_signers(self._labels, value))
         return LOOK_S
 
     def _look(self) -> bool:
-        """Whether the user has admitted a key: its line names a namespace."""
+        """Return whether the user's file of known signers trusts any key for a whole namespace."""
         if self._file is not None:
             status = self._file.stat()
             if (now := (status.st_ino, status.st_mtime_ns)) != self._read:
@@ -62,5 +72,6 @@ class SignersLabel:
 
 
 def with_signers(labels: Mapping[str, str], value: str) -> dict[str, str]:
-    """A label of the user stays, and none is added beyond the limit."""
+    """Return ``labels`` with the label ``signers`` set to ``value``. A user's own label of that
+    name stays, and none is added beyond the limit."""
     return {SIGNERS_LABEL: value, **labels} if value and len(labels) < LABELS_MAX else dict(labels)

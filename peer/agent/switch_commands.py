@@ -1,16 +1,20 @@
-"""What the agent needs of the commands that its owner has set for switches."""
+"""Defines the interface through which the agent runs its owner's switch commands."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from datetime import datetime
 from pathlib import Path
-from typing import Protocol
+from typing import Final, Protocol
 
 from peer.tasks import Cancel
 from tracker_raft.errors import LocalError
 from tracker_raft.protocol.meta import NO_META
 from tracker_raft.support.structs import dataclass
+
+NO_SERVER: Final = "no server runs on this host"
+"""The outcome of a switch command that found no server on the host. The command has not failed, but
+it has not proved the version either."""
 
 
 class Interrupted(LocalError):
@@ -19,30 +23,34 @@ class Interrupted(LocalError):
 
 @dataclass(frozen=True, slots=True)
 class Switch:
-    """What a command learns about a switch."""
+    """The facts about a change of version that a switch command receives."""
 
     name: str
     """The placed reference."""
     version: int
     path: Path
     previous_path: Path | None
-    """None: the host had no version before."""
+    """The path of the version that the host leaves. None means that it had no version before."""
     published_at: datetime | None = None
     publisher: str = ""
     meta: Mapping[str, str] = NO_META
+    is_return: bool = False
+    """The host goes back to the version that it ran, after a switch that did not succeed."""
 
 
 class SwitchCommands(Protocol):
-    """:class:`~peer.agent.shell_commands.ShellCommands` runs processes, the simulation none."""
+    """The interface that runs switch commands. :class:`~peer.agent.shell_commands.ShellCommands`
+    implements it with processes, and the simulation without."""
 
     def command_for(self, name: str) -> str | None:
-        """The command of a placed reference; None: it has none. Does not block."""
+        """Return the switch command of a placed reference, or None if it has none. This does not
+        block."""
 
     def run(self, switch: Switch, cancel: Cancel) -> str | None:
         """Run the command of ``switch.name``, after any other run of the same command has ended.
 
-        Returns None for a success, else the reason, within the limit of a report's message. No
-        error is a verdict on the version: :class:`~peer.tasks.scope.Closing` if ``cancel`` has
-        ended the command, :class:`Interrupted` if something else has, and any other
-        :class:`~tracker_raft.errors.LocalError` if the command has certainly not started.
+        Returns None for a success, or :data:`NO_SERVER`, or why it failed, within the limit of a
+        report's message. No error is a verdict on the version: :class:`~peer.tasks.scope.Closing`
+        if ``cancel`` has ended the command, :class:`Interrupted` if something else has, and any
+        other :class:`~tracker_raft.errors.LocalError` if the command has certainly not started.
         """

@@ -1,6 +1,8 @@
 """Carries out the steps that :mod:`peer.agent.switching` chooses. Each of them blocks.
 
-A switch is: get the turn, journal it, move the link, run the command, journal that, report it.
+To switch, the host gets a turn from the trackers, records its intent in the journal, moves the
+link, and runs the switch command. Then it records the result, and reports it. If the command fails,
+the host *returns*: it switches back to its last good version.
 
 Rules
 -----
@@ -24,7 +26,18 @@ from peer.agent.paths import PlacedPaths
 from peer.agent.reports import cut_message
 from peer.agent.running import RunningVersions
 from peer.agent.switch_commands import Interrupted, Switch, SwitchCommands
-from peer.agent.switching import Name, Step, after_command, can_return, goes_back, intent, is_same
+from peer.agent.switching import (
+    Name,
+    Step,
+    after_command,
+    after_return,
+    can_return,
+    failure_in,
+    goes_back,
+    intent,
+    is_same,
+    retracted,
+)
 from peer.store.local.journal import Entry, Journal, Phase
 from peer.tasks import Cancel, Scope
 from peer.tasks.scope import Closing
@@ -43,15 +56,21 @@ from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.turns import SwitchState, TurnStep
 
 ALARM_S: Final = 2.0
-"""A host that has failed waits so long for the trackers before it returns."""
+"""How long a host tries to report a failed switch to the trackers before it goes back to the good
+version."""
 LEASE_LEFT_S: Final = 2 * CALL_S
-"""A paced switch begins only if the lease of its turn lasts at least so long."""
+"""The least time that must remain of the agent's lease for a paced switch to begin."""
 
 _log = logging.getLogger(__name__)
 
 
 class SwitchSteps:
-    """Any thread, but one at a time for each name. ``on_event`` gets lines for people."""
+    """Carries out the steps of a switch: it asks for the turn, moves the link, runs the command and
+    reports.
+
+    Any thread may call it, but only one at a time for each name. ``on_event`` receives log lines
+    for people.
+    """
 
     def __init__(
         self,
@@ -65,9 +84,11 @@ class SwitchSteps:
         on_event: Callable[[str], object],
     ) -> None:
         self.has_turns = True
-        """False: the last call found a cluster below version 5."""
+        """Whether the trackers can grant turns to switch. It is false if the last call found a
+        cluster below version 5."""
         self.stale: dict[str, FileRecord] = {}
-        """This maps each reference whose last ask the trackers called stale to that version."""
+        """The version of each reference that the trackers called stale when this host last asked
+        for a turn."""
         self._scope, self._peer, self._trackers = scope, peer, trackers
         self._heartbeat, self._paths, self._journal = heartbeat, paths, journal
         self._commands, self._on_event = commands, on_event
@@ -75,8 +96,12 @@ class SwitchSteps:
         self._serials = itertools.count(1)
 
     def run(self, step: Step, name: Name, superseded: Cancel) -> None:
-        """``superseded`` ends the step's command, but not the return that follows it. The scope
-        sets it too. Raises :class:`P2PError` for a local fault, and none for the trackers."""
+        """Carry out one ``step`` for ``name``, and block until it has ended.
+
+        ``superseded`` ends the step's command, but not the return to the good version that follows.
+        Closing the scope sets it too. A local fault raises :class:`P2PError`; an error of the
+        trackers does not.
+        """
         reference, entry = name.reference, name.entry or Entry(name.reference)
         match step:
             case Step.TAKE:
@@ -89,6 +114,9 @@ class SwitchSteps:
                 self._return(entry)
             case Step.RECOVER:
                 self._recover(entry, superseded)
+            case Step.RETRACT:
+                self._note(reference, retracted(entry))
+                self._on_event(f"{reference}: the rollout has halted, so this host goes back")
             case Step.CORRECT:
                 self._correct(name)
             case Step.REPORT:
@@ -106,7 +134,7 @@ class SwitchSteps:
     def _take(self, name: Name, superseded: Cancel) -> None:
         reference, wanted = name.reference, name.wanted
         assert wanted is not None
-        until_s = self._heartbeat.registered_until_s  # a later one may be of another lease
+        until_s = self._heartbeat.registered_until_s  # read first: the lease may change meanwhile
         if (turn := self._tell(reference, wanted, TurnStep.ASK, lagging=name.is_lagging)) is None:
             if self.has_turns or name.turn.paced:
                 return
@@ -138,8 +166,8 @@ class SwitchSteps:
     def _begin(
         self, name: Name, wanted: FileRecord, until_s: float | None, *, is_back: bool
     ) -> Entry | None:
-        """Journal the switch, and move the link. None: no command follows, or the turn may have
-        ended."""
+        """Record the switch in the journal, move the link, and return the journal entry. None means
+        that no command follows, or that the turn may have ended."""
         reference = name.reference
         if name.command is None:
             if self._is_leased(until_s):
@@ -150,7 +178,7 @@ class SwitchSteps:
         if before is None:
             is_other = name.linked not in (None, wanted.content)
             before = Entry(reference, good=self._paths.record(reference) if is_other else None)
-        entry = intent(before, wanted, is_paced=until_s is not None)
+        entry = intent(before, wanted, is_paced=until_s is not None, last_good=name.turn.good)
         try:
             (self._note if is_back else self._journal.put)(reference, entry)
             if self._is_leased(until_s):
@@ -164,7 +192,8 @@ class SwitchSteps:
         return None
 
     def _undo(self, before: Name, entry: Entry) -> None:
-        """No command has begun, so the link and the journal go back to what the server runs."""
+        """Put the link and the journal back to the version that the server runs, after a switch
+        whose command never began."""
         reference, good = entry.reference, entry.good
         if good is not None and good.content == before.linked != self._paths.current(reference):
             with suppress(P2PError):
@@ -182,11 +211,12 @@ class SwitchSteps:
         return left_s >= LEASE_LEFT_S
 
     def _finish(self, entry: Entry, superseded: Cancel, before: Name | None = None) -> None:
-        """Run the command. ``before``: what to go back to if it cannot start."""
+        """Run the switch command, record and report its result, and go back to the good version if
+        it fails. ``before`` is the state to restore if the command cannot start."""
         reference, target = entry.reference, entry.target
         assert target is not None
         try:
-            failure = self._command(reference, target, entry.previous, superseded)
+            outcome = self._command(reference, target, entry.previous, superseded, entry.is_return)
         except Closing:
             if self._scope.cancel.is_set():  # the next agent goes on, and keeps the turn
                 raise
@@ -202,11 +232,12 @@ class SwitchSteps:
                 self._undo(before, entry)
             self._tell(reference, target, TurnStep.DONE, interrupted=has_begun)
             raise
-        entry = after_command(entry, failure)
+        entry, failure = after_command(entry, outcome), failure_in(outcome)
         self._note(reference, entry)
         if failure is None:
             self._tell(reference, target, TurnStep.DONE)
-            self._on_event(f"{reference}: switched to v{target.version}")
+            remark = f"; {outcome}" if outcome else ""
+            self._on_event(f"{reference}: switched to v{target.version}{remark}")
             return
         self._on_event(f"{reference}: the command for v{target.version} failed: {failure}")
         if entry.phase is Phase.RETURNING:
@@ -215,19 +246,20 @@ class SwitchSteps:
             self._report(entry)
 
     def _command(
-        self, reference: str, record: FileRecord, previous: bytes, cancel: Cancel
+        self, reference: str, record: FileRecord, previous: bytes, cancel: Cancel, is_return: bool
     ) -> str | None:
-        """Returns why it failed."""
+        """Run the switch command for ``record``, and return its outcome as
+        :meth:`SwitchCommands.run` does."""
         assert self._commands is not None
         paths = self._paths
         left = paths.path_of(previous) if previous else None
-        about = record.published_at, record.publisher, record.meta
+        about = record.published_at, record.publisher, record.meta, is_return
         switch = Switch(reference, record.version, paths.path_of(record.content), left, *about)
         self._on_event(f"{reference}: starting the command for v{record.version}")
-        failure = self._commands.run(switch, cancel)
-        if failure is not None and cancel.is_set():
+        outcome = self._commands.run(switch, cancel)
+        if outcome is not None and cancel.is_set():
             raise Closing("the command was stopped")
-        return failure
+        return outcome
 
     # -- back -------------------------------------------------------------------------------------
 
@@ -242,13 +274,13 @@ class SwitchSteps:
             self._tell(reference, target, TurnStep.RETURNING, entry, ALARM_S)
         try:
             self._paths.switch(reference, good, back=True)
-            failure = self._command(reference, good, target.content, self._scope.cancel)
+            outcome = self._command(reference, good, target.content, self._scope.cancel, True)
         except P2PError as error:
             if is_first and not self._scope.cancel.is_set():
                 why = entry.failure and _both(entry.failure, good, str(error))
                 self._end(entry._replace(phase=Phase.STRANDED, failure=why))
             raise
-        entry = entry._replace(phase=Phase.IDLE, runs_good=failure is None)
+        entry, failure = after_return(entry, outcome), failure_in(outcome)
         if failure is None:
             self._on_event(f"{reference}: returned to v{good.version}")
         else:
@@ -258,23 +290,25 @@ class SwitchSteps:
         self._end(entry)
 
     def _recover(self, entry: Entry, superseded: Cancel) -> None:
-        """The trackers count this host as down already, so it needs no turn."""
+        """Try again to go back to the good version, after that has failed. This needs no turn,
+        because the trackers already count the host as down."""
         reference, good = entry.reference, entry.good
         assert good is not None
         left = b"" if entry.target is None else entry.target.content
         self._paths.switch(reference, good, back=True)
         try:
-            failure = self._command(reference, good, left, superseded)
+            outcome = self._command(reference, good, left, superseded, True)
         except Closing:
             return
-        if failure is None:
-            self._note(reference, entry._replace(runs_good=True))
+        if (failure := failure_in(outcome)) is None:
+            self._note(reference, after_return(entry, outcome))
             self._on_event(f"{reference}: returned to v{good.version}")
         else:
             self._on_event(f"{reference}: the return to v{good.version} failed again: {failure}")
 
     def _end(self, entry: Entry) -> None:
-        """Free the place after a return."""
+        """Record and report the end of a switch back to the good version, which gives up the host's
+        turn."""
         assert entry.target is not None
         self._note(entry.reference, entry)
         if entry.failure:
@@ -285,8 +319,12 @@ class SwitchSteps:
     # -- the trackers and the journal -------------------------------------------------------------
 
     def _awaits_a_version(self, name: Name, entry: Entry) -> bool:
-        """The trackers assign no reference that names nothing, as after the removal of a broken
-        version with its tag. The server then keeps the good version, while that is published."""
+        """Return whether the reference is still placed but names no version, so that its journal
+        entry must stay.
+
+        That happens when a broken version is removed with its tag. The trackers then assign
+        nothing, and the server keeps the good version while that is published.
+        """
         good, trackers = entry.good, self._trackers
         if name.command is None or entry.phase is not Phase.IDLE or name.is_placed:
             return False
@@ -298,7 +336,7 @@ class SwitchSteps:
                 return False
             with suppress(NotFound):
                 trackers.lookup(name.reference, deadline_s=CALL_S)
-                return False  # other hosts have it now
+                return False  # it has a version, so it is placed only on other hosts
             return is_same(trackers.lookup(good.versioned, deadline_s=CALL_S), good)
         except P2PError as error:
             return not isinstance(error, Refused)
@@ -310,7 +348,11 @@ class SwitchSteps:
             self._note(entry.reference, entry._replace(failure=""))
 
     def _release(self, reference: str, row: Turn) -> None:
-        """``row`` may be stale, and a needless failure would halt the rollout."""
+        """Give up this host's turn, or its place in the queue.
+
+        A failure is reported only if the trackers' reply shows an unfinished return. ``row`` may be
+        stale, and a needless failure would halt the rollout.
+        """
         found = self._tell(reference, row, TurnStep.DONE)
         if found is not None and found.state is SwitchState.RETURNING:
             self._tell(reference, found, TurnStep.FAILED)
@@ -326,7 +368,8 @@ class SwitchSteps:
         interrupted: bool = False,
         lagging: bool = False,
     ) -> Turn | None:
-        """None: the trackers have not answered. The journal or their hint has it repeated."""
+        """Report one step of a switch to the trackers, and return their reply. None means that they
+        did not answer; the journal or their next hint then causes a repeat."""
         good = failed.good if failed is not None and can_return(failed) else None
         running = self.running.of(reference, about if isinstance(about, FileRecord) else None)
         report = partial(
@@ -348,7 +391,7 @@ class SwitchSteps:
                     runs=running.version,
                     down=running.is_down,
                     interrupted=interrupted,
-                    no_command=not self._has_command(reference),
+                    no_command=not self._is_server(reference),
                     lagging=lagging,
                 )
             except (Unsupported, UnknownOperation):  # the cluster is below version 6
@@ -360,13 +403,15 @@ class SwitchSteps:
         self.has_turns = True
         return turn
 
-    def _has_command(self, reference: str) -> bool:
+    def _is_server(self, reference: str) -> bool:
+        if (entry := self._journal.get(reference)) is not None and entry.no_server:
+            return False
         return self._commands is not None and self._commands.command_for(reference) is not None
 
     def _correct(self, name: Name) -> None:
         running = self.running.of(name.reference, name.wanted)
         # Until a command has run, only the link says what runs, and that proves no version.
-        is_loaded = name.command is not None and name.entry is not None
+        is_loaded = name.entry is not None and self._is_server(name.reference)
         try:
             self._trackers.report_running(
                 self._peer,
@@ -378,7 +423,7 @@ class SwitchSteps:
                 serial=next(self._serials),
                 deadline_s=CALL_S,
             )
-        except P2PError as error:  # their hint has it repeated
+        except P2PError as error:  # the trackers' next hint causes another attempt
             _log.info("cannot tell the trackers what runs of %s: %s", name.reference, error)
 
     def _note(self, reference: str, entry: Entry | None) -> None:
@@ -387,7 +432,8 @@ class SwitchSteps:
 
 
 def _both(failure: str, good: FileRecord, of_return: str) -> str:
-    """Both reasons, within the limit of one message."""
+    """Join the reasons why a switch and the return from it failed, within the size limit of one
+    message."""
     joint = f"; the return to v{good.version} failed too: "
     first = failure or "the switch was interrupted"
     room = MESSAGE_BYTES_MAX - len(joint)

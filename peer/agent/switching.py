@@ -10,6 +10,7 @@ Rules
   turn until its server is back, if it can.
 * A lagging host keeps its place in the queue when it turns to a newer version that is here.
 * Under a limit, a host whose return has failed repeats it, and a rollback ends a running command.
+* A host without a server does not keep a version that has halted, because a server may arrive.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from __future__ import annotations
 from enum import Enum, auto
 from typing import NamedTuple
 
+from peer.agent.switch_commands import NO_SERVER
 from peer.store.local.journal import Entry, Phase
 from tracker_raft.client.results import Turn
 from tracker_raft.protocol.records import FileRecord
@@ -32,20 +34,22 @@ class Step(Enum):
     """Go back to the good version."""
     RECOVER = auto()
     """Run the command for the good version again, after a return has failed."""
+    RETRACT = auto()
+    """Count as running nothing, so that the trackers assign the last good version."""
     CORRECT = auto()
     """Tell the trackers what this host runs, because their hint shows something else."""
     REPORT = auto()
     """Tell the trackers of the failure in the journal."""
     RELEASE = auto()
-    """Give up the row that the hint shows."""
+    """Give up the turn, or the place in the queue, that the trackers show for this host."""
     SAVE = auto()
-    """Write an entry that the disk has refused."""
+    """Write a journal entry again that the disk has refused."""
     FORGET = auto()
-    """Remove the entry, unless its reference is still placed and only lacks a version."""
+    """Remove the journal entry, unless its reference is still placed and only lacks a version."""
 
     @property
     def switches(self) -> bool:
-        """Whether it may move the link and run the command."""
+        """Whether this step may move the link and run the switch command."""
         return self in (Step.TAKE, Step.RESUME, Step.RETURN, Step.RECOVER)
 
 
@@ -53,21 +57,22 @@ class Running(NamedTuple):
     """The state of the server of one reference."""
 
     version: int = 0
-    """The version that it runs, or ran before it went down; 0: none."""
+    """The version that the server runs, or ran before it went down. 0 means none."""
     is_down: bool = False
-    """Its last command has failed, or has not ended."""
+    """Whether the server's last switch command has failed or has not ended."""
 
 
 class Name(NamedTuple):
-    """All that the steps of one reference depend on."""
+    """The state of one placed reference on this host, from which its next steps are chosen."""
 
     reference: str
     command: str | None = None
     entry: Entry | None = None
     linked: bytes | None = None
-    """The content that its link leads to."""
+    """The content that the reference's link leads to."""
     is_placed: bool | None = None
-    """None: the trackers have not said."""
+    """Whether the reference is placed on this host. None means that the trackers have not answered
+    yet."""
     wanted: FileRecord | None = None
     """The assigned version, if this host accepts it."""
     is_stored: bool = False
@@ -75,9 +80,9 @@ class Name(NamedTuple):
     is_prepared: bool = False
     """The wanted version is durable, and has its path."""
     turn: Turn = Turn()
-    """The hint of the trackers, which may be stale."""
+    """The trackers' hint about this host's turn to switch. It may be stale."""
     has_fault: bool = False
-    """A local fault has ended the last turn, and the pause after it lasts."""
+    """Whether the host still pauses after a local fault that ended its last attempt to switch."""
     is_saved: bool = True
     running: Running = Running()
     is_lagging: bool = False
@@ -90,14 +95,15 @@ class Name(NamedTuple):
 
 
 def is_same(one: FileRecord | Turn | None, other: FileRecord | None) -> bool:
-    """Whether both mean one version."""
+    """Return whether both arguments have the same version number and content."""
     if one is None or other is None:
         return False
     return (one.version, one.content) == (other.version, other.content)
 
 
 def needs_turn(name: Name) -> bool:
-    """False: the link may be set to the wanted version like any other, and is ready then."""
+    """Return whether the host needs the trackers' permission to switch to the wanted version. If
+    not, the link may simply be set, and the name is then ready."""
     if name.wanted is None:
         return False
     if name.command is None:
@@ -118,12 +124,15 @@ def can_return(entry: Entry) -> bool:
 
 
 def steps_for(name: Name) -> list[Step]:
-    """What is left to do, the most urgent first. One that must pause lets the next one run."""
+    """Return the steps that are left for ``name``, the most urgent first. If one must pause, the
+    next one may run."""
     entry = name.entry or Entry(name.reference)
     if _is_obsolete(name):
         return [Step.FORGET, *_release(name)]
     if entry.phase is Phase.RETURNING:
         return [Step.RETURN]
+    if _must_retract(name, entry):
+        return [Step.RETRACT]
     steps = list[Step]()
     if entry.failure and name.is_placed:
         steps.append(Step.REPORT)
@@ -152,8 +161,11 @@ def _has_useless_row(name: Name) -> bool:
 
 
 def _is_misrecorded(name: Name) -> bool:
-    """During a turn the trackers keep what they knew before it. If they do not ask, they go by
-    ready marks, which cannot show them a superseded version."""
+    """Return whether the trackers are wrong about what this host runs, and need a correction.
+
+    During a turn they keep what they knew before it. If they do not record the running version,
+    they go by ready marks, which cannot show a superseded version.
+    """
     turn = name.turn
     if turn.runs is None:
         return name.is_behind and bool(name.running.version) and not _has_turn(name)
@@ -161,14 +173,27 @@ def _is_misrecorded(name: Name) -> bool:
 
 
 def _must_recover(name: Name, entry: Entry) -> bool:
-    """If the good version is also the wanted one, the trackers say when to try it."""
+    """Return whether the server is down, and the host must run the command for its good version
+    again. If that version is also the wanted one, the trackers say when to try it."""
     is_down = entry.phase is Phase.IDLE and entry.good is not None and not entry.runs_good
     is_counted = name.turn.paced and name.turn.runs is not None
     return is_down and is_counted and not is_same(entry.good, name.wanted)
 
 
+def _must_retract(name: Name, entry: Entry) -> bool:
+    """Return whether this host has no server, and has linked a version whose rollout has since
+    halted."""
+    is_untried = entry.no_server and entry.phase is Phase.IDLE and is_same(entry.good, name.wanted)
+    return is_untried and name.turn.halted
+
+
+def retracted(entry: Entry) -> Entry:
+    """Return the entry of a host whose link stays, although it counts as running nothing."""
+    return Entry(entry.reference, runs_good=True, target=entry.good, no_server=True)
+
+
 def goes_back(name: Name) -> bool:
-    """Whether the wanted version is a rollback under a limit."""
+    """Return whether switching to the wanted version is a rollback in a paced placement."""
     wanted, entry = name.wanted, name.entry or Entry(name.reference)
     if wanted is None or not name.turn.paced:
         return False
@@ -180,7 +205,8 @@ def goes_back(name: Name) -> bool:
 
 
 def is_superseded(step: Step, began: Name, name: Name) -> bool:
-    """Whether the command of a running step must be ended. ``began``: as the step found it."""
+    """Return whether a change of the wanted version must end the command of a running step.
+    ``began`` is the state when the step began, and ``name`` is the state now."""
     wanted, entry = name.wanted, name.entry
     if wanted is None or entry is None or is_same(began.wanted, wanted):
         return False
@@ -191,7 +217,8 @@ def is_superseded(step: Step, began: Name, name: Name) -> bool:
 
 
 def _is_obsolete(name: Name) -> bool:
-    """Whether the entry has lost its command, its placement or its link."""
+    """Return whether the name's journal entry is obsolete, because its command, placement or link
+    is gone."""
     if (entry := name.entry) is None:
         return False
     if name.command is None or (name.is_placed is False and entry.phase is not Phase.RETURNING):
@@ -201,7 +228,8 @@ def _is_obsolete(name: Name) -> bool:
 
 
 def _after_interruption(name: Name, entry: Entry) -> Step | None:
-    """None: it waits for a turn."""
+    """Choose whether an interrupted switch resumes or goes back. None means that the host waits for
+    a turn."""
     if name.is_placed is None:
         return None if entry.is_paced else Step.RESUME
     if not is_same(entry.target, name.wanted):
@@ -218,7 +246,8 @@ def _wants_turn(name: Name) -> bool:
 
 
 def _may_ask(name: Name, entry: Entry) -> bool:
-    """A hint that shows a place may be stale, so the reply decides what becomes of that."""
+    """Return whether the host should ask the trackers for a turn now. A hint that it has one
+    already may be stale, so it asks then too."""
     if entry.phase is Phase.SWITCHING and can_return(entry):
         return True  # only a reply tells it of a halt
     waits = name.turn.state in (SwitchState.QUEUED, SwitchState.FAILED)
@@ -229,22 +258,40 @@ def _release(name: Name) -> list[Step]:
     return [] if name.turn.state in (None, SwitchState.FAILED) else [Step.RELEASE]
 
 
-def intent(before: Entry, target: FileRecord, *, is_paced: bool) -> Entry:
-    """The entry with which a switch begins."""
+def intent(before: Entry, target: FileRecord, *, is_paced: bool, last_good: bytes = b"") -> Entry:
+    """Build the journal entry with which a switch to ``target`` begins. ``last_good`` is the
+    content of the last good version (:attr:`Turn.good`)."""
+    is_return = False
     if before.good is None:
         previous = b""
+        if before.is_return and is_same(before.target, target):  # it is tried again
+            previous, is_return = before.previous, True
+        elif before.no_server and before.target is not None and target.content == last_good:
+            previous, is_return = before.target.content, True  # it has retracted that version
     elif not is_same(before.good, target):
         previous = before.good.content
     elif before.target is not None and not is_same(before.target, target):
         previous = before.target.content
     else:
         previous = before.previous
-    return Entry(before.reference, Phase.SWITCHING, before.good, False, target, previous, is_paced)
+    entry = Entry(before.reference, Phase.SWITCHING, before.good, False, target, previous, is_paced)
+    return entry._replace(is_return=is_return)
 
 
-def after_command(entry: Entry, failure: str | None) -> Entry:
-    """The entry once the command for the target has ended."""
-    if failure is None:
-        return Entry(entry.reference, good=entry.target, runs_good=True)
+def failure_in(outcome: str | None) -> str | None:
+    """Return why a command has failed, or None if it has not."""
+    return None if outcome == NO_SERVER else outcome
+
+
+def after_return(entry: Entry, outcome: str | None) -> Entry:
+    """Return the entry once the command for the good version has ended."""
+    runs_good = failure_in(outcome) is None
+    return entry._replace(phase=Phase.IDLE, runs_good=runs_good, no_server=outcome == NO_SERVER)
+
+
+def after_command(entry: Entry, outcome: str | None) -> Entry:
+    """Return the journal entry that follows from the ``outcome`` of the switch command."""
+    if (failure := failure_in(outcome)) is None:
+        return Entry(entry.reference, good=entry.target, runs_good=True, no_server=bool(outcome))
     phase = Phase.RETURNING if can_return(entry) else Phase.IDLE
     return entry._replace(phase=phase, failure=failure)

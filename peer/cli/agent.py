@@ -23,16 +23,17 @@ from peer.cli.options import (
 )
 from peer.gateways.s3.options import BUCKET, environment
 from peer.store.local.directory import Readers
+from peer.store.reserve import Reserve, reserve_of
 from tracker_raft.cli.common import given_path
 from tracker_raft.cli.selection import cluster_meant, settings_given, trackers_option
 from tracker_raft.cli.value_types import SIZE, Duration, Parsed
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.agents import HOST_LABEL
+from tracker_raft.settings.switches import NO_SERVER_STATUS, SWITCH_TIMEOUT_S, command_of
 from tracker_raft.support.output.escape import shown
 from tracker_raft.support.output.printing import echo, echo_lines
 from tracker_raft.support.output.units import duration, size
-from tracker_raft.support.switch_settings import SWITCH_TIMEOUT_S, command_of
 from tracker_raft.support.system.descriptors import raise_limit
 from tracker_raft.support.system.readiness import pauses_until_ready
 from tracker_raft.support.system.stopping import stopped_by_signals
@@ -48,11 +49,13 @@ REGISTER_S, REGISTER_POLL_S = 10.0, 0.02
 """How long ``--detach`` waits for the trackers, and how often it looks."""
 
 WATCH_S = 10.0
-"""Between two looks at the files that it serves: hardly anybody else changes a store."""
+"""The seconds between two checks for changes to the served files. It is long because other programs
+rarely change a store."""
 
 
 LIMIT_MIN = 1_000_000
-"""Bytes. A smaller store has nothing that is worth an agent, so the unit was forgotten."""
+"""The smallest ``--limit``, in bytes. A smaller store is not worth an agent, so the user has
+forgotten the unit."""
 
 
 def _labels(context: click.Context, option: click.Parameter, value: tuple[str, ...]) -> Any:
@@ -79,11 +82,17 @@ def _readers(context: click.Context, option: click.Parameter, value: str | None)
 
 
 class _Agent(click.Command):
-    """Keeps the command line, which ``--detach`` passes on."""
+    """A click command that remembers its arguments, so that ``--detach`` can pass them on."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         ctx.meta[_ARGUMENTS] = [*args]
         return super().parse_args(ctx, args)
+
+
+def _share_or_size(text: str) -> Reserve | int:
+    """Read ``--reserve``. A size gives a number of bytes, as with every other option."""
+    found = reserve_of(text)
+    return found if found.percent else found.size_bytes
 
 
 @click.command(
@@ -134,6 +143,14 @@ class _Agent(click.Command):
     "first. Default: the free space of the disk.",
 )
 @click.option(
+    "--reserve",
+    type=Parsed("reserve", _share_or_size),
+    metavar="PERCENT|SIZE",
+    help="Keep so much of the store's disk free: 20%, 50G or 0. The agent evicts for it, also when "
+    "other programs fill the disk, and refuses a version that fits only inside it. Default: 5%, "
+    "which a version may use if nothing else helps.",
+)
+@click.option(
     "--label",
     "labels",
     multiple=True,
@@ -141,6 +158,13 @@ class _Agent(click.Command):
     metavar="KEY=VALUE",
     help="Label this host for 'place --on': gpu=h200. The label 'host' always holds the host's "
     "name. Repeatable.",
+)
+@click.option(
+    "--labels-file",
+    type=given_path,
+    metavar="FILE",
+    help="Take more labels from FILE, one KEY=VALUE on each line. The agent notices changes within "
+    "seconds.",
 )
 @click.option(
     "--paths",
@@ -162,7 +186,8 @@ class _Agent(click.Command):
     metavar="COMMAND",
     help="Run COMMAND with /bin/sh when this host switches a placed name to a version. COMMAND "
     "gets P2P_SWITCH_NAME, P2P_SWITCH_VERSION, P2P_SWITCH_PATH and P2P_SWITCH_PREVIOUS_PATH. If it "
-    "fails, the host returns to its previous version.",
+    "fails, the host returns to its previous version. Exit status "
+    f"{NO_SERVER_STATUS} means that this host has no server now.",
 )
 @click.option(
     "--switch-timeout",
@@ -211,8 +236,8 @@ def agent(detach: bool, stop: bool, ready_fd: int | None, **options: Any) -> Non
 
 
 def _settles(core: AgentCore) -> bool:
-    """Wait until the trackers know the agent, so that the user's next command finds it. False: the
-    agent is about to fail."""
+    """Wait until the trackers know the agent, so that the user's next command finds it. Return
+    False if the agent is about to fail."""
     until_s = time.monotonic() + REGISTER_S
     while not core.heartbeat.is_heard and core.fatal is None:
         if time.monotonic() >= until_s:
@@ -230,7 +255,9 @@ def _run(
     announce: Callable[[list[str], AgentCore], None],
     store: Path | None,
     limit: int | None,
+    reserve: Reserve | int | None,
     labels: dict[str, str],
+    labels_file: Path | None,
     paths: Path | None,
     readers: Readers | None,
     on_switch: str | None,
@@ -261,7 +288,13 @@ def _run(
     except BadRequest as error:
         raise click.UsageError(str(error)) from None
     raise_limit()
-    contents = ContentStore(store, limit_bytes=limit)
+    contents = ContentStore(store, limit_bytes=limit, reserve=reserve)
+    reserved, whole = contents.reserve_bytes(), contents.disk.total_bytes(contents.directory)
+    if reserved >= whole > 0:
+        raise click.UsageError(
+            f"--reserve {size(reserved)} leaves nothing of the store's disk, which has "
+            f"{size(whole)}; give a smaller size, or a share such as 20%"
+        )
     with (
         stopped_by_signals(),
         owned(contents.directory) as peer_id,
@@ -273,6 +306,7 @@ def _run(
             peer.client,
             listener,
             labels=with_signers(labels, "own") if settings.get("signed_by") else labels,
+            labels_file=labels_file,
             on_event=lambda line: echo(line, err=True),
             mirror=mirror,
             s3=gateway,
@@ -287,6 +321,7 @@ def _run(
         summary = [f"agent    {peer.id}", f"address  {peer.address}"]
         summary.append(f"store    {contents.directory}")
         summary.append(f"size     {size(contents.used_bytes())}{of}")
+        summary.append(f"reserve  {size(reserved)} of the disk's {size(whole)}")
         summary.append(f"socket   {place}")
         if paths is not None or readers is not None:
             summary.append(f"paths    {running.paths.directory}")

@@ -1,4 +1,4 @@
-"""``agent --detach`` and ``agent --stop``.
+"""Starts and stops an agent in the background, for ``agent --detach`` and ``agent --stop``.
 
 A detached agent is the same command line in a session of its own, with its output in a log file.
 It reports through a pipe that it serves, and then closes the pipe.
@@ -29,15 +29,17 @@ from tracker_raft.support.system.stopping import stopped_by_signals
 from tracker_raft.support.system.user_dirs import user_runtime, user_state
 
 COMMAND: Final = (sys.executable, "-P", "-m", "peer", "agent")
-"""``-P``: do not import modules from the working directory."""
+"""The command that starts an agent. ``-P`` stops Python from importing modules from the working
+directory."""
 LOG_BYTES_SHOWN: Final = 64 * 1024
 
 
 def detach(arguments: Sequence[str], named: str | None) -> None:
-    """Start an agent with these arguments, and return when it serves. If it fails, exit as it did.
-    ``named``: the setting ``agent``."""
+    """Start an agent in the background with ``arguments``, and return when it serves. If it fails,
+    exit with its status. ``named`` is the setting ``agent``, which names its socket."""
     if running := next(filter(None, map(agent_of, served_stores(named))), None):
-        how = running.unit.command("stop") if running.unit else f"{APP} agent --stop"
+        by_store = f"{APP} agent --stop --store {shlex.quote(str(running.store))}"
+        how = running.unit.command("stop") if running.unit else by_store
         raise LocalError(
             f"an agent of this user already runs (pid {running.pid}, store {running.store}); "
             f"nothing was started. To change its options, stop it first: {how}"
@@ -72,7 +74,8 @@ def detach(arguments: Sequence[str], named: str | None) -> None:
 
 
 def _log_path(named: str | None) -> Path:
-    """Each socket has a log of its own."""
+    """Return the log file of the detached agent with the socket ``named``. Each socket has its own
+    log."""
     directory = (user_state() or user_runtime()[0]).absolute() / "logs"
     make_directories(directory)
     require_own_directory(directory)

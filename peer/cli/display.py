@@ -1,5 +1,5 @@
-"""Shows progress on stderr, a bar on a terminal or a line every few seconds, and what was
-fetched."""
+"""Prints the progress and the result of a fetch. Progress goes to stderr, as a bar on a terminal
+and otherwise as a line every few seconds."""
 
 from __future__ import annotations
 
@@ -25,10 +25,11 @@ PHASES = {
     "waiting": "waiting for another fetch to this path",
     "copying": "copying from the store",
 }
-"""Shown beside the bar while nothing is fetched."""
+"""The text beside the progress bar for each phase in which nothing is downloaded."""
 
 Update = Callable[[int, int, str], None]
-"""Called with the finished bytes, the total (0: unknown) and a note."""
+"""The type of a progress callback. It takes the finished bytes, the total (0 if unknown) and a
+note."""
 
 
 @contextmanager
@@ -93,7 +94,7 @@ class ProgressDisplay:
     def _text(self, moment: Progress) -> None:
         note = PHASES.get(moment.phase) or f"{size(moment.rate_bytes_s)}/s, {_peers(moment.peers)}"
         if moment.phase == "fetching" and not moment.peers and not moment.rate_bytes_s:
-            note = "looking for peers"
+            note = "reading its origin" if moment.reads_origin else "looking for peers"
         self._update(moment.bytes_done, moment.bytes_total, note)
 
     def _json(self, moment: Progress) -> None:

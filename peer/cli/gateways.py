@@ -9,7 +9,7 @@ import click
 
 from peer.gateways.oci import options as images
 from peer.gateways.s3.options import DEFAULT_BIND, S3Options
-from peer.transfer.announce.service import parse_bind
+from peer.transfer.announce.place import parse_bind
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.commands import check_name
@@ -21,7 +21,8 @@ _Function = TypeVar("_Function", bound=Callable[..., Any])
 def gateway_address(
     context: click.Context, option: click.Parameter, value: str | None
 ) -> Address | None:
-    """A port alone is on loopback."""
+    """Parse a gateway's address option, as a click callback. A port without a host means
+    loopback."""
     if value is None:
         return None
     text = value.removeprefix("http://").rstrip("/")
@@ -42,7 +43,8 @@ def opened_names(
 
 
 def s3_options(function: _Function) -> _Function:
-    """``s3`` and ``s3_names``, for :func:`s3_meant`."""
+    """Add the options ``--s3`` and ``--s3-names`` to a command. :func:`s3_meant` reads their
+    values."""
     function = click.option(
         "--s3-names",
         multiple=True,
@@ -82,7 +84,8 @@ def _shared_prefixes(
 
 
 def oci_options(function: _Function) -> _Function:
-    """Add ``oci``, ``oci_share`` and ``oci_from``, for :func:`oci_meant`."""
+    """Add the options ``--oci``, ``--oci-share`` and ``--oci-from`` to a command. :func:`oci_meant`
+    reads their values."""
     function = click.option(
         "--oci-from",
         multiple=True,

@@ -24,6 +24,7 @@ _ROWS: Final = (
     (Task.OTHER, "peer.cli.uninstalling.command", "uninstall"),
     (Task.OTHER, "tracker_raft.testing.command", "chaos"),
     *cluster_cli.ROWS,
+    (Task.INSPECT, "peer.cli.doctor", "doctor"),  # replaces the one that knows no agent
 )
 
 

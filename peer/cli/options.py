@@ -26,13 +26,14 @@ _Function = TypeVar("_Function", bound=Callable[..., Any])
 
 
 def peer_options(function: _Function) -> _Function:
-    """The options of every command that creates a :class:`Peer`, for :func:`make_peer`."""
+    """Add the options of every command that creates a :class:`Peer`. :func:`make_peer` takes their
+    values."""
     options = (
         click.option(
             "--listen",
             metavar="HOST:PORT",
             help="Address to serve on; port 0 picks a free one. Default: loopback if the trackers "
-            "are local; with --insecure, the address that reaches them.",
+            "are there; else, with a certificate or --insecure, the address that reaches them.",
         ),
         click.option(
             "--advertise",
@@ -72,13 +73,15 @@ def peer_options(function: _Function) -> _Function:
 
 
 def store_option(default: str) -> Callable[[_Function], _Function]:
-    """Add ``--store``. ``default``: as the help names it."""
+    """Return a decorator that adds ``--store``. ``default`` describes the default directory in the
+    help."""
     text = f"Directory of the store. Default: {default}."
     return click.option("--store", type=given_path, metavar="DIR", help=text)
 
 
 def default_store() -> Path:
-    """Raises :class:`LocalError` if the user has no home directory."""
+    """Return the default directory of the store, or raise :class:`LocalError` if the user has no
+    home directory."""
     if (place := user_cache()) is None:
         raise LocalError(f"{NO_HOME}: name a directory with --store; nothing was done")
     return place / "store"
@@ -92,7 +95,8 @@ agent_option = click.option(
 
 
 def freshness_options(function: _Function) -> _Function:
-    """Add ``--fresh`` and ``--offline``, which is None if the settings decide."""
+    """Add ``--fresh`` and ``--offline`` to a command. Without its flag, ``offline`` is None, and
+    the settings decide."""
 
     def given(context: click.Context, option: click.Parameter, value: bool) -> bool | None:
         if value and (context.params.get("fresh") or context.params.get("offline")):
@@ -115,7 +119,8 @@ def freshness_options(function: _Function) -> _Function:
 
 
 def output_option(function: _Function) -> _Function:
-    """Add ``--output``, as text: a trailing slash matters (:meth:`Peer.fetch`)."""
+    """Add ``--output`` to a command. Its value stays a string, because a trailing slash matters to
+    :meth:`Peer.fetch`."""
 
     def given(context: click.Context, option: click.Parameter, value: str | None) -> str | None:
         if value == "":
@@ -144,7 +149,8 @@ signed_by_option = click.option(
 
 
 def timeout_option(text: str) -> Callable[[_Function], _Function]:
-    """``--timeout`` of a fetch, which is None unless given; ``text`` is a verb for the effect."""
+    """Return a decorator that adds a fetch's ``--timeout``, which defaults to None. ``text`` is the
+    verb that opens its help, such as "Fail"."""
     return time_option(
         "--timeout",
         f"{text} after this long without progress, with or without an agent. A slow transfer "
@@ -159,8 +165,8 @@ deadline_option = time_option(
 
 @contextmanager
 def naming_timeout() -> Iterator[None]:
-    """Add the option to the error of a fetch that timed out. Agents, which have no such option,
-    report the same error."""
+    """Add a hint about ``--timeout`` to the error of a fetch that times out in the block. The error
+    itself lacks it because agents, which report the same error, have no such option."""
     try:
         yield
     except NoSource as error:
@@ -185,8 +191,8 @@ def make_peer(
     no_agent: bool = False,
     **more: Any,
 ) -> Peer:
-    """``more``: further arguments of :class:`Peer`. Raises :class:`click.UsageError` for invalid
-    settings."""
+    """Create a :class:`Peer` from command-line options, passing ``more`` on to it. Invalid settings
+    raise :class:`click.UsageError`."""
     settings = cluster_meant(trackers).but(
         bind=listen,
         advertise=advertise,

@@ -22,10 +22,10 @@ class Span(NamedTuple):
 
     piece: int
     file: int
-    """Index in ``manifest.files``."""
+    """The index of the piece's file in ``manifest.files``."""
     piece_of_file: int
     offset: int
-    """Bytes from the start of the file."""
+    """The offset of the piece from the start of its file, in bytes."""
     length: int
 
 
@@ -45,7 +45,8 @@ class Run:
 
 
 class PieceMap:
-    """The position of each piece of a content. ``sizes``: the bytes of its files, in order."""
+    """Maps each piece of a content to its position in a file. ``sizes`` has the files' sizes, in
+    order."""
 
     def __init__(self, sizes: Sequence[int], piece_bytes: int) -> None:
         self.piece_bytes = piece_bytes
@@ -53,7 +54,7 @@ class PieceMap:
         self._sizes = array("q", sizes)
         self._first = array("q")
         self._before = array("Q")
-        """Total bytes of the files before each one."""
+        """The total size of the files before each file."""
         count = before = 0
         for size in sizes:
             self._first.append(count)
@@ -63,7 +64,7 @@ class PieceMap:
         self.count = count
 
     def file_of(self, piece: int) -> int:
-        """Index of the file that contains ``piece``."""
+        """Return the index of the file that contains ``piece``."""
         if not 0 <= piece < self.count:
             raise IndexError(f"piece {piece} of {self.count}")
         # Empty files share the number of the piece after them; bisect_right finds the last file
@@ -71,11 +72,11 @@ class PieceMap:
         return bisect_right(self._first, piece) - 1
 
     def pieces_of(self, file: int) -> Run:
-        """The pieces of one file; an empty run for an empty file."""
+        """Return the pieces of one file; an empty run for an empty file."""
         return Run(self._first[file], -(-self._sizes[file] // self.piece_bytes))
 
     def spans(self, first: int, count: int) -> Iterator[Span]:
-        """The positions of ``count`` consecutive pieces. Raises IndexError beyond the last
+        """Yield the positions of ``count`` consecutive pieces. Raises IndexError beyond the last
         piece."""
         if count < 1 or first + count > self.count:
             raise IndexError(f"pieces {first}+{count} of {self.count}")
@@ -91,7 +92,8 @@ class PieceMap:
             place += 1
 
     def bytes_of(self, first: int, count: int) -> int:
-        """Total bytes of ``count`` consecutive pieces. Raises IndexError beyond the last piece."""
+        """Return the total size of ``count`` consecutive pieces. Raises IndexError beyond the last
+        piece."""
         if count < 1 or first < 0 or first + count > self.count:
             raise IndexError(f"pieces {first}+{count} of {self.count}")
         return self._bytes_before(first + count) - self._bytes_before(first)
@@ -103,7 +105,7 @@ class PieceMap:
         return self._before[file] + (piece - self._first[file]) * self.piece_bytes
 
     def fitting(self, first: int, count_max: int, bytes_max: int) -> int:
-        """How many pieces from ``first`` on fit into ``bytes_max`` bytes: at least 1."""
+        """Return how many pieces from ``first`` on fit into ``bytes_max`` bytes: at least 1."""
         if self.bytes_of(first, count_max) <= bytes_max:
             return count_max
         end_max = self._bytes_before(first) + bytes_max
@@ -130,3 +132,15 @@ def batches(spans: list[Span], bytes_max: int) -> list[tuple[list[Span], int]]:
         size += span.length
     batches.append((batch, size))
     return batches
+
+
+def joined(spans: Sequence[Span]) -> Iterator[tuple[Span, int]]:
+    """Join consecutive pieces into one span for each file, and yield it with their number."""
+    start = 0
+    for end, last in enumerate(spans, 1):
+        if end == len(spans) or spans[end].file != last.file:
+            first = spans[start]
+            if first is not last:
+                first = Span(*first[:4], last.offset + last.length - first.offset)
+            yield first, end - start
+            start = end

@@ -15,7 +15,8 @@ from peer.support.agent_socket.connection import LocalAgent
 from peer.support.agent_socket.location import find_socket
 from peer.support.counters import FetchCounters
 from peer.trackers import Trackers
-from peer.transfer.announce.service import SharingService, local_address
+from peer.transfer.announce.place import local_address
+from peer.transfer.announce.service import SharingService
 from peer.transfer.announce.tracker_location import TrackerLocation
 from peer.transfer.announce.trackers import PeerFinder, may_read
 from peer.transfer.download.downloader import Download
@@ -40,7 +41,8 @@ NO_LINK = (
 
 @dataclass(frozen=True, slots=True)
 class Sources:
-    """What one peer can fetch from."""
+    """Chooses between the store, the agent and other peers for one peer's fetches, and builds its
+    downloads."""
 
     peer: str
     settings: Settings
@@ -53,9 +55,13 @@ class Sources:
     host: Host
 
     def choose(self, request: ResolvedRequest) -> AgentFetch | Download:
-        """The agent fetches, if there is one, unless this process wants to serve the content, to
-        have a part of it, or to have it in order. What the store has needs no agent; without
-        trackers, it comes from there in those cases too."""
+        """Return the transfer for ``request``: a copy from the agent's store, or a download from
+        peers.
+
+        A running agent fetches, unless this process wants to seed, select files, read in order or
+        limit its rate. A content that the store has needs no agent. Without trackers, it comes from
+        the store in those cases too.
+        """
         options = request.options
         takes_turns = not options.include and options.local is None
         by_itself = request.seed or options.include or options.sequential or self._is_limited
@@ -80,17 +86,19 @@ class Sources:
         return self.settings.offline and self.host.own is None
 
     def timeout_s(self, request: FetchRequest) -> float:
-        """Its limit on the time without progress."""
+        """Return how long ``request`` may go without progress."""
         given_s = request.stall_timeout_s
         return self.limits.stall_timeout_s if given_s is None else given_s
 
     def after_agent(self, request: ResolvedRequest, silent_s: float) -> ResolvedRequest:
-        """The request, after it has waited ``silent_s`` for the agent in vain."""
+        """Return ``request`` with the ``silent_s`` that it has waited for the agent in vain counted
+        towards its time-out."""
         silent_s = carried_over(self.timeout_s(request), silent_s)
         return replace(request, options=replace(request.options, silent_s=silent_s))
 
     def agent(self, answer_s: float = math.inf) -> LocalAgent | None:
-        """The agent of this machine. None also with a rate limit, which is for this process."""
+        """Return a client of this machine's agent, or None if there is none. The result is also
+        None under a rate limit, which applies only to this process."""
         place = None if self._is_limited else find_socket(self.settings.agent)
         return None if place is None else LocalAgent(place, self.trackers.endpoints, answer_s)
 
@@ -113,8 +121,8 @@ class Sources:
     def download(
         self, request: ResolvedRequest, takes_turns: bool = False, source: PieceSource | None = None
     ) -> Download:
-        """A download from peers, and from ``source``. ``takes_turns``: of several fetches on this
-        machine one uses the network."""
+        """Build a download from peers, and from ``source``. With ``takes_turns``, only one of
+        several fetches of the content on this machine uses the network."""
         if request.offline:
             raise Unavailable(
                 f"the store of this host does not have all of {request.name}, and no tracker can "
@@ -165,6 +173,7 @@ class Sources:
 
 
 def _guest_of(peer: str) -> str:
-    """Another id with the same end, which names the owner's key."""
+    """Return a second peer id, with which a peer can download from its own seeder. It keeps the end
+    of ``peer``, which names the owner's key."""
     start = f"{os.getpid()}+"
     return start + peer.encode()[len(start) - LABEL_BYTES_MAX :].decode(errors="ignore")

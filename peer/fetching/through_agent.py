@@ -9,30 +9,43 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 from peer.content.file_filter import select_files
+from peer.fetching.early_copy import EarlyCopy, can_copy_early
 from peer.files.destination import check_destination
+from peer.files.scan import Scanned
 from peer.progress import Fetched, Progress
 from peer.store import ContentStore
+from peer.store.arriving import ArrivingTree
 from peer.store.checked_file import HEALS_MAX, DamagedFile, repair, with_repairs
 from peer.store.copying import copy_out
 from peer.support.agent_socket import events
 from peer.support.agent_socket.connection import ENDED, AgentFailed, AgentGaveUp, LocalAgent
+from peer.tasks import Scope
 from peer.tasks.foreign import cancelled_after
 from peer.transfer.download import time_limits
 from peer.transfer.download.downloader import Cancelled, Download
 from peer.transfer.download.request import ResolvedRequest
-from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound, P2PError, Unavailable
+from tracker_raft.errors import (
+    BadRequest,
+    Busy,
+    Damaged,
+    LocalError,
+    NotFound,
+    P2PError,
+    Unavailable,
+)
 from tracker_raft.protocol.commands import ContentId
 from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.cancel import Cancel
 
 REPORT_S: Final = 0.1
-"""Between two progress reports of a copy."""
+"""The interval between two progress reports of a copy."""
 
 _log = logging.getLogger(__name__)
 
@@ -42,12 +55,17 @@ class NothingArrives(AgentFailed):
 
 
 class AgentFetch:
-    """One fetch; :meth:`run` is called once. ``direct`` makes the download that replaces it if the
-    agent cannot help, given the time without progress so far. ``patience_s``: the longest such
-    time. ``here``: a store that has the content. ``agent``: None if only that can."""
+    """One fetch that lets the agent download a content, and then copies it from the store. Call
+    :meth:`run` once.
+
+    ``direct`` builds the download that takes over if the agent cannot help, given the time without
+    progress so far. ``patience_s`` is the longest such time. ``here`` is a store that already has
+    the content. ``agent`` is None if only that store can deliver it.
+    """
 
     store = None
-    """Nothing is served from the destination: the agent serves its store."""
+    """The files to serve from the destination. There are none, because the agent serves its
+    store."""
 
     def __init__(
         self,
@@ -65,9 +83,12 @@ class AgentFetch:
         self._alive_at_s = time.monotonic()
         self._bytes_done = 0
         self._reported_at_s = 0.0
+        self._early_bytes: int | None = None
+        """The size of the destination, if it was created while the agent fetched the files."""
 
     def run(self) -> Fetched:
-        """Raises what :meth:`Download.run` raises."""
+        """Fetch through the agent, or directly from peers if the agent fails. Raises the errors of
+        :meth:`Download.run`."""
         wanted = self._wanted
         keeps = wanted.options.written is not None
         check_destination(wanted.destination, update=wanted.options.update, keeps=keeps)
@@ -84,7 +105,9 @@ class AgentFetch:
         wanted = self._wanted
         if wanted.link:
             self._check_link()
-        store, done = (self._here, {}) if self._here else self.into_store()
+        store, done = (self._here, {}) if self._here else self._into_store_copying_early()
+        if self._early_bytes is not None:
+            return _fetched(done, wanted, self._early_bytes, time.monotonic() - started_s)
 
         def deliver() -> tuple[int, float | None]:
             try:
@@ -113,7 +136,8 @@ class AgentFetch:
     def _store_again(
         self, store: ContentStore, error: P2PError
     ) -> tuple[ContentStore, dict[str, Any]]:
-        """As :meth:`into_store`, after ``store`` has failed to deliver the content."""
+        """Have the agent fetch the content again after ``store`` has lost or damaged it. Return the
+        store and the agent's last event."""
         if isinstance(error, NotFound):  # it was evicted, or another program has found it damaged
             return self.into_store()
         by = "it is fetched" if self._agent is None else "the agent fetches it"
@@ -126,8 +150,9 @@ class AgentFetch:
         )
 
     def into_store_alone(self) -> ContentStore:
-        """As :meth:`into_store`, for a caller that only the agent can help. The agent has a stall
-        timeout of its own, and is asked again if that was the shorter one."""
+        """Have the agent fetch the content and return its store, for a caller that cannot download
+        by itself. The agent has a stall timeout of its own, and is asked again if that was the
+        shorter one."""
         fruitless_s = 0.0
         while True:
             began_s, before = time.monotonic(), self._bytes_done
@@ -145,17 +170,62 @@ class AgentFetch:
     def into_store(self) -> tuple[ContentStore, dict[str, Any]]:
         """Have the agent fetch the content. Returns its store and its last event. Raises
         :class:`AgentFailed`."""
+        with self._asking() as (told, _):
+            done = self._wait(told, self._report)
+        return _store_of(done), done
+
+    @contextmanager
+    def _asking(self) -> Iterator[tuple[Iterator[dict[str, Any]], Cancel]]:
+        """Ask the agent to fetch. Yields its events, and a token that closes the connection."""
         wanted = self._wanted
         try:
             with (
                 cancelled_after(wanted.left_s, *filter(None, [wanted.cancel])) as stop,
                 self._running().fetch(wanted.content, wanted.name, stop) as told,
             ):
-                done = self._wait(told)
+                yield told, stop
         except AgentFailed:
             self._check_stop()  # a cancellation or the deadline closes the connection
             raise
-        return _store_of(done), done
+
+    def _into_store_copying_early(self) -> tuple[ContentStore, dict[str, Any]]:
+        """Have the agent fetch the content, and copy a tree of many files to the destination while
+        it arrives. Return the store and the agent's last event."""
+        with self._asking() as (told, stop), ExitStack() as held:
+            last = self._wait(told, self._report, until_begun=True)
+            if last.get("event") == events.DONE:
+                return _store_of(last), last
+            store = tree = None
+            with suppress(AgentFailed, LocalError):  # a lasting failure is raised below
+                store = _store_of(self._running().about())
+                # This also speeds up --link: the store caches the slowly decoded manifest.
+                tree = held.enter_context(store.hold_arriving(self._wanted.content))
+            if tree is None or not can_copy_early(self._wanted, tree.manifest):
+                done = self._wait(told, self._report)
+            else:
+                done = self._copy_early(tree, told, stop)
+        return store or _store_of(done), done
+
+    def _copy_early(
+        self, tree: ArrivingTree, told: Iterator[dict[str, Any]], stop: Cancel
+    ) -> dict[str, Any]:
+        """Try to create the destination while the agent works. Returns its last event."""
+        wanted, listen = self._wanted, partial(self._wait, told)
+        with Scope() as scope, ExitStack() as leaving:
+            try:
+                early = EarlyCopy(scope, wanted, tree.manifest, listen, self._report_if_due)
+            except Busy:
+                return listen(self._report)
+            leaving.callback(stop.set)
+            try:
+                self._copy(tree, early)
+                self._early_bytes = select_files(tree.manifest, wanted.options.include).size
+            except DamagedFile as error:  # the agent may repair it, or else the next copy does
+                _log.info("copying again once the agent has finished: %s", error)
+            except LocalError:
+                early.last_event()  # so that the next attempt finds the content in the store
+                raise
+            return early.last_event()
 
     def _silence(self) -> NothingArrives:
         return NothingArrives(f"no peer sent the agent anything for {self._patience_s:g} s")
@@ -166,7 +236,8 @@ class AgentFetch:
         return self._agent
 
     def _check_link(self) -> None:
-        """Raises :class:`BadRequest` before the content is fetched, not after it."""
+        """Check that the destination is on the store's file system, as hard links require. This
+        raises :class:`BadRequest` before anything is fetched."""
         here = self._here
         store = here.directory if here else Path(str(self._running().about().get("store")))
         parent = self._wanted.destination.parent
@@ -180,8 +251,15 @@ class AgentFetch:
                 f"nothing can be linked there; nothing was fetched. Omit --link to copy the files"
             )
 
-    def _wait(self, told: Iterator[dict[str, Any]]) -> dict[str, Any]:
-        """Report the progress of the agent; returns its last event."""
+    def _wait(
+        self,
+        told: Iterator[dict[str, Any]],
+        report: Callable[[Progress], object],
+        *,
+        until_begun: bool = False,
+    ) -> dict[str, Any]:
+        """Report the progress of the agent, and return its last event. With ``until_begun``, the
+        first event that counts a fetched piece ends the wait too."""
         for event in told:
             self._check_stop()
             if event.get("event") == events.DONE:
@@ -200,7 +278,9 @@ class AgentFetch:
             self._bytes_done = moment.bytes_done
             if now_s - self._alive_at_s > self._patience_s:
                 raise self._silence()
-            self._report(moment)
+            report(moment)
+            if until_begun and moment.phase == "fetching" and moment.bytes_done:
+                return event
         raise AgentFailed(ENDED)
 
     def _deliver(self, store: ContentStore) -> tuple[int, float | None]:
@@ -215,18 +295,30 @@ class AgentFetch:
             if wanted.link and wanted.verify:
                 self._verify(store, stored.manifest.size)
                 verified_s = None
-            copy_out(
-                stored,
-                wanted.destination,
-                include=wanted.options.include,
-                update=wanted.options.update,
-                durable=wanted.options.durable,
-                link=wanted.link,
-                written=wanted.options.written,
-                progress=partial(self._step, "copying"),
-                confirm=wanted.options.confirm,
-            )
+            self._copy(stored)
         return size, verified_s
+
+    def _copy(self, content: Scanned | ArrivingTree, early: EarlyCopy | None = None) -> None:
+        """Copy or link the content from the store to the destination."""
+        wanted = self._wanted
+
+        def confirm() -> None:
+            if early is not None:
+                early.last_event()
+            wanted.options.confirm()
+
+        copy_out(
+            content,
+            wanted.destination,
+            include=wanted.options.include,
+            update=wanted.options.update,
+            durable=wanted.options.durable,
+            link=wanted.link,
+            written=wanted.options.written,
+            progress=early.note_copied if early else partial(self._step, "copying"),
+            wait_for_files=early.wait_for_files if early else None,
+            confirm=confirm,
+        )
 
     def _verify(self, store: ContentStore, size: int) -> None:
         done = 0
@@ -242,10 +334,13 @@ class AgentFetch:
             raise Damaged(f"{damaged[0] or 'the file'} is damaged in the store")
 
     def _step(self, phase: str, done: int, total: int) -> None:
+        self._report_if_due(Progress(done, total, 0, 0.0, phase))
+
+    def _report_if_due(self, moment: Progress) -> None:
         self._check_stop()
         if (now_s := time.monotonic()) - self._reported_at_s >= REPORT_S:
             self._reported_at_s = now_s
-            self._report(Progress(done, total, 0, 0.0, phase))
+            self._report(moment)
 
     def _report(self, moment: Progress) -> None:
         if self._wanted.progress is not None:
@@ -262,7 +357,8 @@ class AgentFetch:
 
 @contextmanager
 def _blaming_the_agent() -> Iterator[None]:
-    """A store that cannot be used is a reason to fetch without it."""
+    """Turn a :class:`LocalError` of the store into :class:`AgentFailed`, so that the fetch goes on
+    without the store."""
     try:
         yield
     except LocalError as error:
@@ -277,7 +373,7 @@ def _discard(store: ContentStore, error: P2PError) -> None:
 
 
 def _store_of(done: Mapping[str, Any]) -> ContentStore:
-    """The store that the agent named in its last event."""
+    """The store that the agent named in an answer."""
     directory = Path(str(done.get("store")))
     if not directory.is_dir():  # the agent is outside of this container
         raise AgentFailed(f"the agent's store, {directory}, is not visible here; mount it")
@@ -288,10 +384,13 @@ def _store_of(done: Mapping[str, Any]) -> ContentStore:
 def _fetched(
     done: Mapping[str, Any], wanted: ResolvedRequest, size: int, seconds: float
 ) -> Fetched:
-    """``done``: the last event of the agent. What is missing there is left out."""
+    """Build the result of a fetch from ``done``, the agent's last event. Counts that the event
+    lacks are left out."""
     taken, kept, holes = done.get("taken"), done.get("kept"), done.get("holes")
     pairs = taken.items() if isinstance(taken, dict) else ()
     by_peer = tuple((peer, count) for peer, count in pairs if isinstance(count, int))
+    # The agent's download counts only the files that its store lacked.
+    stored = max(size - lacked, 0) if isinstance(lacked := done.get("bytes"), int) else 0
     return Fetched(
         path=wanted.destination,
         content=ContentId(wanted.content),
@@ -299,7 +398,7 @@ def _fetched(
         seconds=seconds,
         peers=len(by_peer),
         bytes_by_peer=by_peer,
-        bytes_resumed=kept if isinstance(kept, int) else 0,
+        bytes_resumed=stored + (kept if isinstance(kept, int) else 0),
         bytes_saved=saved if isinstance(saved := done.get("saved"), int) else 0,
         bytes_repeated=repeated if isinstance(repeated := done.get("repeated"), int) else 0,
         holes=holes if isinstance(holes, int) else 0,

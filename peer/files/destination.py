@@ -22,6 +22,7 @@ Rules
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 import re
 import stat
@@ -37,7 +38,8 @@ from tracker_raft.protocol.commands import FileRecord, parse_content_hex, split_
 from tracker_raft.support.system.streams import UTF8_HINT, names_are_utf8
 
 PART_NAME_BYTES_MAX = 200
-"""Bytes of the final name in that of the partial, which must stay below 255 bytes."""
+"""The most bytes of the final name that go into the temporary name, which must stay below 255
+bytes."""
 PATH_BYTES_MAX = 4095
 """The limit of Linux for one path."""
 
@@ -49,7 +51,8 @@ _INTO = "To write below it, under the version's name: end the path with '/'. "
 
 
 def free_bytes(directory: Path) -> int:
-    """Bytes that an unprivileged user may still write there."""
+    """Return the bytes that an unprivileged user may still write to the file system of
+    ``directory``."""
     status = os.statvfs(directory)
     return status.f_bavail * status.f_frsize
 
@@ -60,12 +63,16 @@ def explained(what: str) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        where = f" {os.fsdecode(error.filename)}" if error.filename else ""
-        raise LocalError(f"cannot {what}:{where} {error.strerror or error}") from error
+        where = f" {os.fsdecode(error.filename)}:" if error.filename else ""
+        why = error.strerror or str(error)
+        if error.errno == errno.ENOSPC and error.filename:  # creating a file has failed
+            why += " (or no inode: see 'df -i')"
+        raise LocalError(f"cannot {what}:{where} {why}") from error
 
 
 def exists(path: Path) -> bool:
-    """Whether the name exists, even as a broken link. OSError: the name is impossible."""
+    """Return whether ``path`` exists, even as a broken link. Raises OSError for an impossible
+    name."""
     with contextlib.suppress(FileNotFoundError):
         path.lstat()
         return True
@@ -73,14 +80,14 @@ def exists(path: Path) -> bool:
 
 
 def place_in(dest: str | os.PathLike[str], name: str) -> Path:
-    """The destination of a content called ``name``: ``dest``, or a place in it if it ends with a
-    slash."""
+    """Return the destination of a content called ``name``: ``dest``, or a place in it if it ends
+    with a slash."""
     return Path(dest, name) if os.fspath(dest).endswith("/") else Path(dest)
 
 
 def asked_name(asked: str) -> str | None:
-    """The last segment of the requested name, for the file to write; None for a content id. Raises
-    :class:`BadRequest` for anything else."""
+    """Return the last segment of the requested name, for the file to write, or None for a content
+    id. Raises :class:`BadRequest` for anything else."""
     if parse_content_hex(asked) is not None:
         return None
     return split_reference(asked)[0].rpartition("/")[2]
@@ -93,9 +100,9 @@ def place_for(
     *,
     update: bool,
 ) -> Path:
-    """The destination for what was ``asked`` for, a name or a content id; creates ``dest`` if that
-    is a directory. The file name comes from the request. A name from a tracker's reply is used only
-    for a content id, and only where nothing would be replaced.
+    """Return the destination for what was ``asked`` for, a name or a content id; creates ``dest``
+    if that is a directory. The file name comes from the request. A name from a tracker's reply is
+    used only for a content id, and only where nothing would be replaced.
 
     Raises :class:`BadRequest` if there is no name, :class:`LocalError`.
     """
@@ -132,7 +139,8 @@ def _make_parents(place: Path) -> None:
 
 
 def is_vacant(path: Path, but: str = "") -> bool:
-    """Whether this is a directory that holds only partials, ``lost+found`` and the name ``but``."""
+    """Return whether this is a directory that holds only partials, ``lost+found`` and the name
+    ``but``."""
     with contextlib.suppress(OSError, UnicodeEncodeError):
         if is_directory(path):
             with os.scandir(path) as entries:
@@ -144,7 +152,7 @@ def is_vacant(path: Path, but: str = "") -> bool:
 
 
 def must_stay(directory: Path) -> bool:
-    """Whether this directory cannot be exchanged for another one, or not without harm."""
+    """Return whether this directory cannot be exchanged for another one, or not without harm."""
     return _holds_its_partial(directory) or _works_in(directory)
 
 
@@ -173,7 +181,7 @@ def check_destination(destination: Path, *, update: bool = False, keeps: bool = 
 
     Raises :class:`LocalError` if the destination exists (with ``update``: if it is the working
     directory), or if its directory is missing or read-only. An empty directory is accepted.
-    ``keeps``: a follower writes, which need not replace a directory as a whole.
+    ``keeps`` says that a follower writes, which need not replace a directory as a whole.
     """
     parent = destination.parent
     try:
@@ -220,7 +228,8 @@ def check_destination(destination: Path, *, update: bool = False, keeps: bool = 
 
 
 def _check_file_or_directory(destination: Path) -> None:
-    """Raises :class:`LocalError` for anything that a fetch never replaces."""
+    """Raise :class:`LocalError` unless ``destination`` is a regular file or a directory. A fetch
+    replaces nothing else."""
     mode = destination.lstat().st_mode
     if stat.S_ISLNK(mode):
         target = os.fsdecode(os.readlink(destination))  # noqa: PTH115
@@ -236,7 +245,7 @@ def _check_file_or_directory(destination: Path) -> None:
 
 
 def _check_replaceable(destination: Path) -> None:
-    """Raises :class:`LocalError` if the destination could not be replaced, or not without harm."""
+    """Raise :class:`LocalError` if the destination could not be replaced, or not without harm."""
     # A user who writes "." means "in here", as with cp; everything here would be replaced.
     if is_directory(destination):
         if _works_in(destination):
@@ -277,7 +286,8 @@ def check_at_the_end(destination: Path, *, tree: bool) -> None:
 
 
 def is_filled(destination: Path) -> bool:
-    """Whether this is a directory that cannot be renamed, so that its entries are replaced."""
+    """Return whether this is a directory that cannot be renamed, so that its entries are
+    replaced."""
     return is_directory(destination) and is_mount_point(destination)
 
 
@@ -294,7 +304,8 @@ def check_kind(destination: Path, *, tree: bool) -> None:
 
 
 def part_path(destination: Path, content: bytes) -> Path:
-    """The partial of a content: on the same file system as the destination."""
+    """Return the hidden path at which a content is written until it is complete. It is on the same
+    file system as the destination."""
     name = os.fsencode(destination.name)[:PART_NAME_BYTES_MAX]
     # A name that is cut inside a character would not be valid text.
     text = name.decode(errors="ignore")
@@ -303,8 +314,8 @@ def part_path(destination: Path, content: bytes) -> Path:
 
 
 def partials_of_others(destination: Path, content: bytes) -> list[Path]:
-    """Partials of other contents with the same destination, abandoned or in use. Reads the whole
-    directory."""
+    """Return the unfinished downloads of other contents to the same destination, abandoned or in
+    use. This reads the whole directory."""
     if len(os.fsencode(destination.name)) > PART_NAME_BYTES_MAX:
         return []  # another destination may have the same beginning
     own = part_path(destination, content)
@@ -320,13 +331,13 @@ def partials_of_others(destination: Path, content: bytes) -> list[Path]:
 
 
 def is_partial(name: str) -> bool:
-    """Whether :func:`part_path` can return this file name."""
+    """Return whether ``name`` is that of an unfinished download, as :func:`part_path` makes it."""
     return name[:1] == "." and _PARTIAL.fullmatch(name) is not None
 
 
 def is_left_by_fetch(place: str, name: str) -> bool:
-    """Whether ``place`` is a partial. A file with such a name that others may read is none: a
-    partial is private until it is complete (:mod:`peer.files.partial`)."""
+    """Return whether ``place`` is an unfinished download. A file with such a name that others may
+    read is not, because a download is private until it is complete (:mod:`peer.files.partial`)."""
     if not is_partial(name):
         return False
     mode = os.lstat(place).st_mode
@@ -345,8 +356,8 @@ def check_names(
     name_bytes_max: int | None = None,
     folds_case: Callable[[Path], bool] | None = None,
 ) -> None:
-    """Raises :class:`LocalError` for a name that cannot exist beside ``part``, before it is
-    created.
+    """Raise :class:`LocalError` if a path in ``manifest`` cannot exist on the file system of
+    ``part``. Call it before ``part`` is created.
 
     ``name_bytes_max`` and ``folds_case`` replace what the file system reports.
     """
@@ -385,7 +396,7 @@ def check_names(
 
 
 def case_collision(paths: Iterable[str]) -> tuple[str, str] | None:
-    """Two paths, or directories above them, that differ only in case."""
+    """Return two paths, or directories above them, that differ only in case, or None."""
     paths = list(paths)
     seen: dict[str, str] = {}
     for path in (*paths, *parents_of(paths)):
@@ -396,7 +407,7 @@ def case_collision(paths: Iterable[str]) -> tuple[str, str] | None:
 
 
 def _folds_case(directory: Path) -> bool:
-    """Whether names that differ only in case are the same there, found by trying."""
+    """Return whether the file system of ``directory`` ignores case in names, by trying it."""
     with tempfile.NamedTemporaryFile(dir=directory, prefix=".P2P-", suffix=".part") as probe:
         return Path(probe.name.swapcase()).name != Path(probe.name).name and exists(
             directory / Path(probe.name).name.swapcase()

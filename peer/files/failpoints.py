@@ -42,11 +42,16 @@ _name, _, _count = os.environ.get(ENVIRONMENT, "").partition(":")
 _left = int(_count or 1)
 if _name and _name not in NAMES:
     raise ValueError(f"{ENVIRONMENT}={_name}: expected one of {', '.join(NAMES)}")
-AT_PIECES: Final = _name in PIECE
+AT_PIECES: Final = _name in (*PIECE, "file.made")
+"""Whether the chosen failpoint counts pieces, so that they must be written one by one."""
+
+
+def is_chosen(name: str) -> bool:
+    return name == _name
 
 
 def reach(name: str) -> None:
-    """This is the place ``name``; does not return when the process is to be killed here."""
+    """Kill this process if a test has chosen the failpoint ``name``, and its count is reached."""
     global _left
     if name == _name:
         with _lock:

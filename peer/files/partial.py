@@ -27,7 +27,7 @@ from tracker_raft.errors import LocalError
 from tracker_raft.support.system import forks
 
 NO_LOCKS = (errno.ENOSYS, errno.ENOLCK, errno.EOPNOTSUPP, errno.EINVAL)
-"""Errors of file systems without flock."""
+"""The error numbers with which a file system says that it has no ``flock``."""
 
 _log = logging.getLogger(__name__)
 
@@ -45,7 +45,8 @@ class PartialChanged(LocalError):
 
 
 class Partial:
-    """The partial at ``part``. Its methods raise :class:`OSError`."""
+    """The hidden file or directory at ``part`` that holds a download until it is complete. Its
+    methods raise :class:`OSError`."""
 
     def __init__(
         self, part: Path, final: Path, manifest: Manifest, selected: FileSelection
@@ -56,11 +57,12 @@ class Partial:
         self._selected = selected
         self._tree = manifest.kind is Kind.TREE
         self._fd = -1
+        self._user = os.geteuid()
         self._was_open = False
-        """Other users could write into it before it was locked."""
+        """Whether other users had access to the directory before it was locked."""
 
     def allocated(self) -> int:
-        """Bytes on disk from an earlier fetch."""
+        """Return the disk space that an earlier fetch has already taken for this download."""
         if not self._tree:
             with contextlib.suppress(FileNotFoundError):
                 return self._part.lstat().st_blocks * 512
@@ -69,7 +71,7 @@ class Partial:
         return sum(entry.stat(follow_symlinks=False).st_blocks * 512 for entry in found)
 
     def lock(self) -> None:
-        """Open and lock it; create it if it is missing.
+        """Open and lock the unfinished download, and create it if it is missing.
 
         Raises :class:`LocalError` if another fetch holds it.
         """
@@ -111,20 +113,21 @@ class Partial:
             )
 
     def _check_owner(self) -> None:
-        """Raises :class:`LocalError` for a partial that another user has created."""
+        """Raise :class:`LocalError` if the unfinished download belongs to another user."""
         with contextlib.suppress(FileNotFoundError):
             self._refuse_foreign(os.lstat(self._part))
 
     def _refuse_foreign(self, status: os.stat_result) -> None:
-        if status.st_uid != os.geteuid():
+        if status.st_uid != self._user:
             raise LocalError(
-                f"{self._part} belongs to user {status.st_uid}, not to {os.geteuid()}: it is not "
+                f"{self._part} belongs to user {status.st_uid}, not to {self._user}: it is not "
                 f"used, and nothing was fetched. Remove it, or fetch to a directory of your own"
             )
 
     def _make_private(self, fd: int) -> None:
-        """Make it inaccessible to other users until it is complete. That protects everything inside
-        a directory, whatever its mode. A file that others could open before is not resumed."""
+        """Make the download inaccessible to other users until it is complete. That protects
+        everything inside a directory, whatever its mode. A file that others could open before is
+        not resumed."""
         status = os.fstat(fd)
         self._refuse_foreign(status)
         mode = stat.S_IMODE(status.st_mode)
@@ -140,7 +143,8 @@ class Partial:
             os.fchmod(fd, mode & ~0o077)
 
     def add_empty_files_and_links(self) -> None:
-        """Create what has no pieces. Before the final rename."""
+        """Create the empty files and the links, which have no pieces. Call it before the final
+        rename."""
         if not self._tree:
             return
         for file in self._selected.files:
@@ -161,7 +165,8 @@ class Partial:
             sync_path(directory)
 
     def publish(self) -> None:
-        """Set the mode that a new file or directory has here. Before the final rename."""
+        """Replace the private mode with the one that the umask gives a new file or directory. Call
+        it before the final rename."""
         mode = 0o777 if self._tree or self._manifest.files[0].executable else 0o666
         kept = stat.S_IMODE(os.fstat(self._fd).st_mode) & ~0o777
         os.fchmod(self._fd, kept | (mode & ~current_umask()))
@@ -176,8 +181,8 @@ class Partial:
         return os.open(self._part, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
 
     def prepare(self, on_kept: OnKept = lambda file, status: None) -> None:
-        """Remove what does not belong there, then create the directories. ``on_kept`` gets each
-        file that stays, by number."""
+        """Remove what does not belong in the unfinished download, and then create its directories.
+        ``on_kept`` gets each file that stays, by number."""
         manifest, selected = self._manifest, self._selected
         if not self._tree:
             entry = manifest.files[0]
@@ -198,9 +203,8 @@ class Partial:
                 os.mkdir(f"{self._part}/{directory}")
 
     def check_complete(self, is_in_doubt: Callable[[int, os.stat_result], bool]) -> list[int]:
-        """As :meth:`prepare`, at the end. Returns the files with pieces that are in doubt.
-        Raises :class:`PartialChanged` if the partial was replaced, or if a file with pieces is
-        missing or has another size."""
+        """Clean up as :meth:`prepare` does, and check that every file has its size. Return the
+        numbers of the non-empty files that may have changed."""
         if not self.is_locked:
             raise self.changed("it was removed or replaced")
         files, touched = self._manifest.files, []
@@ -247,14 +251,14 @@ class Partial:
         status = found.stat(follow_symlinks=False)
         if self._was_open and status.st_mode & 0o022:
             return False  # another user may be using it
-        return status.st_uid == os.geteuid()
+        return status.st_uid == self._user
 
     def _fits(self, found: os.DirEntry[str], file: int) -> bool:
-        """Whether a file can be resumed. One that is too long cannot."""
+        """Return whether a file can be resumed. One that is too long cannot."""
         entry, status = self._manifest.files[file], found.stat(follow_symlinks=False)
         if not stat.S_ISREG(status.st_mode) or status.st_size > entry.size:
             return False
-        if status.st_uid != os.geteuid() or status.st_nlink > 1:
+        if status.st_uid != self._user or status.st_nlink > 1:
             return False  # it may be planted by another user
         if self._was_open and status.st_mode & 0o022:
             return False  # another user may have it open for writing
@@ -272,14 +276,15 @@ class Partial:
         return True
 
     def remove(self) -> None:
-        """Remove it, if this object holds the lock. Raises nothing."""
+        """Remove the unfinished download, if this object holds its lock. It raises nothing."""
         # Only while the lock is held: the next holder must not lose its partial.
         if self.is_locked:
             remove(self._part)
 
     @property
     def is_locked(self) -> bool:
-        """Whether this object holds the lock on what has the name of the partial now."""
+        """Whether this object holds the lock on the file or directory that is at the download's
+        path now."""
         try:
             return self._fd >= 0 and os.path.samestat(os.fstat(self._fd), os.lstat(self._part))
         except OSError:
@@ -312,7 +317,8 @@ def remove_left(part: Path) -> None:
 
 
 def is_held(part: Path) -> bool:
-    """Whether a running fetch holds it. False on file systems without locks."""
+    """Return whether a running fetch has locked ``part``. It is False on file systems without
+    locks."""
     try:
         fd = forks.uninherited(
             lambda: os.open(part, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
@@ -331,7 +337,7 @@ def is_held(part: Path) -> bool:
 
 
 def current_umask() -> int:
-    """The umask of this process. Read from /proc, because setting it would change it for a
+    """Return the umask of this process. Read from /proc, because setting it would change it for a
     moment."""
     try:
         lines = Path("/proc/self/status").read_bytes().splitlines()

@@ -31,16 +31,18 @@ from peer.content.pieces import Span
 from peer.content.ranges import Ranges
 from peer.files.holes import next_data
 from peer.files.scan import SourceFile
+from peer.support.file_buffer import file_buffer
 from peer.tasks.parallel import in_parallel
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import syscalls
 
 THREADS_MAX = 4
-"""Each has a buffer of one piece, up to 4 MiB."""
+"""The most threads that hash data already on disk. Each has a buffer of one piece, up to 4 MiB."""
 BATCH_BYTES = 16 * 1024 * 1024
 BATCH_PIECES = 256
 SMALL_BYTES = 32 * 1024
-"""Smaller pieces are hashed in the caller's thread: threads would only wait for each other."""
+"""The average piece size up to which the caller's thread does the hashing. More threads would only
+wait for each other."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +53,8 @@ class PossiblePiece:
     offset: int
     length: int
     piece: int = -1
-    """Its number, if it is at the position of that piece."""
+    """The number of the piece that belongs at this position, or -1 if the bytes may be any
+    piece."""
 
 
 class LocalPieces(Protocol):
@@ -59,37 +62,43 @@ class LocalPieces(Protocol):
     store."""
 
     def has_file(self, file: FileEntry, piece_bytes: int) -> bool:
-        """Whether this very file is there. It is left out of the fetch."""
+        """Return whether an identical file is already on this machine. It is then left out of the
+        fetch."""
 
     def places(self, hashes: Container[bytes]) -> Iterable[PossiblePiece]:
-        """Where pieces with these hashes may be. They are verified, and copied instead of
-        fetched."""
+        """Return the places on disk that may hold pieces with these hashes. The caller verifies
+        them, and copies them instead of fetching."""
 
 
 class RepairablePieces(LocalPieces):
-    """Those of a store that keeps damaged contents. A fetch that repairs one needs no peer for the
-    manifest, and serves the intact files too. So two damaged copies can heal each other."""
+    """The local pieces of a store that keeps damaged contents.
+
+    A fetch that repairs such a content needs no peer for the manifest, and serves the intact files
+    too. So two damaged copies can heal each other.
+    """
 
     @abstractmethod
     def damaged_manifest(self, content: bytes) -> bytes | None:
-        """The encoded manifest of a content that was whole here and is damaged; else None."""
+        """Return the encoded manifest of a content that was whole here and is damaged, or None."""
 
     @abstractmethod
     def find_file(self, file: FileEntry, piece_bytes: int) -> SourceFile | None:
-        """This very file, if it is here."""
+        """Return the local file that is identical to ``file``, or None."""
 
 
 def manifest_to_repair(local: LocalPieces | None, content: bytes) -> bytes | None:
-    """See :meth:`RepairablePieces.damaged_manifest`."""
+    """Return the encoded manifest of ``content`` if ``local`` has a damaged copy of it, or else
+    None."""
     return local.damaged_manifest(content) if isinstance(local, RepairablePieces) else None
 
 
 Found = Callable[[PossiblePiece, memoryview, bytes], None]
-"""Called by several threads with the bytes and their SHA-256."""
+"""A callback that gets each candidate piece with its bytes and their SHA-256, from several
+threads."""
 
 
 class Stopped(Exception):
-    """The check was told to stop."""
+    """The caller has stopped the hashing of the data on disk."""
 
 
 def hash_candidates(
@@ -107,7 +116,7 @@ def hash_candidates(
     def work(batch: list[PossiblePiece]) -> None:
         buffer = getattr(local, "buffer", None)
         if buffer is None:
-            buffer = local.buffer = memoryview(bytearray(piece_bytes))
+            buffer = local.buffer = file_buffer(piece_bytes)
         _hash_batch(batch, buffer, found, stopped)
 
     in_parallel(
@@ -181,14 +190,14 @@ def _read(fd: int, data: memoryview, offset: int) -> bool:
 def pieces_in_partial(
     manifest: Manifest, prefix: str, files: Iterable[int]
 ) -> Iterator[PossiblePiece]:
-    """Possible pieces in the files of a partial, each at its own position."""
+    """Yield the pieces that an unfinished download may already hold, each at its own position."""
     for file in files:
         entry, first = manifest.files[file], manifest.pieces.pieces_of(file).first
         yield from pieces_with_data(prefix + entry.path, first, entry.size, manifest.piece_bytes)
 
 
 def lacking_by_hash(manifest: Manifest, wanted: Ranges, have: Ranges) -> dict[bytes, list[Span]]:
-    """The positions of wanted and missing pieces, by hash."""
+    """Return the positions of wanted and missing pieces, by hash."""
     lacking: dict[bytes, list[Span]] = {}
     for start, end in wanted:
         for span in manifest.pieces.spans(start, end - start):
@@ -201,7 +210,8 @@ def lacking_by_hash(manifest: Manifest, wanted: Ranges, have: Ranges) -> dict[by
 def pieces_with_data(
     place: str, first: int, size: int, piece_bytes: int
 ) -> Iterator[PossiblePiece]:
-    """The pieces of a file of ``size`` bytes that are no holes; ``first`` is its first piece."""
+    """Yield the pieces of a file of ``size`` bytes that are no holes; ``first`` is its first
+    piece."""
     for piece in _with_data(place, size, piece_bytes):
         offset = piece * piece_bytes
         yield PossiblePiece(place, offset, min(piece_bytes, size - offset), first + piece)
@@ -225,8 +235,8 @@ def _with_data(place: str, size: int, piece_bytes: int) -> Iterator[int]:
 
 
 def pieces_below(top: Path, piece_bytes: int) -> Iterator[PossiblePiece]:
-    """Possible pieces in an old destination, a file or a tree. Links are not followed, and holes
-    are skipped: zero pieces are created, not copied."""
+    """Yield the possible pieces in an old destination, a file or a tree. Links are not followed.
+    Holes are skipped, because zero pieces are created, not copied."""
     pending = [os.fspath(top)]
     while pending:
         place = pending.pop()

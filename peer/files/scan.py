@@ -29,6 +29,7 @@ from peer.files.holes import is_hole, zero_hash
 from peer.files.listing import Listing, absolute, list_path
 from peer.files.listing import SourceFile as SourceFile
 from peer.files.shareable import check_manifest_size
+from peer.support.file_buffer import file_buffer
 from peer.tasks.parallel import in_parallel
 from tracker_raft.errors import LocalError
 from tracker_raft.support.structs import dataclass
@@ -36,11 +37,12 @@ from tracker_raft.support.system import syscalls
 from tracker_raft.support.system.cancel import interrupting
 
 SLICE_BYTES = 16 * 1024 * 1024
-"""Hashed by one task; small files are combined to about this size."""
+"""The number of bytes that one task hashes. Small files are combined to about this size."""
 SLICE_FILES = 256
 
 HashProgress = Callable[[int, int], None]
-"""Called with the hashed and the total bytes, from any thread, one call at a time."""
+"""A callback that gets the hashed and the total bytes. It is called from any thread, one call at a
+time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,11 +67,12 @@ def scan(
 ) -> Scanned:
     """Walk and hash all of ``path``, a file or a directory. If it is a link, it is followed.
 
-    ``follow_links``: replace links inside a directory by their targets. ``piece_bytes``: a power of
-    two; None chooses it by the largest file. ``cache``: use its hashes and store new ones;
-    ``rehash`` ignores existing ones. Raises :class:`BadRequest` for anything that a manifest cannot
-    hold, :class:`LocalError` for files that cannot be read or changed meanwhile. Writes only to the
-    cache.
+    ``follow_links`` replaces links inside a directory by their targets. ``piece_bytes`` is a power
+    of two, and None chooses it by the largest file. ``cache`` supplies known hashes and stores new
+    ones, and ``rehash`` ignores the known ones. Nothing but the cache is written.
+
+    Raises :class:`BadRequest` for anything that a manifest cannot hold, and :class:`LocalError` for
+    files that cannot be read or that change meanwhile.
     """
     found = list_path(path, follow_links, None)
     return _manifest_of(found, piece_bytes, progress, threads, cache, rehash)
@@ -78,8 +81,8 @@ def scan(
 def hashed(
     listing: Listing, rehash: bool, progress: HashProgress | None, piece_bytes: int | None = None
 ) -> Scanned:
-    """Hash what is listed, with the user's hash cache. Arguments and errors as for :func:`scan`.
-    The ambient token ends the hashing with a :class:`LocalError`."""
+    """Hash the listed files, with the user's hash cache. The arguments and errors are those of
+    :func:`scan`. Cancelling the calling task ends the hashing with a :class:`LocalError`."""
     cancel = interrupting()
 
     def report(done: int, total: int) -> None:
@@ -149,7 +152,8 @@ class _Hasher:
         self._local = threading.local()
 
     def run(self, threads: int, known: Iterable[bytes | None] = ()) -> list[bytes]:
-        """The joined piece hashes of each source. ``known``: cached ones, None where missing."""
+        """Return the joined piece hashes of each file. ``known`` has the cached ones, and None for
+        the others."""
         parts: list[list[bytes]] = [[] for _ in self._sources]
         todo = set(range(len(self._sources)))
         for file, joined in enumerate(known):
@@ -188,7 +192,7 @@ class _Hasher:
     def _hash_batch(self, batch: list[_Slice]) -> list[tuple[int, bytes]]:
         buffer = getattr(self._local, "buffer", None)
         if buffer is None:
-            buffer = self._local.buffer = memoryview(bytearray(self._piece_bytes))
+            buffer = self._local.buffer = file_buffer(self._piece_bytes)
         return [(part.file, self._hash_slice(part, buffer)) for part in batch]
 
     def _hash_slice(self, part: _Slice, buffer: memoryview) -> bytes:
@@ -226,7 +230,7 @@ class _Hasher:
 
 
 def read_exactly(fd: int, view: memoryview, offset: int, source: SourceFile) -> None:
-    """Fill ``view`` from ``offset`` of an open file. :class:`LocalError` if the file is too
+    """Fill ``view`` from ``offset`` of an open file. Raises :class:`LocalError` if the file is too
     short."""
     filled = syscalls.read_into(fd, view, offset)  # nearly always all of it
     while filled < len(view):
@@ -237,5 +241,5 @@ def read_exactly(fd: int, view: memoryview, offset: int, source: SourceFile) -> 
 
 
 def share_name(path: str | os.PathLike[str]) -> str:
-    """The default name of a shared path: its last segment."""
+    """Return the default name of a shared path: its last segment."""
     return Path(absolute(path)).name

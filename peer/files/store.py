@@ -1,4 +1,4 @@
-"""Pieces on disk: each one is verified, written, and only then announced and served.
+"""Verifies each piece of a download and writes it to disk. Only then is it announced and served.
 
 Rules
 -----
@@ -28,12 +28,12 @@ import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
-from itertools import chain
+from itertools import chain, repeat
 from pathlib import Path
 
 from peer.content.file_filter import select_files
 from peer.content.manifest import Kind, Manifest
-from peer.content.pieces import Span
+from peer.content.pieces import Span, joined
 from peer.content.ranges import Ranges
 from peer.files import failpoints
 from peer.files.destination import (
@@ -76,19 +76,19 @@ from tracker_raft.support.system.syscalls import release, reserve
 _log = logging.getLogger(__name__)
 
 FEW_FILES = 1000
-"""Up to this many files are checked once more at the end."""
+"""The most files whose status :meth:`Store.scanned` checks right at the end of a fetch."""
 _NO_SPACE = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 
 
 class Store:
-    """Takes the pieces of one content and serves them. Any thread may use it.
+    """Verifies, writes and serves the pieces of one download. Any thread may use it.
 
     Use :meth:`finish` and then :meth:`close` at the end. Without :meth:`finish`, :meth:`close`
     keeps the partial for the next fetch and :meth:`discard` removes it.
     """
 
     reserving = False
-    """Space is being reserved, which takes minutes on some file systems."""
+    """Whether disk space is being reserved, which takes minutes on some file systems."""
 
     def __init__(
         self,
@@ -108,16 +108,20 @@ class Store:
         verify: bool = False,
         written: WrittenVersions | None = None,
     ) -> None:
-        """Create the partial, or resume the one of an earlier fetch.
+        """Create the partial, which holds the pieces until the end, or resume that of an earlier
+        fetch.
 
-        ``encoded``: the encoded manifest; None encodes it. ``include``: patterns for the files of a
-        tree (:mod:`peer.content.file_filter`). ``update``: replace the destination, and copy equal
-        pieces from it. ``local``: leave out its files, and copy equal pieces. ``stopped``: aborts
-        the hashing of existing data. ``sparse``: few pieces may arrive, so no space is reserved.
-        ``verify``: :meth:`finish` hashes all files again. ``written``: the record of a follower,
-        which replaces only its own files.
+        ``encoded`` is the encoded manifest, if the caller has it. ``include`` has patterns for the
+        files of a tree (:mod:`peer.content.file_filter`). ``update`` replaces the destination, and
+        copies equal pieces from it. Files that ``local`` has are left out, and its equal pieces are
+        copied. ``stopped`` aborts the hashing of existing data.
 
-        Raises :class:`LocalError`, :class:`BadRequest` (``include``); then no new file is left.
+        ``sparse`` reserves no space, because few pieces may arrive. ``verify`` makes :meth:`finish`
+        hash all files again. ``written`` is the record of a follower, which replaces only its own
+        files.
+
+        Raises :class:`LocalError`, or :class:`BadRequest` for ``include``. No new file is left
+        then.
         """
         self.manifest = manifest
         self.id = content
@@ -126,7 +130,8 @@ class Store:
         self.part = part_path(destination, content)
         self.selected = select_files(manifest, include, local.has_file if local else None)
         self._beside = Ranges()
-        """In a repair, the pieces of the intact files. They are served from ``local``."""
+        """The pieces of the intact files, if this fetch repairs a damaged copy. They are served
+        from ``local``."""
         self._local = local if isinstance(local, RepairablePieces) else None
         self._repairs = manifest_to_repair(local, content) is not None
         if self._repairs and not include:
@@ -149,7 +154,7 @@ class Store:
         check_kind(destination, tree=self._tree)
         check_names(manifest, self.part)
         self.bytes_at_start = 0
-        """Bytes of the pieces that were present at the start."""
+        """The total size of the pieces that were on disk before any was fetched."""
         self._partial = Partial(self.part, destination, manifest, self.selected)
         with explained(f"write {destination}"):
             found = self._partial.allocated()
@@ -190,7 +195,7 @@ class Store:
         return self.selected.pieces
 
     def has(self, first: int, count: int = 1) -> bool:
-        """Whether these consecutive pieces are all present."""
+        """Return whether these consecutive pieces are all present."""
         with self._lock:
             found = self._have.at(first)
         if found is not None and found[1] >= first + count:
@@ -198,30 +203,43 @@ class Store:
         return bool(self._beside.count) and not self.served.gaps(first, first + count)
 
     def put(self, spans: Sequence[Span], data: memoryview, digest: bytes | None = None) -> int:
-        """Write consecutive pieces from ``data``, up to the first one with a wrong hash; return how
-        many. ``digest``: the SHA-256 of a single piece, if the caller has just computed it. Raises
-        :class:`LocalError` if a piece cannot be written; those before it count."""
-        hash_of, place, right = self.manifest.hash_of, 0, 0
-        try:  # no context manager and no extra call per piece: there may be many small files
-            for span in spans:
-                piece = data[place : place + span.length]
-                found = digest or hashlib.sha256(piece).digest()
-                if found != hash_of(span.file, span.piece_of_file):
-                    break
-                (self._write_in_steps if failpoints.AT_PIECES else self._write)(span, piece)
-                right += 1
+        """Verify and write consecutive pieces from ``data``, and return how many were written. It
+        stops at the first piece with a wrong hash.
+
+        ``digest`` is the SHA-256 of a single piece, if the caller has just computed it. Raises
+        :class:`LocalError` if a file cannot be written. The pieces of the files before it still
+        count.
+        """
+        place = written = 0
+        right = spans[: self._count_right(spans, data, digest)]
+        in_steps = failpoints.AT_PIECES
+        try:  # no context manager: there may be many small files
+            for span, count in zip(right, repeat(1)) if in_steps else joined(right):
+                part = data[place : place + span.length]
+                (self._write_in_steps if in_steps else self._write)(span, part)
+                written += count
                 place += span.length
         except (FileNotFoundError, NotADirectoryError, IsADirectoryError):
             raise self._partial.changed("a directory was removed or added") from None
         except OSError as error:
-            if error.errno in _NO_SPACE and not self._repairs:  # its pieces may be the last ones
+            if error.errno in _NO_SPACE and not self._repairs:  # a repair may hold the last copies
                 self._unwritable = True
             with explained(f"write {self.destination}"):
                 raise
         finally:
-            if right:
-                self._add(spans[0].piece, right)
-        return right
+            if written:
+                self._add(spans[0].piece, written)
+        return written
+
+    def _count_right(self, spans: Sequence[Span], data: memoryview, digest: bytes | None) -> int:
+        """Return how many pieces precede the first one with a wrong hash."""
+        hash_of, place = self.manifest.hash_of, 0
+        for count, (_, file, piece_of_file, _, length) in enumerate(spans):
+            found = digest or hashlib.sha256(data[place : place + length]).digest()
+            if found != hash_of(file, piece_of_file):
+                return count
+            place += length
+        return len(spans)
 
     def copy(self, piece: int, targets: Iterable[int]) -> Iterator[Span]:
         """Write a present piece to the places of equal ones, and yield each that was missing. Ends
@@ -229,7 +247,7 @@ class Store:
         spans = self.manifest.pieces.spans
         source = next(spans(piece, 1))
         data = memoryview(bytearray(source.length))
-        with suppress(Damaged, LocalError, NotFound, OSError):  # the hash shows it
+        with suppress(Damaged, LocalError, NotFound, OSError):  # a failed read gives a wrong hash
             self.read(source, data)
         digest = hashlib.sha256(data).digest()
         if digest != self.manifest.hash_of(source.file, source.piece_of_file):
@@ -242,15 +260,16 @@ class Store:
 
     def _write_in_steps(self, span: Span, data: memoryview) -> None:
         failpoints.reach("piece.verified")
-        self._write(span._replace(length=len(data) // 2), data[: len(data) // 2])
-        failpoints.reach("piece.half")
+        if failpoints.is_chosen("piece.half"):
+            self._write(span._replace(length=len(data) // 2), data[: len(data) // 2])
+            failpoints.reach("piece.half")
         self._write(span, data)
         failpoints.reach("piece.written")
         failpoints.reach("piece.told")
 
     def _write(self, span: Span, data: memoryview) -> None:
         entry = self.manifest.files[span.file]
-        if self._tree and entry.size == span.length:
+        if self._tree and entry.size == span.length <= self.manifest.piece_bytes:
             fd = create(self._prefix + entry.path, entry.executable, os.O_WRONLY)
             try:
                 if (written := os.write(fd, data)) < span.length:
@@ -264,8 +283,7 @@ class Store:
             with self._touches.writing(span.file, fd):
                 (write_sparse if span.file in self.zeros else write_all)(fd, data, span.offset)
 
-    # -- served while it is fetched (peer.files.shared_files.Content)
-    # -----------------------------------------
+    # -- served while it is fetched (peer.files.shared_files.Content) ------------------------------
 
     @property
     def complete(self) -> bool:
@@ -273,7 +291,7 @@ class Store:
         return self._have.count == self.manifest.pieces.count
 
     def check(self, file: int) -> None:
-        """Raises :class:`Damaged` if a file has changed since it got its final name."""
+        """Raise :class:`Damaged` if a file has changed since it got its final name."""
         if self._finished_ns is None or self._is_beside(file):
             return  # a partial is locked and private, and a stored file is checked when it opens
         entry = self.manifest.files[file]
@@ -286,7 +304,7 @@ class Store:
 
     @contextmanager
     def open(self, file: int) -> Iterator[int]:
-        """The descriptor of a file with some pieces, valid inside the ``with``.
+        """Yield the descriptor of a file with some pieces, valid inside the ``with``.
 
         Raises :class:`Damaged` if the file is gone.
         """
@@ -320,8 +338,8 @@ class Store:
 
     def _open_to_read(self, file: int) -> int:
         entry = self.manifest.files[file]
-        # A large file stays open and may be written next. The lock: the final rename may happen
-        # now.
+        # A large file stays open and may be written next. It is opened under the lock, because the
+        # final rename may happen now.
         writable = self._finished_ns is None and entry.size > self.manifest.piece_bytes
         flags = (os.O_RDWR if writable else os.O_RDONLY) | os.O_NOFOLLOW | os.O_CLOEXEC
         try:
@@ -407,13 +425,13 @@ class Store:
 
     def close(self) -> None:
         """Close the files. Before :meth:`finish` the partial is kept for the next fetch, unless it
-        has no valid piece or the disk is full. Idempotent; raises nothing."""
+        has no valid piece or the disk is full. It is idempotent, and raises nothing."""
         if self.kept is not None and self._partial.is_locked:
             self._release_space()
         self._end(keep=self.kept is not None)
 
     def _release_space(self) -> None:
-        """Give back what was reserved for pieces that have not arrived."""
+        """Free the disk space that was reserved for pieces that have not arrived."""
         pieces, piece_bytes, have = self.manifest.pieces, self.manifest.piece_bytes, self.verified
         for file in self.selected.files:
             run, entry = pieces.pieces_of(file), self.manifest.files[file]
@@ -431,7 +449,8 @@ class Store:
                     os.close(fd)
 
     def discard(self) -> None:
-        """Remove the partial; no effect after :meth:`finish`. Idempotent; raises nothing."""
+        """Remove the unfinished download. After :meth:`finish` it has no effect. It is idempotent,
+        and raises nothing."""
         self._end(keep=False)
 
     def _end(self, *, keep: bool) -> None:
@@ -443,12 +462,13 @@ class Store:
 
     @property
     def kept(self) -> Path | None:
-        """The partial that :meth:`close` keeps for the next fetch, or None."""
+        """The path of the unfinished download that :meth:`close` keeps for the next fetch, or
+        None."""
         count = self._have.count - self.zeros.made
         return self.part if count and self._finished_ns is None and not self._unwritable else None
 
     def scanned(self) -> Scanned:
-        """The finished content as a scan result, to be shared in place.
+        """Return the finished content as a scan result, to be shared in place.
 
         With many files, their times are those of the first check by the file monitor, within a
         second: checking them here would take a tenth of the fetch. Raises :class:`LocalError` if a
@@ -465,7 +485,8 @@ class Store:
         return Scanned(self.manifest, sources, self.encoded)
 
     def what_is_kept(self) -> str:
-        """For the end of an error message: what the next fetch will use, or nothing."""
+        """Return the end of an error message, which says how many pieces are kept for the next
+        fetch. It is empty if none are."""
         with self._lock:
             count = self._have.count - self.zeros.made
         if self.kept is None:

@@ -1,11 +1,12 @@
-"""Who may read the cluster's names through a gateway. Gateways read with the rights of the agent,
-so this rule is all that keeps other users out."""
+"""Decides who may read the cluster's names through a gateway. Gateways read with the rights of the
+agent, so only this rule keeps other users out."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from typing import Final
 
+from tracker_raft.config import Address
 from tracker_raft.errors import Forbidden
 from tracker_raft.protocol.commands import parse_content_hex
 from tracker_raft.support.http.messages import Request, is_own_host
@@ -13,29 +14,36 @@ from tracker_raft.support.net.local_users import is_own_user
 from tracker_raft.support.structs import dataclass
 
 OWN_SITES: Final = ("", "none", "same-origin")
-"""What a browser says if no page of others has caused a request."""
+"""The values of a browser's ``Sec-Fetch-Site`` header that mean that no page of another site caused
+the request."""
+_WILDCARDS: Final = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # compared with, not bound to
+
+
+def local_address(host: str, port: int) -> Address:
+    """Return the address at which local programs reach a gateway that is bound to ``host``."""
+    return Address(_WILDCARDS.get(host, host), port)
 
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """The rule of one port."""
+    """The rule that says which callers may read which names through one gateway's port."""
 
     hosts: Sequence[str] = ()
-    """The names of this machine."""
+    """The host names by which callers may address this machine."""
     opened: Sequence[str] = ()
-    """Beginnings of names, in whole segments, that every caller may read."""
+    """The name prefixes, in whole segments, that every caller may read."""
     is_local: bool = True
     """Whether only this machine reaches the port."""
 
     def check(self, request: Request) -> None:
-        """Raises :class:`Forbidden` for a request that a web page may have caused."""
+        """Raise :class:`Forbidden` if a web page may have caused the request."""
         if request.site not in OWN_SITES:
             raise Forbidden("a web page of another site asks for this; open the address itself")
         if self.is_local and not is_own_host(request.host, self.hosts):
             raise Forbidden("the caller uses a foreign name for this host; use its address")
 
     def is_owner(self, request: Request) -> bool:
-        """Whether a program of the user who runs the agent asks."""
+        """Return whether the request comes from a program of the user who runs the agent."""
         return is_own_host(request.host, self.hosts) and is_own_user(request.source)
 
     def is_opened(self, name: str) -> bool:

@@ -38,8 +38,8 @@ from peer.store import ContentStore
 from peer.store.local.directory import Readers
 from peer.support.http_thread import HttpThread
 from peer.trackers import Trackers, native
+from tracker_raft.settings.switches import command_of, name_commands_of, timeout_of
 from tracker_raft.support.http.port import DATA
-from tracker_raft.support.switch_settings import command_of, name_commands_of, timeout_of
 
 if TYPE_CHECKING:
     from peer.gateways.hub.mirror import Mirror
@@ -50,18 +50,22 @@ _log = logging.getLogger(__name__)
 
 
 class HostAgent:
-    """Serves, fetches and keeps, from its creation until :meth:`close`. A context manager.
+    """A context manager that runs an agent with its gateways, from its creation until
+    :meth:`close`.
 
-    ``store`` and ``peer`` are its own (:func:`~peer.agent.ownership.owned`), and the caller closes
-    ``peer`` after it. ``listener``: where programs of this user ask it. With the HTTP port of
-    ``peer`` they can do so there too. ``labels``: for placements. ``on_event`` gets lines for
-    people. ``paths``: the directory of the placed names; None: in the store. ``readers``: who else
-    may read it. ``mirror``: also mirror the Hugging Face Hub. ``s3``: also answer S3 clients.
-    ``oci``: also mirror container registries.
+    The agent must be the only owner of ``store`` and ``peer``
+    (:func:`~peer.agent.ownership.owned`), and the caller closes ``peer`` after it. Programs of this
+    user send requests to ``listener``, or to the HTTP port of ``peer`` if it has one. Placements
+    select the host by ``labels``, and by those in ``labels_file``, which may change. ``on_event``
+    receives log lines. ``paths`` is the directory of the placed names; None puts it in the store.
+    ``readers`` says who else may read that directory.
 
-    ``on_switch`` and ``switch_timeout_s``: the shell command for switches, and its time limit.
-    ``switch``: those of single names, as ``{"m@stable": {"command": "./reload", "timeout": 60}}``.
-    Each replaces that setting of ``peer``. A wrong one raises
+    ``mirror`` adds a mirror of the Hugging Face Hub, ``oci`` a mirror of container registries, and
+    ``s3`` an S3 gateway.
+
+    ``on_switch`` is the shell command for switches, and ``switch_timeout_s`` is its time limit.
+    ``switch`` sets both for single names, as ``{"m@stable": {"command": "./reload", "timeout":
+    60}}``. Each of the three replaces that setting of ``peer``. An invalid value raises
     :class:`~tracker_raft.errors.BadRequest`.
     """
 
@@ -87,6 +91,7 @@ class HostAgent:
         on_switch: str | None = None,
         switch_timeout_s: float | None = None,
         switch: Mapping[str, Mapping[str, object]] | None = None,
+        labels_file: Path | None = None,
     ) -> None:
         settings = peer.settings.but(
             on_switch=None if on_switch is None else command_of(on_switch),
@@ -104,6 +109,7 @@ class HostAgent:
                 trackers,
                 place,
                 labels=labels,
+                labels_file=labels_file,
                 on_event=on_event,
                 paths=paths,
                 readers=readers,
@@ -176,11 +182,13 @@ class HostAgent:
             self._ends = ends.pop_all()
 
     def wait(self) -> NoReturn:
-        """See :meth:`peer.agent.agent.Agent.wait`."""
+        """Block while the agent runs, and raise the error that ends it
+        (:meth:`peer.agent.agent.Agent.wait`)."""
         self.agent.wait()
 
     def _removed(self, content: bytes) -> None:
-        """The store is locked, so nothing here uses it."""
+        """Notify the gateways that ``content`` has left the store. The store is locked during the
+        call, so nothing here may use it."""
         self._reader.removed(content)
         if self._preheat is not None:
             self._preheat.removed(content)

@@ -29,13 +29,17 @@ from tracker_raft.protocol.placements import RolloutState
 
 RENEWALS_PER_LEASE: Final = 4
 NAMED_MAX: Final = 10
+POLL_S: Final = 0.2
+POLL_MIN_S: Final = 0.05
+POLL_SHARE: Final = 1 / 100
 
 REPEAT: Final = "Repeat the push to continue"
 MORE_TIME: Final = f"{REPEAT}, or raise --timeout (deadline_s), which limits the total time"
 WHEN_WRITTEN: Final = "Push again when no program writes to the files"
 MORE_HOSTS: Final = "Start 'p2p-cluster agent' on more hosts, or ask for fewer copies (--copies)"
 MORE_ROOM: Final = (
-    "Make room with 'p2p-cluster rm', 'unplace' or 'retention', or run agents with a larger --limit"
+    "Make room with 'p2p-cluster rm', 'unplace' or 'retention', or run agents with a larger "
+    "--limit, a smaller --reserve or more disk"
 )
 REACHABLE: Final = "The hosts must be able to reach this machine: see --listen and --advertise"
 SEE_HOSTS: Final = "Run 'p2p-cluster doctor' on these hosts, and push again once they are repaired"
@@ -51,21 +55,23 @@ class Step(Enum):
 class Decision(NamedTuple):
     step: Step
     why: str = ""
-    """Of an abort."""
+    """The reason why the push aborts. It is empty for other steps."""
     cure: str = ""
     lacks_hosts: bool = False
     """The abort is for hosts that are missing or have failed, so another agent could avert it."""
 
 
 class Waiting:
-    """The wait for the copies, which were as ``found`` at its start. Times are monotonic."""
+    """Decides whether a push that waits for its copies goes on waiting, commits or aborts.
+    ``found`` is the state of the copies at the start. Times are monotonic."""
 
     def __init__(self, found: VersionCopies, now_s: float, until_s: float = math.inf) -> None:
         self._old = OldFailures(found.hosts, now_s)
         self._until_s = until_s
 
     def next(self, found: VersionCopies, now_s: float, broken: str = "") -> Decision:
-        """Call it with each answer. ``broken``: why the files are no longer served."""
+        """Decide the next step from the trackers' latest answer. ``broken`` says why the files are
+        no longer served, if they are not."""
         if broken:
             return Decision(Step.ABORT, f"the files are no longer served: {broken}", WHEN_WRITTEN)
         if is_held(found):
@@ -88,15 +94,22 @@ def renewal_s(lease_s: float) -> float:
     return lease_s / RENEWALS_PER_LEASE
 
 
+def poll_s(waited_s: float) -> float:
+    """Return the pause before a push asks for its copies again. It grows with the wait, so a short
+    push ends soon after its last copy, and a long one asks the trackers rarely."""
+    return min(max(POLL_SHARE * waited_s, POLL_MIN_S), POLL_S)
+
+
 def is_held(found: VersionCopies) -> bool:
-    """The copy on this machine does not stand in for one that another host is still fetching."""
+    """Return whether enough agents hold the version for the push to commit. The copy on this
+    machine does not stand in for one that another host is still fetching."""
     others = [one.state for one in found.hosts if one.peer != found.apart]
     possible = len(others) - others.count(RolloutState.FAILED)
     return found.is_complete and others.count(RolloutState.HAS) >= min(found.wanted, possible)
 
 
 def cures_for(hosts: Iterable[RolloutHost]) -> list[str]:
-    """One for each kind of failure among ``hosts``."""
+    """Return one piece of advice for each kind of failure among ``hosts``."""
     failures = (one.message for one in hosts if one.state is RolloutState.FAILED)
     return [*dict.fromkeys(map(_cure_for, failures))]
 
@@ -110,8 +123,8 @@ def _cure_for(failure: str) -> str:
 
 
 def all_refuse_strangers(able: Iterable[AgentRecord], holders: Collection[str]) -> bool:
-    """Whether each agent is known to refuse a new signer of a name. ``holders``: the agents that
-    hold a version of it; any other one may take the new signer for the first."""
+    """Return whether every agent is known to refuse a new signer of a name. ``holders`` are the
+    agents that hold a version of it; any other agent may take the new signer for the first."""
     return all(one.labels.get(SIGNERS_LABEL) == FIRST_ONLY and one.peer in holders for one in able)
 
 
@@ -126,7 +139,8 @@ def _matching(agents: Iterable[AgentRecord], on: str | None) -> list[AgentRecord
 
 
 def too_few(agents: Sequence[AgentRecord], copies: int | None, on: str | None) -> str:
-    """Why a push does not begin, and what to do; empty: there are enough agents."""
+    """Return a message with advice if there are too few agents for a push, and otherwise empty
+    text."""
     matching, able = len(_matching(agents, on)), len(takers(agents, on))
     if able >= (copies or 1):
         return ""
@@ -163,8 +177,8 @@ def _wanted(copies: int | None) -> str:
 
 
 def not_held(found: VersionCopies, decision: Decision, what: str, left: str) -> str:
-    """Why the push of ``what`` has failed, with the hosts that lack their copy. ``left``: the state
-    that it leaves."""
+    """Return the message that says why the push of ``what`` has failed, with the hosts that lack
+    their copy. ``left`` describes the state that the failure leaves."""
     lacking = [one for one in found.hosts if one.state is not RolloutState.HAS]
     hosts = f" ({described(lacking)})" if lacking else ""
     return (
@@ -174,7 +188,8 @@ def not_held(found: VersionCopies, decision: Decision, what: str, left: str) -> 
 
 
 def described(hosts: Sequence[RolloutHost]) -> str:
-    """``gpu1: no room for 4 GB; gpu2: fetching, 45 %``. Failures come first."""
+    """Describe the state of ``hosts`` in one line, failures first: ``gpu1: no room for 4 GB; gpu2:
+    fetching, 45 %``."""
     ordered = sorted(hosts, key=lambda one: one.state is not RolloutState.FAILED)
     texts = [
         f"{one.host}: {one.message or one.state}"

@@ -31,19 +31,22 @@ from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.support.system import real_time as time
 
 BYTES_MIN: Final = 32 * 1024
-"""Less than this is never sent as a delta."""
+"""The size below which a version is never sent as a delta."""
 SENT_SHARE_MIN: Final = 0.1
-"""A push that has sent less of its size did well without a base."""
+"""The share of its size that a push must have sent before it advises keeping a base for deltas.
+With less, it did well without one."""
 STALL_S: Final = 5.0
 ENDING_S: Final = 1.0
-"""For a stopped copy to remove what it has written. Else the next push does that."""
+"""How long a push waits for a stopped copy to remove what it has written. Otherwise the next push
+removes it."""
 LOOK_S: Final = 0.1
 
 _log = logging.getLogger(__name__)
 
 
 class Outcome(Enum):
-    """What became of the base. Each value says how to get one."""
+    """The result of trying to keep a pushed version as a base for deltas. Each value is the advice
+    for the user."""
 
     KEPT = "the agent of this machine keeps this version as the base of the next push"
     NO_AGENT = (
@@ -60,9 +63,13 @@ class Outcome(Enum):
 
 
 class LeftBase:
-    """For one push of ``scanned``. ``previous``: the newest version of ``name`` before it.
-    ``agent``: what this machine's agent says about itself; empty: none answers. ``is_over``:
-    whether the push is cancelled or out of time. The methods raise nothing."""
+    """Copies the files of one push into the local agent's store, so that the next push can send
+    deltas.
+
+    ``previous`` is the newest version of ``name`` before this push. ``agent`` is what this
+    machine's agent says about itself, and is empty if none answers. ``is_over`` returns whether the
+    push is cancelled or out of time. The methods raise nothing.
+    """
 
     def __init__(
         self,
@@ -84,11 +91,13 @@ class LeftBase:
         self._problem = "it did not finish in time"
 
     def begin(self, *, agent_fetches: bool) -> None:
-        """The hosts have begun to fetch. ``agent_fetches``: this machine's agent is one of them."""
+        """Start copying in the background, once the hosts have begun to fetch. ``agent_fetches``
+        means that this machine's agent is one of them, so no copy is needed."""
         self._start(partial(self._first_attempt, agent_fetches))
 
     def committed(self) -> None:
-        """Return when the files of the push are needed no more."""
+        """Finish the copy after the push has committed, and return once the user's files are no
+        longer needed."""
         self._wait()
         if self._outcome is Outcome.NO_ROOM:
             self._start(partial(self._add, evict_bases=True))
@@ -105,7 +114,8 @@ class LeftBase:
             self._stop()
 
     def advice(self, bytes_sent: int) -> str:
-        """One line if the push lacked a base, else an empty text."""
+        """Return a line of advice if the push lacked a base for deltas, and otherwise empty
+        text."""
         if self._previous is None or self._previous.content == self._content or self._had_base:
             return ""
         if bytes_sent < max(BYTES_MIN, SENT_SHARE_MIN * self._scanned.manifest.size):
@@ -161,7 +171,12 @@ class LeftBase:
         directory, limit = Path(str(self._agent.get("store"))), self._agent.get("store_limit_bytes")
         if not StoreLayout(directory).exists():  # the agent is outside of this container
             raise LocalError(f"{directory} is not visible here")
-        return ContentStore(directory, limit_bytes=limit if isinstance(limit, int) else None)
+        reserve = self._agent.get("store_reserve_bytes")
+        return ContentStore(
+            directory,
+            limit_bytes=limit if isinstance(limit, int) else None,
+            reserve=reserve if isinstance(reserve, int) else None,
+        )
 
     def _first_attempt(self, agent_fetches: bool) -> None:
         bases = self._store.bases

@@ -24,11 +24,13 @@ from peer.pushing import checks, ownership, rollouts
 from peer.pushing.decisions import (
     ADMIT,
     MORE_TIME,
+    POLL_S,
     WHEN_WRITTEN,
     Decision,
     Step,
     Waiting,
     not_held,
+    poll_s,
     too_few,
 )
 from peer.pushing.left_base import BYTES_MIN, LeftBase
@@ -69,11 +71,10 @@ from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.cancel import interrupting
 from tracker_raft.versions import WIDE_TAGS_SINCE
 
-POLL_S: Final = 0.2
 RETRY_S: Final = 1.0
-"""Until a call is repeated that the trackers have not answered."""
+"""The pause before a call is repeated that the trackers have not answered."""
 STARTING_S: Final = 3.0
-"""An agent that was started just before the push has reported by then."""
+"""How long a push waits for an agent that was started just before it to report to the trackers."""
 CANCELLED: Final = "the push was cancelled; no tag was moved"
 
 _log = logging.getLogger(__name__)
@@ -81,27 +82,30 @@ _T = TypeVar("_T")
 
 
 class Release(Protocol):
-    """The version that a push makes, at the trackers. Methods raise what trackers raise, and may
-    be repeated after an outage."""
+    """The interface through which a push creates its version at the trackers. The methods raise the
+    trackers' errors, and may be repeated after an outage."""
 
     is_newest: bool
-    """After the commit: the push has given its version the bare name."""
+    """Whether the commit has made this version the newest of its name."""
     is_created: bool
-    """After the commit: the version did not exist before."""
+    """Whether the commit has created the version, which did not exist before."""
 
     @property
     def what(self) -> str:
-        """Its name in messages."""
+        """The name of the pushed version, for messages."""
 
     @property
     def left(self) -> str:
-        """What a failure leaves, for messages."""
+        """A phrase for messages that says what state a failed push leaves, such as "nothing was
+        published"."""
 
     def check(self) -> None:
-        """Raise what :meth:`begin` would raise for any content."""
+        """Check before hashing that the trackers would accept the push. Raises the errors that
+        :meth:`begin` would raise for any content."""
 
     def begin(self, file: NewFile, apart: str, now_s: float) -> VersionCopies:
-        """Make agents fetch it. ``apart``: one that gets a copy only if no other can."""
+        """Make agents fetch the version, and return the state of its copies. The agent ``apart``
+        gets a copy only if no other can."""
 
     def choose_again(self, apart: str, now_s: float) -> None:
         """Have the trackers choose among the agents that run now. They also count the default
@@ -110,15 +114,16 @@ class Release(Protocol):
     def poll(self, now_s: float) -> VersionCopies: ...
 
     def commit(self) -> tuple[FileRecord, dict[str, int], str] | None:
-        """Returns its record, where each tag was before, and a warning or an empty text. None:
-        copies are missing again."""
+        """Publish the version, and move its tags. Return its record, the previous version of each
+        tag, and a warning or empty text. None means that copies are missing again."""
 
     def abort(self) -> None:
-        """Raises nothing."""
+        """Give up the push at the trackers. This raises nothing."""
 
 
 class Push:
-    """One push by ``peer``. ``agent``: the setting that says where this machine's agent is."""
+    """Runs one push through ``peer``. ``agent`` is the setting that says where this machine's agent
+    is."""
 
     def __init__(
         self,
@@ -141,7 +146,8 @@ class Push:
         self._agents: list[AgentRecord] = []
         """All agents, as the trackers last listed them."""
         self._about_local: dict[str, Any] = {}
-        """What this machine's agent says about itself, if it answers."""
+        """The local agent's description of itself, such as its peer id and store. It is empty if
+        none answers."""
         self._base: LeftBase | None = None
         self._served: bytes | None = None
         self._signer_refusal = ""
@@ -150,14 +156,15 @@ class Push:
         """The error of a commit that may have taken effect."""
         self._undoing = Undoing(self._client, self._patiently) if request.undo_on_failure else None
         self.moved: list[str] = []
-        """After :meth:`run` of a push that waits: the placed names that it has moved."""
+        """The placed names that the push has moved. :meth:`run` sets it, for a push that waits."""
 
     def run(
         self,
         on_hashed: HashProgress | None = None,
         on_copies: Callable[[VersionCopies], object] | None = None,
     ) -> Pushed:
-        """The push itself. Raises as :func:`peer.push`."""
+        """Hash and serve the files, wait for their copies, and commit the version. Raises the
+        errors of :func:`peer.push`."""
         request = self._request
         if not os.path.lexists(request.path):
             raise LocalError(
@@ -266,7 +273,8 @@ class Push:
             raise
 
     def _leave_base(self, bytes_sent: int) -> str:
-        """After the commit. Returns the advice for a push that lacked a base."""
+        """Finish keeping the committed version as a base for the next push's deltas. Return advice
+        if this push lacked a base."""
         if (base := self._base) is None:
             return ""
         try:
@@ -289,8 +297,9 @@ class Push:
         show: Callable[[Rollout], object] | None = None,
         on_undone: Callable[[Undone], object] | None = None,
     ) -> Pushed:
-        """After :meth:`run`: wait until the hosts run it. Raises :class:`NotRolledOut` and
-        :class:`Cancelled`. ``on_undone`` learns of each undo before the wait for the way back."""
+        """Wait until the hosts run the version that :meth:`run` has pushed. ``on_undone`` receives
+        each undo before the wait for the hosts to go back. Raises :class:`NotRolledOut` and
+        :class:`Cancelled`."""
         record, undoing = pushed.record, self._undoing
         stands = f"{record.versioned} is pushed and stays published"
         if not self.moved:
@@ -382,13 +391,15 @@ class Push:
 
     @contextmanager
     def _interruptible(self, outcome: str = CANCELLED) -> Iterator[None]:
-        """For reads. A write is awaited, so that a cancelled push knows what it has done."""
+        """Let a cancellation interrupt the block's reads from the trackers. Writes stay outside it,
+        so that a cancelled push knows what it has done."""
         with cancellable(self._event) as (cancel, _), reading_until(cancel, outcome):
             yield
 
     @contextmanager
     def _checking(self) -> Iterator[None]:
-        """For the reads before hashing, which the time limit interrupts too."""
+        """Let both a cancellation and the time limit interrupt the checks that come before
+        hashing."""
         with self._interruptible(), self._until_late() as late:
             try:
                 yield
@@ -441,7 +452,8 @@ class Push:
         return self._agents
 
     def _find_agents(self) -> None:
-        """Raises :class:`NotPushed` if too few agents may get a copy."""
+        """List the agents, and wait briefly for any that are starting. Raises :class:`NotPushed` if
+        too few may get a copy."""
         copies, on = self._request.copies, self._request.on
         while why := too_few(self._list_agents(), copies, on):
             is_early = time.monotonic() < self._began_s + STARTING_S
@@ -469,14 +481,18 @@ class Push:
         return str(self._about_local.get("peer", ""))
 
     def _apart(self) -> str:
-        """This machine's agent gets a copy only if the other agents are too few."""
+        """Return the id of this machine's agent, so that the trackers choose it last. The result is
+        empty if the other agents are too few."""
         others = {one.peer for one in takers(self._agents, self._request.on)} - {self._local}
         return "" if len(others) < (self._request.copies or 0) else self._local
 
     def _check_signer(self) -> str:
-        """Returns a warning, or an empty text. The trackers cannot know whom the owner of a host
-        has admitted, so the hosts decide unless all are known to refuse. One may have admitted the
-        key a moment ago."""
+        """Return a warning if some hosts may refuse this push's signer, and raise
+        :class:`NotPushed` if all are known to.
+
+        The trackers cannot know whom a host's owner trusts, so in doubt the hosts decide. The check
+        is repeated briefly, because a host may have accepted the key a moment ago.
+        """
         request = self._request
         self._signer_refusal = self._client.signer_refusal(request.name, request.tags) or ""
         while self._signer_refusal:
@@ -558,7 +574,8 @@ class Push:
                 raise self._failure(release, found, decision)
             else:
                 shortage = None
-            self._cancel.wait(POLL_S)
+            waited_s = time.monotonic() - self._began_s
+            self._cancel.wait(poll_s(waited_s) if shortage is None else POLL_S)
             with self._until_late() as late:
                 try:
                     remedy = None if shortage is None else shortage.next(self._list_agents())
@@ -575,7 +592,8 @@ class Push:
                     shortage = None  # they may not have chosen again
 
     def _shortage(self, found: VersionCopies) -> Shortage:
-        """The trackers replace a host that fails at once, but one that leaves only later."""
+        """Start tracking a lack of hosts. If a host has left, the trackers will be asked to choose
+        again: they replace a failed host at once, but one that leaves only later."""
         request = self._request
         has_left = len(found.hosts) < found.wanted
         tried = None if has_left else takers(self._agents, request.on)
@@ -587,7 +605,8 @@ class Push:
         return NotPushed(not_held(found, decision._replace(cure=cure), release.what, release.left))
 
     def _is_late(self) -> bool:
-        """Raises :class:`Cancelled`."""
+        """Return whether the push's time limit has passed. Raises :class:`Cancelled` if the push
+        was cancelled."""
         self._check_cancelled()
         return time.monotonic() >= self._began_s + self._limit_s
 
@@ -597,7 +616,7 @@ class Push:
 
 
 def _local_agent(named: str | None, answer_s: float) -> dict[str, Any]:
-    """What this machine's agent says about itself; empty: none answers."""
+    """Return what this machine's agent says about itself, or an empty dict if none answers."""
     for place in sockets_of(named):
         try:
             return LocalAgent(place, answer_s=answer_s).about()

@@ -1,4 +1,5 @@
-"""Takes contents into a store: reserves their room, and moves what has arrived to the others."""
+"""Takes contents into a store: reserves their room, and moves their finished files among the stored
+ones."""
 
 from __future__ import annotations
 
@@ -22,8 +23,11 @@ from tracker_raft.errors import LocalError
 
 
 class Arrivals:
-    """Any thread. :class:`~peer.store.ContentStore` describes the methods. They raise
-    :class:`OSError` and :class:`LocalError`."""
+    """Reserves room for incoming contents, and stores them once they are complete.
+
+    Any thread may call the methods, which :class:`~peer.store.ContentStore` describes. They raise
+    :class:`OSError` and :class:`LocalError`.
+    """
 
     def __init__(
         self,
@@ -36,7 +40,7 @@ class Arrivals:
         self._layout, self._inventory, self._changes = layout, inventory, changes
         self._integrity, self._room, self._disk = integrity, room, layout.disk
         self._fetches: dict[bytes, int] = {}
-        """The locks on what this process fetches."""
+        """The descriptor of the lock on each content that this process fetches."""
 
     def place_for(self, content: bytes) -> Path:
         entry = self._layout.incoming(content)
@@ -63,11 +67,11 @@ class Arrivals:
         self._check_present(entry, manifest, new, progress)
         with self._changes.of(content):
             self._changes.demote([self._layout.stored(content)])
-            self._room.make((content, replaces), new, limit_bytes, giving_way)
+            self._room.make(content, replaces, new, limit_bytes, giving_way)
             self._disk.mkdir(entry.path, exist_ok=True)
             entry.set_base(False)
             missing = self._open(entry, encoded)
-            if missing > self._room.free_bytes():
+            if missing > self._room.writable_bytes():
                 self._repair_in_place(entry, manifest)
             self._hold(entry)
             return missing
@@ -82,8 +86,8 @@ class Arrivals:
         *,
         evict_bases: bool,
     ) -> set[int] | None:
-        """As :meth:`reserve`, in spare room. Returns the numbers of the files to copy, equal ones
-        once. None: there is no such room."""
+        """Reserve spare room for a pushed version, which is kept as a base for deltas. Return the
+        numbers of the files to copy, equal files once, or None if there is no spare room."""
         encoded = manifest.encode()
         self._inventory.remember(content, manifest)
         keys = self._inventory.keys(manifest)
@@ -106,13 +110,15 @@ class Arrivals:
             return {*{key: n for n, key in enumerate(keys) if key not in present}.values()}
 
     def is_taken(self, content: bytes) -> bool:
-        """Whether the content is stored, or a fetch has its place, even one without a manifest."""
+        """Return whether the content is stored or a fetch of it has begun, even one that has no
+        manifest yet."""
         entry = self._layout.incoming(content)
         is_fetched = self._disk.exists(entry.path) and not entry.is_base()
         return is_fetched or self._layout.stored(content).exists()
 
     def take_base(self, content: bytes) -> None:
-        """Move the copied files to the others. The content stays incoming."""
+        """Move the copied files of a pushed version among the stored files. The content stays
+        incoming."""
         with self._changes.of(content):
             self._take_arrived(self._layout.incoming(content))
 
@@ -192,7 +198,8 @@ class Arrivals:
             self._disk.set_time(stored.manifest)
 
     def _finish(self, entry: ContentDirectory, missing: int | None) -> None:
-        """All of a content is here."""
+        """Move an incoming content among the stored ones. Raises :class:`LocalError` if bytes or
+        its manifest are missing."""
         if missing != 0:
             lacks = "its manifest" if missing is None else f"{missing} bytes"
             raise LocalError(
@@ -206,8 +213,8 @@ class Arrivals:
         self._layout.stored(entry.content).set_repaired()
 
     def _take_arrived(self, entry: ContentDirectory) -> int | None:
-        """Move the files of a finished fetch to the others, except those that are there. Returns
-        the bytes of the files that are still missing; None without a manifest."""
+        """Move the files of a finished fetch among the stored files, unless the store has them.
+        Return the bytes that are still missing, or None if there is no manifest."""
         found = self._inventory.manifest(entry)
         if found is None:
             return None
@@ -216,6 +223,7 @@ class Arrivals:
         # A file that another fetch adds meanwhile must not be replaced: it may be served already.
         absent = set[bytes]() if self._disk.exists(arrived) else self._layout.absent(keys)
         set_aside = self._layout.all_damaged()
+        mtime_ns: int | None = None
         for file, key in zip(manifest.files, keys, strict=True):
             if file.size and key in absent:
                 missing[key] = file.size
@@ -235,7 +243,8 @@ class Arrivals:
                     missing[key] = file.size
                     continue
                 self._disk.sync(source)
-            self._layout.add_file(source, key, stored_mode(executable=file.executable, umask=umask))
+            mode = stored_mode(executable=file.executable, umask=umask)
+            mtime_ns = self._layout.add_file(source, key, mode, mtime_ns)
             self._inventory.accept([key])
             failpoints.reach("store.file")
         for key in sorted(set_aside.intersection(keys).difference(missing)):

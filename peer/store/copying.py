@@ -9,12 +9,13 @@ The destination is checked, and gets its final name, as that of a fetch (:mod:`p
 
 from __future__ import annotations
 
-import contextlib
 import errno
 import fcntl
 import logging
 import os
-from collections.abc import Callable, Container, Iterable, Sequence
+from collections import deque
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from peer.content.file_filter import select_files
@@ -34,28 +35,35 @@ from peer.files.merging import deliver
 from peer.files.open_files import sync_path, write_all
 from peer.files.partial import Partial, create
 from peer.files.removal import remove
-from peer.files.scan import Scanned, SourceFile
+from peer.files.scan import Scanned
 from peer.files.written import WrittenVersions
-from peer.store.checked_file import DamagedFile, PublishedFile
+from peer.store.arriving import ArrivingTree
+from peer.store.checked_file import BATCH_BYTES, THREADS_MAX, DamagedFile, PublishedFile
 from peer.store.disk import DISK
 from peer.store.file_times import date_after, state_of
+from peer.tasks.parallel import in_parallel
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system.descriptors import SHORT
 
 SMALL_BYTES = 64 * 1024
 """A file up to this size is copied with one read and one write, without looking for holes."""
+BATCH_FILES = 256
+"""The most files that one thread copies between two reports of progress."""
+PARALLEL_BYTES_MIN = 32 * 1024
+"""The average file size below which a batch is copied in the caller's thread, because threads would
+only wait for each other."""
 _CLONE = 1 << 30 | 4 << 16 | 0x94 << 8 | 9
-"""FICLONE."""
+"""The number of Linux's ioctl ``FICLONE``, which creates a reflink."""
 _CANNOT = (errno.EOPNOTSUPP, errno.EXDEV, errno.EINVAL, errno.ENOTTY, errno.ENOSYS, errno.EPERM)
 
 _log = logging.getLogger(__name__)
 
 CopyProgress = Callable[[int, int], None]
-"""Called with the copied and the total bytes."""
+"""A progress callback, which receives the copied bytes and the total."""
 
 
 def copy_out(
-    scanned: Scanned,
+    scanned: Scanned | ArrivingTree,
     destination: Path,
     *,
     include: Sequence[str] = (),
@@ -66,12 +74,15 @@ def copy_out(
     only: Container[int] | None = None,
     written: WrittenVersions | None = None,
     confirm: Callable[[], object] = lambda: None,
+    wait_for_files: Callable[[], bool] | None = None,
 ) -> None:
-    """Create a content at ``destination``. ``only``: the numbers of the files whose data is needed.
-    ``written``: the record of a follower, which replaces only its own files. ``confirm`` is called
-    before the final name is given, and may raise.
-    Raises :class:`LocalError`, :class:`DamagedFile`, and :class:`BadRequest` for ``include``; the
-    destination is then as it was."""
+    """Copy or link a stored content to ``destination``.
+
+    ``only`` has the numbers of the files whose data is needed. ``written`` is the record of a
+    follower, which replaces only its own files. ``confirm`` is called before the final name is
+    given, and may raise. ``wait_for_files`` is for a tree that still arrives: it returns True when
+    more files may be there, and False once all are.
+    """
     manifest = scanned.manifest
     selected = select_files(manifest, include)
     tree = manifest.kind is Kind.TREE
@@ -80,20 +91,17 @@ def copy_out(
     part = part_path(destination, content_id(scanned.encoded or manifest.encode()))
     check_names(manifest, part)
     files = [file for file in selected.files if only is None or file in only]
-    total = sum(manifest.files[file].size for file in files)
-    copier = _Copier(part.parent, total, link=link, progress=progress)
     # A linked file is never a partial: the next fetch would write to it.
     whole = Path(f"{part}.old") if link and not tree and manifest.size else part
+    copier = _Copier(scanned, files, whole, link=link, progress=progress)
     partial = Partial(part, destination, manifest, selected)
     with explained(f"write {destination}"):
         partial.lock()
         try:
             partial.prepare()
-            for file in files:
-                entry, source = manifest.files[file], scanned.sources[file]
-                if entry.size:
-                    target = f"{whole}/{entry.path}" if tree else str(whole)
-                    copier.create(source, target, PublishedFile(entry, manifest.piece_bytes))
+            if wait_for_files is not None:
+                copier.create_arriving(wait_for_files)
+            copier.create_rest()
             partial.add_empty_files_and_links()
             if link and update:
                 _date_links((manifest.files[n].path for n in selected.files), destination, whole)
@@ -137,26 +145,103 @@ class _Copier:
     """Creates files, each in the cheapest way that works here."""
 
     def __init__(
-        self, directory: Path, total: int, *, link: bool, progress: CopyProgress | None
+        self,
+        content: Scanned | ArrivingTree,
+        files: Iterable[int],
+        top: Path,
+        *,
+        link: bool,
+        progress: CopyProgress | None,
     ) -> None:
-        self._directory = directory
-        self._total = total
-        self._links = link
+        self._content = content
+        self._entries = content.manifest.files
+        self._files = [file for file in files if self._entries[file].size]
+        self._directory = top.parent
+        self._prefix = f"{top}/" if content.manifest.kind is Kind.TREE else str(top)
+        self._total = self._bytes_of(self._files)
+        self._linkable = content.sources if link and isinstance(content, Scanned) else None
         self._progress = progress
         self._done = 0
         self._created: list[tuple[str, tuple[int, ...]]] = []
         self._clones = True
-        """Until the file system has refused it once."""
+        """Whether to try reflinks. It turns false once the file system has refused one."""
 
-    def create(self, source: SourceFile, target: str, file: PublishedFile) -> None:
-        """Raises :class:`OSError`, :class:`DamagedFile`, and :class:`LocalError` if no link is
-        possible."""
-        if self._links and _linked(source.path, target):
+    def create_arriving(self, wait_for_files: Callable[[], bool]) -> None:
+        """Copy the single-piece files while the tree arrives. The hash shows whether a file is
+        complete. Neighbouring files arrive together, so each pass leaves a batch at its first
+        missing file."""
+        entries, piece_bytes = self._entries, self._content.manifest.piece_bytes
+        small = (file for file in self._files if entries[file].size <= piece_bytes)
+        waiting, copied = [*map(deque, self._batches(small))], set[int]()
+        while wait_for_files():
+            for batch in waiting:
+                counts: list[int] = []
+                with suppress(DamagedFile):
+                    while batch:
+                        self._create_file(batch[0], counts.append)
+                        copied.add(batch.popleft())
+                self._report(sum(counts))
+        self._files = [file for file in self._files if file not in copied]
+
+    def create_rest(self) -> None:
+        """Create the files that have not been copied yet. Raises :class:`OSError`,
+        :class:`DamagedFile`, and :class:`LocalError` if no link is possible."""
+        batched = []
+        for file in self._files:
+            # The first file shows whether reflinks work. A large one uses several threads itself.
+            if not self._created or self._entries[file].size > BATCH_BYTES:
+                self._create_file(file, self._report)
+            else:
+                batched.append(file)
+        in_parallel(
+            "store-copy",
+            self._create_batch,
+            self._batches(batched),
+            self._report,
+            threads=min(os.cpu_count() or 1, THREADS_MAX),
+            is_small=self._is_small,
+        )
+
+    def _batches(self, files: Iterable[int]) -> Iterator[list[int]]:
+        batch, size = list[int](), 0
+        for file in files:
+            batch.append(file)
+            size += self._entries[file].size
+            if size >= BATCH_BYTES or len(batch) >= BATCH_FILES:
+                yield batch
+                batch, size = [], 0
+        if batch:
+            yield batch
+
+    def _is_small(self, batch: Sequence[int]) -> bool:
+        return self._linkable is not None or self._bytes_of(batch) < len(batch) * PARALLEL_BYTES_MIN
+
+    def _bytes_of(self, files: Iterable[int]) -> int:
+        return sum(self._entries[file].size for file in files)
+
+    def _create_batch(self, batch: Iterable[int]) -> int:
+        """Create these files, and return their total size. Any thread may call it."""
+        counts: list[int] = []
+        for file in batch:
+            self._create_file(file, counts.append)
+        return sum(counts)
+
+    def _open(self, number: int) -> int:
+        if isinstance(self._content, ArrivingTree):
+            return self._content.open(number)
+        source = self._content.sources[number]
+        return os.open(source.path, source.flags)
+
+    def _create_file(self, number: int, report: Callable[[int], object]) -> None:
+        entry = self._entries[number]
+        target = self._prefix + entry.path
+        if self._linkable is not None and _linked(self._linkable[number].path, target):
             self._created.append((target, state_of(os.lstat(target))))
-            self._report(file.entry.size)
+            report(entry.size)
             return
+        file = PublishedFile(entry, self._content.manifest.piece_bytes)
         try:
-            reading = os.open(source.path, source.flags)
+            reading = self._open(number)
         except OSError as error:
             if error.errno in SHORT:
                 raise
@@ -165,9 +250,9 @@ class _Copier:
             writing = _create(target, executable=file.entry.executable)
             try:
                 if self._cloned(reading, writing):
-                    file.read_all(writing, self._report)  # the source may change, the clone not
+                    file.read_all(writing, report)  # the source may change, the clone not
                 else:
-                    self._copy(reading, writing, file)
+                    self._copy(reading, writing, file, report)
                 self._created.append((target, state_of(os.fstat(writing))))
             finally:
                 os.close(writing)
@@ -175,8 +260,8 @@ class _Copier:
             os.close(reading)
 
     def check_created(self, directories: Iterable[str]) -> None:
-        """Raises :class:`OSError` or :class:`LocalError` if something else has removed or changed
-        what was created."""
+        """Check that nothing has removed or changed the created files and ``directories``. Raises
+        :class:`OSError` or :class:`LocalError`."""
         for directory in directories:
             os.lstat(directory)
         for target, state in self._created:
@@ -184,7 +269,7 @@ class _Copier:
                 raise LocalError(f"{target} changed during the copy; the destination is unchanged")
 
     def _cloned(self, reading: int, writing: int) -> bool:
-        """Whether the new file shares the blocks of the other one."""
+        """Try to make ``writing`` a reflink of ``reading``, and return whether that worked."""
         if not self._clones:
             return False
         try:
@@ -202,16 +287,19 @@ class _Copier:
             return False
         return True
 
-    def _copy(self, reading: int, writing: int, file: PublishedFile) -> None:
-        """Write the very bytes that were hashed."""
+    def _copy(
+        self, reading: int, writing: int, file: PublishedFile, report: Callable[[int], object]
+    ) -> None:
+        """Copy a file and verify it in one pass, so that the written bytes are the ones that were
+        hashed."""
         if file.entry.size <= SMALL_BYTES and file.entry.size <= file.piece_bytes:
             write_all(writing, file.read_small(reading), 0)
-            self._report(file.entry.size)
+            report(file.entry.size)
             return
         os.ftruncate(writing, file.entry.size)
         sparse = os.fstat(reading).st_blocks * 512 < file.entry.size
         write = write_sparse if sparse else write_all
-        file.read_all(reading, self._report, lambda piece, offset: write(writing, piece, offset))
+        file.read_all(reading, report, lambda piece, offset: write(writing, piece, offset))
 
     def _report(self, count: int) -> None:
         self._done += count
@@ -229,12 +317,15 @@ def _create(target: str, *, executable: bool) -> int:
 
 def _linked(source: str, target: str) -> bool:
     """Create a hard link. False if the file has too many or is gone; then it is left to a copy."""
-    with contextlib.suppress(FileNotFoundError):
-        os.unlink(target)
     try:
-        os.link(source, target)
+        try:
+            os.link(source, target)
+        except FileExistsError:  # left by a killed process
+            os.unlink(target)
+            os.link(source, target)
     except OSError as error:
         if error.errno in (errno.EMLINK, errno.ENOENT):
+            Path(target).unlink(missing_ok=True)  # the copy must not write through an old link
             return False
         if error.errno == errno.EXDEV:
             raise LocalError(

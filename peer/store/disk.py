@@ -1,4 +1,4 @@
-"""The one way from the store, its bindings and its paths to the disk.
+"""Wraps every file system call of the store, its bindings and its paths.
 
 Tests hand in a subclass that fails any call, and that cuts the power. It sees only what goes
 through here. The data of a content does not: :mod:`peer.files` writes and reads it.
@@ -38,7 +38,12 @@ from tracker_raft.support.system.this_machine import boot_id
 Place = str | Path
 
 BESIDE: Final = ".@new."
-"""So begins the name of what :meth:`Disk.replace` has not finished. Only a kill leaves one."""
+"""The prefix of the temporary files of :meth:`Disk.replace`. Only a kill leaves one behind."""
+
+FREEING_LOOK_S: Final = 0.02
+FREEING_PAUSE_S: Final = 0.5
+"""A disk whose free space has not grown for this time has freed what it will."""
+FREEING_MAX_S: Final = 10.0
 
 
 class Link(NamedTuple):
@@ -54,7 +59,7 @@ class Disk:
 
     @watched
     def read(self, place: Place) -> bytes | None:
-        """A small file; None if it does not exist."""
+        """Return the bytes of a small file, or None if it does not exist."""
         try:
             with open(place, "rb", buffering=0) as file:
                 return file.readall()
@@ -67,11 +72,11 @@ class Disk:
 
     @watched
     def stat(self, place: Place, *, follow: bool = False) -> os.stat_result:
-        """Of a symbolic link itself, unless ``follow``."""
+        """Return the status of ``place``. A symbolic link is followed only with ``follow``."""
         return os.stat(place, follow_symlinks=follow)
 
     def exists(self, place: Place, *, follow: bool = False) -> bool:
-        """Raises if the disk cannot tell."""
+        """Return whether ``place`` exists. Raises :class:`OSError` if the disk cannot tell."""
         try:
             self.stat(place, follow=follow)
         except (FileNotFoundError, NotADirectoryError):
@@ -80,36 +85,55 @@ class Disk:
 
     @watched
     def names(self, directory: Place) -> list[str]:
-        """What is in a directory, in no order."""
+        """Return the names in a directory, in no order."""
         return os.listdir(directory)
 
     @watched
     def entries(self, directory: Place) -> list[os.DirEntry[str]]:
-        """As :meth:`names`, with the kind of each."""
+        """Return the entries of a directory with their file types, in no order."""
         with os.scandir(directory) as found:
             return list(found)
 
     @watched
     def free_bytes(self, directory: Place) -> int:
-        """What an unprivileged user may still write there."""
+        """Return how many bytes an unprivileged user may still write to the disk of
+        ``directory``."""
         return shutil.disk_usage(directory).free
 
     @watched
     def total_bytes(self, directory: Place) -> int:
         return shutil.disk_usage(directory).total
 
+    def await_free(self, directory: Place, wanted: int, measure: Callable[[], int]) -> None:
+        """Wait until ``measure`` gives ``wanted`` free bytes, or has stopped growing. Btrfs, XFS
+        and ZFS free the blocks of a removed file later, some of them only with a sync."""
+        last_s = time.monotonic() + FREEING_MAX_S
+        for syncs in (False, True):
+            if syncs:
+                self.sync_all(directory)
+            most, until_s = -1, last_s
+            while (free := measure()) < wanted:
+                if free > most:
+                    most, until_s = free, min(last_s, time.monotonic() + FREEING_PAUSE_S)
+                if time.monotonic() >= until_s:
+                    break
+                time.sleep(FREEING_LOOK_S)
+            else:
+                return
+
     def write_meter(self, directory: Place) -> Callable[[], int]:
-        """Counts the bytes that reach the disk of ``directory``. The meter never waits for it."""
+        """Return a function that counts the bytes written to the disk of ``directory``. It never
+        waits for that disk."""
         return partial(bytes_written, os.stat(directory).st_dev)
 
     def boot_id(self) -> bytes:
-        """Another one after each restart of the machine."""
+        """Return an id that changes with each restart of the machine."""
         return boot_id() or b"unknown"
 
     @watched
     def open(self, place: Place, flags: int, mode: int = 0o600) -> int:
-        """A descriptor to lock or to read, which the caller closes. With ``O_CREAT`` it is a
-        write."""
+        """Open ``place`` to lock or read it, and return a descriptor that the caller closes. With
+        ``O_CREAT`` the call counts as a write."""
         return os.open(place, flags | os.O_CLOEXEC, mode)
 
     def open_lock(self, place: Place) -> int:
@@ -130,7 +154,7 @@ class Disk:
         """Create or replace a small file or a symbolic link in one step. Others may do so at the
         same time. A failure leaves the old or the new one, and nothing beside it.
 
-        ``sync``: it survives a power cut once this returns, provided that its directory does, and
+        With ``sync``, it survives a power cut once this returns if its directory does, and
         an earlier cut leaves the old or the new one. Without it, a cut may also leave a file that
         is empty or full of zeros. ``mode`` (less the umask) and ``mtime_ns`` are for a file.
         """
@@ -163,7 +187,8 @@ class Disk:
 
     @watched
     def create(self, place: Place, data: bytes = b"", mode: int = 0o666) -> None:
-        """A new file; raises :class:`FileExistsError`. A failure may leave a part of it."""
+        """Create a new file with ``data``. A failure may leave a part of it. Raises
+        :class:`FileExistsError`."""
         fd = os.open(place, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode)
         try:
             _write_all(fd, data)
@@ -192,12 +217,12 @@ class Disk:
             os.close(fd)
 
     def copy(self, source: Place, target: Place) -> None:
-        """A new file with the data, mode and time of another one."""
+        """Copy a file with its mode and time."""
         shutil.copy2(source, target)
 
     @watched
     def link(self, source: Place, target: Place) -> None:
-        """A hard link."""
+        """Create ``target`` as a hard link to ``source``."""
         os.link(source, target)
 
     @watched
@@ -213,8 +238,8 @@ class Disk:
                 raise
 
     def make_directories(self, place: Place, mode: int = 0o700, *, sync: bool) -> None:
-        """A directory and those above it; nothing is written if it exists. ``sync``: those that
-        are made survive a power cut."""
+        """Create a directory and its parents, or write nothing if it exists. With ``sync``, the new
+        directories survive a power cut."""
         if not self.exists(place, follow=True):
             above = os.path.dirname(os.path.abspath(place))
             self.make_directories(above, mode, sync=sync)
@@ -226,7 +251,7 @@ class Disk:
 
     @watched
     def rename(self, source: Place, target: Place) -> None:
-        """It replaces a file, a link or an empty directory."""
+        """Rename ``source``, and replace any file, link or empty directory at ``target``."""
         os.replace(source, target)
 
     @watched
@@ -242,7 +267,7 @@ class Disk:
         os.rmdir(place)
 
     def remove(self, place: Place) -> None:
-        """A file or a tree of any depth, if it exists. Raises if anything of it is left."""
+        """Remove a file or a tree of any depth, if it exists. Raises if anything of it is left."""
         if not removal.remove(place) and self.exists(place):
             (os.rmdir if os.path.isdir(place) and not os.path.islink(place) else os.unlink)(place)
 
@@ -260,7 +285,7 @@ class Disk:
 
     @watched
     def set_time(self, place: Place, mtime_ns: int | None = None) -> None:
-        """The modification time. None: now."""
+        """Set the modification time of ``place``, by default to now."""
         if mtime_ns is None:
             os.utime(place)
         else:
@@ -270,7 +295,7 @@ class Disk:
 
     @watched
     def sync(self, place: Place) -> None:
-        """The data of a file, or the names in a directory."""
+        """Flush the data of a file, or the names in a directory, to the disk."""
         fd = os.open(place, os.O_RDONLY | os.O_CLOEXEC)
         try:
             os.fsync(fd)
@@ -279,7 +304,7 @@ class Disk:
 
     @watched
     def sync_all(self, place: Place) -> None:
-        """Everything on the file system of ``place``."""
+        """Flush the whole file system of ``place`` to the disk."""
         sync_file_system(place)
 
 

@@ -21,28 +21,32 @@ FileSizes = Mapping[bytes, int]
 
 @dataclass(frozen=True, slots=True)
 class Holding:
-    """What takes space: a stored content, or one that is being fetched."""
+    """A stored or incoming content, with the facts that decide whether it is evicted."""
 
     content: bytes
     files: FileSizes
     used_s: float
     kept: bool
-    """Pinned, placed here, or in use."""
+    """Whether the content must stay because it is pinned, placed here or in use."""
     whole: bool = True
-    """All of its files are here."""
+    """Whether all files of the content are here."""
     damaged: bool = False
-    """It was whole once."""
+    """Whether the content was whole once, and has since lost a file."""
     base: bool = False
-    """It only makes the next push smaller."""
+    """Whether the content is kept only so that the next push can send deltas."""
+    spared: bool = False
+    """Whether the content is exempt from evictions that only restore the disk's reserve of free
+    space, unless that reserve is firm."""
 
     @property
     def needs_consent(self) -> bool:
-        """Whether it may hold the last good pieces of a version."""
+        """Whether the trackers must agree to evicting the content, because it may hold the last
+        good pieces of a version."""
         return self.whole or self.damaged
 
 
 class Total:
-    """Bytes of all different files of some contents."""
+    """A running total of the size of several contents, which counts each shared file once."""
 
     def __init__(self) -> None:
         self.bytes = 0
@@ -65,7 +69,7 @@ class Total:
 
 
 def bytes_of(contents: Iterable[FileSizes]) -> int:
-    """What these contents take together."""
+    """Return the size of these contents together, counting each shared file once."""
     total = Total()
     for files in contents:
         total.add(files)
@@ -73,8 +77,8 @@ def bytes_of(contents: Iterable[FileSizes]) -> int:
 
 
 def to_evict(holdings: Iterable[Holding], new: FileSizes, limit_bytes: int) -> list[Holding] | None:
-    """What must go so that the rest and ``new`` take at most ``limit_bytes``: what was used longest
-    ago, and no more than necessary. None if that is impossible."""
+    """Choose the contents to evict so that the rest and ``new`` take at most ``limit_bytes``. The
+    least recently used go, and no more than necessary. None means that this is impossible."""
     holdings = list(holdings)
     total = Total()
     total.add(new)
@@ -100,30 +104,52 @@ def to_evict(holdings: Iterable[Holding], new: FileSizes, limit_bytes: int) -> l
 
 @dataclass(frozen=True, slots=True)
 class Space:
-    """What all files of a store together may take."""
+    """The limits on the space that all files of a store may take."""
 
     disk_bytes: int
     limit_bytes: int | None = None
-    spare_bytes: int = 0
-    """Of the disk, left to others if possible."""
+    reserve_bytes: int = 0
+    """The part of ``disk_bytes`` that is left free, as far as evicting can achieve that."""
+    is_firm: bool = False
+    """Whether a new content is refused if it would use a part of the reserved free space."""
+
+    @property
+    def disk_max(self) -> int:
+        return self.disk_bytes - (self.reserve_bytes if self.is_firm else 0)
 
     @property
     def bytes_max(self) -> int:
-        return min(
-            self.disk_bytes, self.disk_bytes if self.limit_bytes is None else self.limit_bytes
-        )
+        return self.within_limit(self.disk_max)
+
+    def within_limit(self, size: int) -> int:
+        return size if self.limit_bytes is None else min(size, self.limit_bytes)
+
+    def short_bytes(self, holdings: Iterable[Holding], new: FileSizes) -> int:
+        """Return how many bytes the reserved free space would lack with ``holdings`` and ``new``
+        stored. A negative result means that more is free."""
+        total = bytes_of([new, *(one.files for one in holdings)])
+        return total + self.reserve_bytes - self.disk_bytes
 
 
 def to_free(
     holdings: Sequence[Holding], new: FileSizes, space: Space, linked: FileSizes
 ) -> list[Holding] | None:
-    """As :func:`to_evict`. ``linked``: files with a hard link outside the store. Removing them
-    frees no disk, so that is done only for the limit, and only if nothing else helps."""
+    """Choose the contents to evict so that ``new`` fits both the store's limit and the disk's
+    reserve. None means that it cannot fit. If a reserve that is not firm is out of reach,
+    everything goes that is not spared.
+
+    ``linked`` has the files with a hard link outside the store. Removing them frees no disk, so
+    that is done only for the limit, and only if nothing else helps.
+    """
     with_links = [*holdings, Holding(b"", linked, 0.0, kept=True)]
-    for wanted in (space.bytes_max - space.spare_bytes, space.bytes_max):
-        if (going := to_evict(with_links, new, wanted)) is not None:
+    sparing = [replace(one, kept=True) if one.spared else one for one in with_links]
+    disk = space.disk_bytes - space.reserve_bytes
+    least = bytes_of([new, *(one.files for one in sparing if one.kept)])
+    disk = min(max(disk, least), space.disk_max)
+    for these in (sparing, with_links):
+        if (going := to_evict(these, new, space.within_limit(disk))) is not None:
             return going
-    going = to_evict(with_links, new, space.disk_bytes)
+    going = to_evict(with_links, new, disk)
     if going is None or space.limit_bytes is None:
         return None
     gone = {one.content for one in going}
@@ -131,8 +157,19 @@ def to_free(
     return None if more is None else going + more
 
 
+def to_relieve(
+    holdings: Sequence[Holding], space: Space, linked: FileSizes, recent_s: tuple[float, float]
+) -> list[Holding] | None:
+    """Choose the contents to evict so that the store meets its limit and the disk's reserve again.
+    Contents that were used between the times ``recent_s`` stay."""
+    first_s, last_s = recent_s
+    these = [replace(one, kept=True) if first_s < one.used_s < last_s else one for one in holdings]
+    return to_free(these, {}, space, linked)
+
+
 def to_collect(holdings: Sequence[Holding], space: Space, linked: FileSizes) -> list[Holding]:
-    """As :func:`to_free` with nothing new. If too much is kept for that, all else goes."""
+    """Choose the contents that garbage collection evicts to meet the limit and the disk's reserve.
+    If too much must stay for that, everything else goes."""
     going = to_free(holdings, {}, space, linked)
     if going is None:
         going = to_evict(holdings, {}, bytes_of(one.files for one in holdings if one.kept))
@@ -147,16 +184,17 @@ class CopyGuard(Protocol):
         """Contents that :meth:`release` would refuse now; it may refuse others too."""
 
     def release(self, contents: Collection[bytes]) -> Collection[bytes]:
-        """Returns those that must stay. The others must not be counted on any more."""
+        """Ask to evict ``contents``, and return those that must stay. The cluster must stop
+        counting on the others."""
 
 
 class Consent(NamedTuple):
     going: list[Holding] | None
-    """None: there is no room."""
+    """The contents to evict. None means that evicting cannot make enough room."""
     needed: frozenset[bytes] = frozenset()
-    """What stays for the cluster."""
+    """The contents that stay because the cluster needs them."""
     problem: P2PError | None = None
-    """Why the guard did not answer."""
+    """The error that kept the trackers from being asked about the eviction."""
 
 
 def with_consent(
@@ -164,8 +202,8 @@ def with_consent(
     plan: Callable[[Sequence[Holding]], list[Holding] | None],
     guard: CopyGuard | None,
 ) -> Consent:
-    """What ``plan`` evicts of the contents that ``guard`` releases. One that was never whole
-    needs no consent."""
+    """Run ``plan`` until it evicts only contents that ``guard`` releases, and return the result. A
+    content that was never whole needs no consent."""
     needed, released, problem = set[bytes](), set[bytes](), None
     while True:
         going = plan(

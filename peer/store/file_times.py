@@ -27,29 +27,37 @@ _COARSE_NS: Final = 10**6
 
 
 def is_marked(mtime_ns: int | None) -> bool:
-    """Whether the store has set this time. Pure."""
+    """Return whether the store has set this modification time, so that nothing has written to the
+    file since."""
     return mtime_ns is not None and (mtime_ns == STORED_NS or mtime_ns % SECOND_NS == MARK_NS)
 
 
 def state_of(found: os.stat_result) -> tuple[int, int, int, int]:
-    """It changes when a file is written to or replaced, but not when the store dates it. Pure."""
+    """Return a fingerprint that changes when a file is written to or replaced, but not when the
+    store sets its time."""
     mtime_ns = STORED_NS if is_marked(found.st_mtime_ns) else found.st_mtime_ns
     return found.st_dev, found.st_ino, found.st_size, mtime_ns
 
 
-def mark(path: str, disk: Disk, earliest_s: int = 0) -> None:
-    """Date an intact file now, or at ``earliest_s`` if that is later. Raises :class:`OSError`."""
+def mark(path: str, disk: Disk, earliest_s: int = 0) -> int:
+    """Set an intact file's modification time to now, or to ``earliest_s`` if that is later, with
+    the fraction that marks it as unmodified. Return that time. Raises :class:`OSError`."""
     wanted_ns = max(disk.now_ns() // SECOND_NS, earliest_s) * SECOND_NS + MARK_NS
     disk.set_time(path, wanted_ns)
     kept_ns = disk.stat(path).st_mtime_ns
     if kept_ns < wanted_ns and kept_ns % _COARSE_NS == 0:
         disk.set_time(path, STORED_NS)
+        return STORED_NS
+    return wanted_ns
 
 
 def date_after(replacements: Iterable[tuple[str, str]], disk: Disk) -> bool:
-    """Each pair has the path of an old file, and of the stored file that is about to replace it.
-    The new one gets a later second than the old one, unless it has that already or is the same
-    file. Returns whether a time has changed. Raises :class:`OSError`."""
+    """Make stored files look newer than the files that they replace.
+
+    Each pair has the path of an old file, and of the stored file that is about to replace it. The
+    new one gets a later second than the old one, unless it has that already or is the same file.
+    Returns whether a time has changed. Raises :class:`OSError`.
+    """
     # An old file may be the new one of another pair, as when files are renumbered. Its earlier
     # time counts then, or each pair would add a second.
     earlier_ns: dict[tuple[int, int], int] = {}

@@ -1,4 +1,4 @@
-"""What a store has on disk, and its locks.
+"""Defines the files and directories of a store, and its locks.
 
 ::
 
@@ -53,15 +53,17 @@ from tracker_raft.support.system import forks
 from tracker_raft.support.system.own_files import require_own_directory
 
 FORMAT = 1
-"""Raised when an older release would misread or damage a store."""
+"""The version number of the store's layout. Increase it when an older release would misread or
+damage a store."""
 LISTED_MIN, LISTED_BYTES = 8, 1024
-"""A directory is listed in place of looking up at least so many files, if it has at most so many
-bytes, about ten entries, for each of them."""
+"""The bounds for listing a directory in place of looking up each file. At least ``LISTED_MIN``
+files must be wanted, and the directory may have ``LISTED_BYTES`` (about ten entries) for each."""
 _STAMP_STEPS_NS = (1000, 2 * 10**9)
-"""The second one is for file systems with coarse times."""
+"""The steps by which the lock file's time advances to signal a change. The second is for file
+systems with coarse times."""
 _SYNCED = b"synced\n"
 _ID = re.compile("[0-9a-f]{64}")
-"""The name of a file or a content. Others are not ours."""
+"""Matches the name of a stored file or content. The store ignores other names."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,29 +98,29 @@ class ContentDirectory:
         return self.disk.stat(self.manifest).st_mtime
 
     def verified_s(self) -> float:
-        """0: never."""
+        """Return when the whole content was last verified, or 0 if it never was."""
         try:
             return self.disk.stat(self.path / "verified").st_mtime
         except FileNotFoundError:
             return 0.0
 
     def is_trusted(self) -> bool:
-        """Whether what was verified is certain to be on disk, or still in memory: the machine was
-        not restarted before all of it was synced."""
+        """Return whether the content's last verification still holds: it was synced, or the machine
+        has not restarted since."""
         return self.disk.read(self.path / "verified") in (_SYNCED, self.disk.boot_id())
 
     def is_synced(self) -> bool:
         return self.disk.read(self.path / "verified") == _SYNCED
 
     def set_verified(self, *, synced: bool) -> None:
-        """All that is here of it was verified now. A power cut does not bring back an earlier claim
-        that it is synced."""
+        """Record that everything here of this content has just been verified. A power cut does not
+        bring back an earlier claim that it is synced."""
         mark = _SYNCED if synced else self.disk.boot_id()
         self.disk.replace(self.path / "verified", mark, sync=synced or self.is_synced())
         self.disk.unlink(self.path / "verifying", missing_ok=True)
 
     def set_synced(self) -> None:
-        """What was verified is on disk now."""
+        """Record that the verified content has been synced to disk."""
         place = self.path / "verified"
         verified_ns = self.disk.stat(place).st_mtime_ns if self.disk.exists(place) else None
         self.disk.replace(place, _SYNCED, sync=True, mtime_ns=verified_ns)
@@ -127,11 +129,13 @@ class ContentDirectory:
         return self.disk.exists(self.pinned)
 
     def set_pinned(self, pinned: bool) -> None:
-        """It survives a power cut once :meth:`StoreLayout.sync_entries` has returned."""
+        """Pin or unpin the content. The change survives a power cut once
+        :meth:`StoreLayout.sync_entries` has returned."""
         self._mark(self.pinned, pinned)
 
     def is_base(self) -> bool:
-        """Of an incoming content. Release 0.4.0 stores a base without removing its mark."""
+        """Return whether a push left this content as a base for deltas. Ask only of an incoming
+        content, because release 0.4.0 stores a base without removing its mark."""
         return self.disk.exists(self.path / "base") and not self.is_damaged()
 
     def set_base(self, base: bool) -> None:
@@ -141,7 +145,8 @@ class ContentDirectory:
         return self.disk.exists(self.path / "damaged")
 
     def set_damaged(self) -> None:
-        """It is not verified any more. A rename says both, and works on a full disk."""
+        """Mark the content as damaged and no longer verified. One rename does both, and works on a
+        full disk."""
         try:
             self.disk.rename(self.path / "verified", self.path / "damaged")
         except FileNotFoundError:
@@ -166,7 +171,8 @@ class ContentDirectory:
         self.disk.replace(self.path / "verifying", b"%d" % piece, sync=False)
 
     def allocated(self) -> int:
-        """Bytes that it takes on disk, without those in ``files``."""
+        """Return the bytes that this directory takes on disk, without the content's files in
+        ``files``."""
         return allocated_below(self.path, self.disk)
 
     def names(self) -> tuple[str, ...]:
@@ -205,7 +211,8 @@ class ContentDirectory:
 
     @contextlib.contextmanager
     def alone(self) -> Iterator[None]:
-        """One thread of one process at a time; others that come here wait."""
+        """Hold an exclusive lock on this directory during the block. Other threads and processes
+        that call this wait."""
         fd = forks.uninherited(lambda: self.disk.open(self.path, os.O_RDONLY | os.O_DIRECTORY))
         try:
             fcntl.flock(fd, fcntl.LOCK_EX)
@@ -214,7 +221,7 @@ class ContentDirectory:
             os.close(fd)
 
     def is_used(self) -> bool:
-        """Whether anybody reads or fetches it."""
+        """Return whether any process reads or fetches this content."""
         fd = self.lock(exclusive=True)
         if fd is not None:
             os.close(fd)
@@ -236,8 +243,9 @@ class StoreLayout:
         self._is_complete = False
 
     def check(self) -> bool:
-        """Whether it has its marker. Raises :class:`~tracker_raft.errors.LocalError` for a store of
-        another user or format. Writes nothing."""
+        """Return whether the store has its ``format`` file. Raises
+        :class:`~tracker_raft.errors.LocalError` for a store of another user or format. This writes
+        nothing."""
         require_own_directory(self.top)
         # A power cut may leave a new file empty, or filled with zeros.
         marker = self.disk.read(self.top / "format") or b""
@@ -283,7 +291,8 @@ class StoreLayout:
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
-        """Nobody else, in any thread or process, changes the store meanwhile."""
+        """Hold the store's lock, so that no other thread or process changes the store during the
+        block."""
         fd = forks.uninherited(lambda: self.disk.open_lock(self._lock))
         try:
             fcntl.flock(fd, fcntl.LOCK_EX)
@@ -301,7 +310,8 @@ class StoreLayout:
                 os.close(fd)
 
     def stamps(self) -> list[tuple[int, int] | None]:
-        """Other ones after each :meth:`stamp`, and when a content has come or gone."""
+        """Return inodes and times that reveal changes to the store. They differ after each
+        :meth:`stamp`, and when a content has come or gone."""
         found: list[tuple[int, int] | None] = []
         for place in (self._lock, self._contents, self._incoming, self._placed):
             try:
@@ -312,8 +322,9 @@ class StoreLayout:
         return found
 
     def stamp(self) -> None:
-        """Let other processes see that the store has changed. Under the lock. It takes no space,
-        and unlike the clock it differs for two changes within one tick."""
+        """Advance the lock file's time, so that other processes see that the store has changed.
+        Call it under the lock. It takes no space, and unlike the clock it differs for two changes
+        within one tick."""
         before = self.disk.stat(self._lock).st_mtime_ns
         for step_ns in _STAMP_STEPS_NS:
             self.disk.set_time(self._lock, before + step_ns)
@@ -327,7 +338,8 @@ class StoreLayout:
         return ContentDirectory(self._incoming / content.hex(), self.disk)
 
     def ids(self) -> tuple[set[bytes], set[bytes]]:
-        """Of the directories in ``contents`` and in ``incoming``, with a manifest or without."""
+        """Return the content ids of the directories in ``contents`` and in ``incoming``, even of
+        those without a manifest."""
         return self._ids(self._contents), self._ids(self._incoming)
 
     def _ids(self, directory: Path) -> set[bytes]:
@@ -342,16 +354,16 @@ class StoreLayout:
         return [entry for entry in entries if entry.exists()]
 
     def all_removed(self) -> list[ContentDirectory]:
-        """What was removed, and is not cleared."""
+        """Return the removed contents whose files have not been deleted yet."""
         ids = sorted(self._ids(self._removed))
         return [ContentDirectory(self._removed / one.hex(), self.disk) for one in ids]
 
     def move_to_stored(self, entry: ContentDirectory) -> None:
-        """All of its files are there."""
+        """Move a content's directory to ``contents``, once all of its files are here."""
         self._move(entry, self._contents)
 
     def move_to_incoming(self, entry: ContentDirectory) -> None:
-        """Files of it are missing."""
+        """Move a content's directory to ``incoming``, because it lacks files."""
         self._move(entry, self._incoming)
 
     def move_to_removed(self, entry: ContentDirectory) -> None:
@@ -364,13 +376,13 @@ class StoreLayout:
         self.disk.rename(entry.path, target)
 
     def sync_stored(self) -> None:
-        """Which contents are stored, and which incoming, survives a power cut."""
+        """Sync ``contents`` and ``incoming``, so that moves between them survive a power cut."""
         self.disk.sync(self._incoming)
         self.disk.sync(self._contents)
 
     def sync_entries(self, entries: Iterable[ContentDirectory]) -> None:
-        """The manifests, names and pins of these contents survive a power cut, and so do the
-        directories in ``files``."""
+        """Sync the manifests, names and pins of these contents, and the list of directories in
+        ``files``."""
         for entry in entries:
             self.disk.sync(entry.manifest)
             if self.disk.exists(entry.path / "names"):
@@ -381,8 +393,8 @@ class StoreLayout:
         self.disk.sync(self.top)
 
     def version_path(self, content: bytes) -> Path:
-        """Hard links to the files of a content (:mod:`peer.store.local.versions`), which go with
-        it."""
+        """Return the stable path of a content (:mod:`peer.store.local.versions`). It consists of
+        hard links, and is removed with the content."""
         return self.top / "paths" / "@versions" / content.hex()
 
     def file(self, key: bytes) -> str:
@@ -391,8 +403,8 @@ class StoreLayout:
         return f"{self._files}/{name[:2]}/{name}"
 
     def absent(self, keys: Iterable[bytes]) -> set[bytes]:
-        """Those keys that a quick look shows to have no file; the others may have none either. For
-        many new files that is much cheaper than a failing ``stat`` for each."""
+        """Return the keys that a directory listing shows to have no file. The others may have none
+        either. For many new files this is much cheaper than a failing ``stat`` for each."""
         by_directory, found = defaultdict[int, list[bytes]](list), set[bytes]()
         for key in keys:
             by_directory[key[0]].append(key)
@@ -409,16 +421,21 @@ class StoreLayout:
             found.update(key for key in inside if key.hex() not in names)
         return found
 
-    def add_file(self, source: str, key: bytes, mode: int) -> None:
-        """Move a file into the store."""
+    def add_file(self, source: str, key: bytes, mode: int, mtime_ns: int | None = None) -> int:
+        """Move a file into the store, and return its marked time. Pass that as ``mtime_ns`` for the
+        files that arrived with it, which saves testing whether the file system keeps the mark."""
         target = self.file(key)
         self.disk.chmod(source, mode)
-        mark(source, self.disk)
+        if mtime_ns is None:
+            mtime_ns = mark(source, self.disk)
+        else:
+            self.disk.set_time(source, mtime_ns)
         try:
             self.disk.rename(source, target)
         except FileNotFoundError:
             self.disk.mkdir(Path(target).parent, exist_ok=True)
             self.disk.rename(source, target)
+        return mtime_ns
 
     def damaged_file(self, key: bytes) -> str:
         """Where :meth:`set_aside` puts a file."""
@@ -436,7 +453,8 @@ class StoreLayout:
         self.disk.sync(Path(self.file(key)).parent)
 
     def allocated_incoming(self) -> int:
-        """Bytes on disk that unfinished contents go on with."""
+        """Return the disk space of partial and damaged files, which unfinished contents can
+        reuse."""
         total = allocated_below(self._incoming, self.disk)
         for key in self.all_damaged():
             with contextlib.suppress(FileNotFoundError):
@@ -460,7 +478,8 @@ class StoreLayout:
 
 
 def allocated_below(directory: Path, disk: Disk) -> int:
-    """Bytes on disk. What vanishes meanwhile or is closed to this user counts nothing."""
+    """Return the disk space of the files below ``directory``. Files that vanish meanwhile or are
+    closed to this user do not count."""
     total, pending = 0, [str(directory)]
     while pending:
         with contextlib.suppress(FileNotFoundError, NotADirectoryError, PermissionError):

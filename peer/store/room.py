@@ -1,6 +1,8 @@
 """Makes room in a store: measures its space, and removes what :mod:`peer.store.eviction` chooses.
 
-It plans with the catalog, and reads from the disk only the contents that a plan would remove.
+It plans with the catalog, and reads from the disk only the contents that a plan would remove. After
+an eviction it measures the disk again, because a file that is open, mapped or reflinked frees
+nothing.
 """
 
 from __future__ import annotations
@@ -13,11 +15,10 @@ from dataclasses import replace
 from enum import StrEnum
 from functools import partial
 from pathlib import Path
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from peer.store.catalog import Catalog, Known
 from peer.store.changes import Changes
-from peer.store.disk import Disk
 from peer.store.eviction import (
     Consent,
     CopyGuard,
@@ -27,20 +28,36 @@ from peer.store.eviction import (
     to_collect,
     to_evict,
     to_free,
+    to_relieve,
     with_consent,
 )
 from peer.store.files import ContentFiles, file_keys
 from peer.store.inventory import Inventory
 from peer.store.layout import StoreLayout
-from tracker_raft.errors import LocalError
-from tracker_raft.protocol.failure_phrases import NO_ROOM
-from tracker_raft.support.output.units import size as shown
+from peer.store.refusal import NoRoom as NoRoom
+from peer.store.refusal import refusal
+from peer.store.reserve import Reserve, rounding_bytes
+from tracker_raft.errors import LocalError, P2PError
+
+RECENT_S: Final = 10.0
+"""How long after its last use a content is spared by the periodic check of free space, so that its
+user can open it."""
+BORROWED_S: Final = 3600.0
+"""How long after its last use a content may stay in the disk's reserved space, if it was fetched
+into that space."""
+WAITS_MAX: Final = 3
+"""An eviction waits at most this many times for the disk to show the freed space."""
+NOISE_SHARE: Final = 10
+"""The free space may grow by 1/NOISE_SHARE less than was evicted, because others write too."""
+MEASURED_FILES_S: Final = 1000
+"""The number of files being fetched for which a measurement of the store's room may be one second
+older."""
 
 _NOTHING = ContentFiles(0, {})
 
 
 class Stays(StrEnum):
-    """Why a collection left a content."""
+    """The reason why garbage collection kept a content."""
 
     PINNED = "pinned"
     PLACED = "placed"
@@ -52,28 +69,28 @@ class Stays(StrEnum):
     FITS = "fits"
 
 
-class NoRoom(LocalError):
-    """A content does not fit beside what the store must keep."""
-
-
 class Collected(NamedTuple):
-    """The result of :meth:`~peer.store.ContentStore.collect`."""
+    """The result of a garbage collection (:meth:`~peer.store.ContentStore.collect`)."""
 
     freed_bytes: int
     staying: Mapping[bytes, Stays]
     excess: LocalError | None
-    """Says why more than the limit stays."""
+    """The error that explains why the store is still above its limit, if it is."""
 
 
-def spare_bytes(directory: Path, disk: Disk) -> int:
-    """What a store without a limit leaves to others, if it can: a twentieth of the disk."""
-    return disk.total_bytes(directory) // 20
+class _Tally:
+    """The counts of removed bytes, bytes not freed and waits, over all rounds of one eviction."""
+
+    removed_bytes = unfreed_bytes = waits = 0
 
 
 class Room:
-    """The space of a store. ``free``: bytes that the disk has left. :meth:`make`,
-    :meth:`make_spare` and :meth:`collect` run under the lock of the store. The methods raise
-    :class:`OSError`."""
+    """Measures the space of a store, and evicts contents to make room.
+
+    ``free`` returns the bytes that the disk has left. :meth:`make`, :meth:`make_spare`,
+    :meth:`relieve` and :meth:`collect` run under the lock of the store. The methods raise
+    :class:`OSError`.
+    """
 
     def __init__(
         self,
@@ -82,55 +99,141 @@ class Room:
         catalog: Catalog,
         changes: Changes,
         free: Callable[[Path], int],
+        reserve: Reserve,
     ) -> None:
         self._layout, self._inventory = layout, inventory
         self._catalog, self._changes = catalog, changes
-        self._free = free
+        self._free, self._reserve = free, reserve
+        self._borrowers: set[bytes] = set()
+        """These contents were fetched although they took a part of the reserve."""
         self.guard: CopyGuard | None = None
         self._lock = threading.Lock()
         self._in_use: set[bytes] = set()
         """Contents that were seen in use. Others may be too."""
+        self._measured: tuple[float, int] | None = None
+        """The time and the result of the last measurement of the space that the store could use."""
 
     def free_bytes(self) -> int:
         return self._free(self._layout.top)
 
     def note_use(self, content: bytes) -> None:
-        """Somebody has locked it."""
+        """Record that a reader or a fetch has locked ``content``, so that it counts as in use."""
         with self._lock:
             self._in_use.add(content)
 
+    def reserve_bytes(self) -> int:
+        return self._reserve.bytes_of(self._layout.disk.total_bytes(self._layout.top))
+
+    def writable_bytes(self) -> int:
+        """Return what a fetch may write without an eviction."""
+        return self.free_bytes() - (self.reserve_bytes() if self._reserve.is_firm else 0)
+
     def make(
         self,
-        replaced: Container[bytes],
+        content: bytes,
+        replaces: bytes,
         new: ContentFiles,
         limit_bytes: int | None,
         giving_way: Container[bytes] = (),
     ) -> None:
-        """Remove what was used longest ago until there is room for ``new`` in the place of what is
-        ``replaced``. The contents that are ``giving_way`` do not count as placed.
+        """Remove what was used longest ago until the disk has room for ``new``, the files of
+        ``content``, which take the place of those of ``replaces``. The contents that are
+        ``giving_way`` do not count as placed.
 
         Raises :class:`NoRoom` with the numbers if too much must be kept.
         """
-        spare = spare_bytes(self._layout.top, self._layout.disk) if limit_bytes is None else 0
-        if self._fits_easily(new, limit_bytes, spare):
+        reserve = self.reserve_bytes()
+        with_rounding = reserve and reserve + rounding_bytes(new.by_key.values())
+        self._borrowers.discard(content)
+        if self._fits_easily(new, limit_bytes, with_rounding):
             return
+        # A refusal would not protect the reserve from what has its space already.
+        unwritten = [] if replaces else self._unwritten(content, new)
+        is_firm = self._reserve.is_firm and bool(unwritten)
+        rounding = reserve and rounding_bytes(unwritten)
+        tally = _Tally()
         while True:
-            held = [one for one in self._holdings(giving_way) if one.content not in replaced]
-            space = Space(self._possible_bytes(held, new), limit_bytes, spare)
+            held = [o for o in self._holdings(giving_way) if o.content not in (content, replaces)]
+            space = Space(self._possible_bytes(held, new), limit_bytes, reserve + rounding, is_firm)
             looked, linked = dict[bytes, Holding](), dict[bytes, int]()
             decide = partial(to_free, new=new.by_key, space=space, linked=linked)
             plan = partial(self._plan, decide, looked, linked, giving_way)
             consent = with_consent(held, plan, self.guard)
             if consent.going is None:
-                held = [looked.get(one.content, one) for one in held]
-                raise self._too_little(new, space.bytes_max, held, consent)
-            if self._remove(consent.going):
-                return  # else somebody began to use one: decide again
+                held, top = [looked.get(one.content, one) for one in held], self._layout.top
+                raise refusal(top, new, space, held, consent, linked, tally.unfreed_bytes)
+            short = space.short_bytes(held, new.by_key)
+            if not consent.going:
+                if short > 0 and not self._reserve.is_firm:
+                    self._borrowers &= {one.content for one in held}
+                    self._borrowers.add(content)
+                return
+            self._evict(consent.going, short, tally)
+            if self._fits_easily(new, limit_bytes, with_rounding):
+                return  # else only a new plan can tell
+
+    def _unwritten(self, content: bytes, new: ContentFiles) -> list[int]:
+        """Return the sizes of the files that are not here. A damaged file counts as here, and all
+        do if an earlier fetch has allocated their space."""
+        here = {*self._inventory.present(new.by_key), *self._layout.all_damaged()}
+        sizes = [size for key, size in new.by_key.items() if key not in here]
+        return sizes if sum(sizes) > self._layout.incoming(content).allocated() else []
+
+    def _evict(self, going: Iterable[Holding], short_bytes: int, tally: _Tally) -> None:
+        """Remove the contents in ``going``, except those that have come into use. If the disk does
+        not yet show the ``short_bytes`` as free, wait a little. The next plan would otherwise evict
+        more for space that is on its way."""
+        free, before = self.free_bytes(), self._changes.freed_bytes
+        self._remove(going)
+        removed = self._changes.freed_bytes - before
+        tally.removed_bytes += removed
+        wanted = free + min(short_bytes, removed - removed // NOISE_SHARE)
+        if short_bytes > 0 and self.free_bytes() < wanted:
+            if tally.waits < WAITS_MAX:
+                tally.waits += 1
+                self._layout.disk.await_free(self._layout.top, wanted, self.free_bytes)
+            if (now := self.free_bytes()) < wanted:
+                tally.unfreed_bytes += removed - max(0, now - free)
+
+    def relieve(self, free_bytes: int, *, all_or_nothing: bool) -> int:
+        """Evict until the disk has ``free_bytes`` or nothing more may go, and return the bytes that
+        were removed.
+
+        ``all_or_nothing`` is for a waiting fetch. It evicts only while the goal is within reach,
+        and includes contents that were just used.
+        """
+        tally, needed = _Tally(), self._needed()
+        while self.free_bytes() < free_bytes:
+            held = [replace(o, kept=True) if o.content in needed else o for o in self._holdings()]
+            if all(one.kept for one in held):
+                break
+            space = Space(self._possible_bytes(held, _NOTHING), None, free_bytes, all_or_nothing)
+            now_s, linked = self._now_s(), dict[bytes, int]()
+            recent_s = (now_s, now_s) if all_or_nothing else (now_s - RECENT_S, now_s + RECENT_S)
+            decide = partial(to_relieve, space=space, linked=linked, recent_s=recent_s)
+            plan = partial(self._plan, decide, {}, linked, ())
+            if not (going := with_consent(held, plan, self.guard).going):
+                break
+            self._evict(going, space.short_bytes(held, {}), tally)
+        return tally.removed_bytes
+
+    def _needed(self) -> Container[bytes]:
+        """Return the copies that the guard would refuse. To ask for their release would be a write
+        to the trackers, again and again while the disk stays full."""
+        copies = {one.content for one in self._holdings() if one.needs_consent and not one.kept}
+        try:
+            return self.guard.needed() if self.guard is not None and copies else ()
+        except P2PError:
+            return copies
+
+    def _now_s(self) -> float:
+        return self._layout.disk.now_ns() / 10**9
 
     def make_spare(self, new: ContentFiles, limit_bytes: int | None, *, evict_bases: bool) -> bool:
-        """Whether ``new`` fits within the limit and leaves others their part of the disk. Nothing
-        is removed for it but bases, and those only if that is enough."""
-        spare = spare_bytes(self._layout.top, self._layout.disk)
+        """Return whether ``new`` fits within the limit and outside the reserve. With
+        ``evict_bases``, pushed versions that are kept for deltas are removed if that is enough.
+        Nothing else is removed."""
+        spare = self.reserve_bytes()
         if self._fits_easily(new, limit_bytes, spare):
             return True
         held = self._holdings()
@@ -138,10 +241,14 @@ class Room:
         held = [bases.get(one.content, replace(one, kept=True)) for one in held]
         space = Space(self._possible_bytes(held, new) - spare, limit_bytes)
         going = to_evict(held, new.by_key, space.bytes_max)
-        return going is not None and self._remove(going)
+        if not going:
+            return going is not None
+        self._evict(going, space.short_bytes(held, new.by_key), _Tally())
+        return self.make_spare(new, limit_bytes, evict_bases=False)
 
     def _fits_easily(self, new: ContentFiles, limit_bytes: int | None, spare: int) -> bool:
-        """Whether it fits even if it shares no file, and nothing of other fetches has arrived."""
+        """Return whether ``new`` fits with ``spare`` bytes left, even if it shares no file and
+        nothing of other fetches has arrived."""
         needed = sum(new.by_key.values())
         if limit_bytes is not None and self._catalog.used_bytes() + needed > limit_bytes:
             return False
@@ -156,8 +263,11 @@ class Room:
         giving_way: Container[bytes],
         holdings: Sequence[Holding],
     ) -> list[Holding] | None:
-        """What ``decide`` removes, once each of those is as on disk. It adds to ``looked`` and
-        ``linked``. Each surprise doubles how many more are read, which keeps the rounds few."""
+        """Return the contents that ``decide`` evicts, after confirming the state of each on disk.
+
+        The findings are added to ``looked`` and ``linked``. Each mismatch doubles how many more
+        contents are read, which keeps the rounds few.
+        """
         ahead = 0
         while True:
             now = [one if one.kept else looked.get(one.content, one) for one in holdings]
@@ -178,7 +288,8 @@ class Room:
     def _look(
         self, holdings: Iterable[Holding], giving_way: Container[bytes] = ()
     ) -> dict[bytes, Holding]:
-        """These as they are on disk now. One that has left counts as kept: it frees nothing."""
+        """Read the state of these contents from disk again. One that has left the store counts as
+        kept, because evicting it frees nothing."""
         found = {one.content: replace(one, kept=True) for one in holdings}
         self._catalog.note(found)
         with self._lock:
@@ -195,8 +306,9 @@ class Room:
     def _holding(self, known: Known, giving_way: Container[bytes]) -> Holding:
         one = known.described
         kept = one.pinned or (one.placed and one.content not in giving_way) or self._is_used(known)
-        files = known.files.by_key
-        return Holding(one.content, files, one.used_s, kept, known.whole, known.damaged, known.base)
+        spared = one.content in self._borrowers and abs(self._now_s() - one.used_s) < BORROWED_S
+        state = known.whole, known.damaged, known.base, spared
+        return Holding(one.content, known.files.by_key, one.used_s, kept, *state)
 
     def _is_used(self, known: Known) -> bool:
         content = known.described.content
@@ -223,7 +335,8 @@ class Room:
         return {key: size for key, size in files.items() if links[key] > 0}
 
     def collect(self, limit_bytes: int | None) -> Collected:
-        """See :meth:`~peer.store.ContentStore.collect`."""
+        """Collect the store's garbage, and evict down to ``limit_bytes``. See
+        :meth:`~peer.store.ContentStore.collect`."""
         before = self._changes.freed_bytes
         self._catalog.forget()
         held = self._look(self._holdings()).values()
@@ -239,7 +352,8 @@ class Room:
             consent = with_consent(rest, plan, self.guard)
             if self._remove(consent.going or ()):
                 if self._catalog.used_bytes() > limit_bytes:
-                    excess = self._too_little(_NOTHING, limit_bytes, rest, consent)
+                    space = Space(limit_bytes, limit_bytes)
+                    excess = refusal(self._layout.top, _NOTHING, space, rest, consent, {})
                 break
         staying = {
             known.described.content: self._why(known, consent, is_over=excess is not None)
@@ -259,40 +373,28 @@ class Room:
             return Stays.SHARED
         return Stays.DAMAGED if known.damaged else Stays.FITS
 
-    def _too_little(
-        self, new: ContentFiles, limit: int, holdings: Sequence[Holding], consent: Consent
-    ) -> LocalError:
-        kept = bytes_of(one.files for one in holdings if one.kept)
-        staying = bytes_of(
-            one.files for one in holdings if one.kept or one.content in consent.needed
-        )
-        keeps, place, why = "are pinned, placed here or in use", self._layout.top, ""
-        if consent.problem is not None:
-            keeps += f", and {shown(staying - kept)} may be last copies"
-            why = f". The trackers could not be asked: {consent.problem}"
-        elif staying > kept:
-            keeps += f", and {shown(staying - kept)} are copies that the cluster needs"
-        elif kept + sum(new.by_key.values()) <= limit:
-            why = ". The rest has hard links elsewhere, so removing it frees nothing"
-        if not new.by_key:
-            return NoRoom(
-                f"{shown(kept)} in the store {place} {keeps}, which is more than {shown(limit)}; "
-                f"everything else was removed{why}"
-            )
-        return NoRoom(
-            f"{NO_ROOM} for {shown(new.size)}: of the {shown(limit)} that the store may use, "
-            f"{shown(kept)} {keeps}. The store is in {place}{why}. "
-            f"Make room, or raise the agent's --limit"
-        )
-
     def available_bytes(self, limit_bytes: int | None) -> int:
-        """What would fit if all went that is not pinned, placed here or known to be in use."""
+        """Return the bytes that would fit after evicting everything that is not pinned, placed here
+        or known to be in use."""
         holdings = self._holdings()
-        space = Space(self._possible_bytes(holdings, _NOTHING), limit_bytes)
+        reserve = self.reserve_bytes() if self._reserve.is_firm else 0
+        space = Space(self._recent_possible_bytes(holdings) - reserve, limit_bytes)
         return max(0, space.bytes_max - bytes_of(one.files for one in holdings if one.kept))
 
+    def _recent_possible_bytes(self, holdings: Iterable[Holding]) -> int:
+        """Return the space that the store could use, from an earlier measurement while many files
+        are being fetched. A measurement looks at each of them, which slows the fetch, and the
+        fetch's own writes do not change the result."""
+        unfinished = (one for one in self._catalog.all() if not one.whole)
+        files = sum(len(one.files.by_key) for one in unfinished if self._is_used(one))
+        now_s, last = self._now_s(), self._measured
+        if last is None or not 0 <= now_s - last[0] < files // MEASURED_FILES_S:
+            last = self._measured = now_s, self._possible_bytes(holdings, _NOTHING)
+        return last[1]
+
     def _possible_bytes(self, holdings: Iterable[Holding], new: ContentFiles) -> int:
-        """What all files together may take on this disk."""
+        """Return the space that the store could use on this disk: what it takes now, and what is
+        free."""
         here, others = dict[bytes, int](), [new.by_key]
         for holding in holdings:
             if holding.whole:

@@ -13,10 +13,11 @@ from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import Final
 
-from peer.content.manifest import Manifest
+from peer.content.manifest import Kind, Manifest
 from peer.files.destination import explained
 from peer.files.scan import Scanned
 from peer.store.arrivals import Arrivals
+from peer.store.arriving import ArrivingTree
 from peer.store.bases import Bases
 from peer.store.catalog import Catalog, Snapshot
 from peer.store.changes import Changes
@@ -28,21 +29,29 @@ from peer.store.integrity import Integrity
 from peer.store.inventory import Inventory, StoredContent
 from peer.store.layout import ContentDirectory, StoreLayout
 from peer.store.pieces import StoredPieces
+from peer.store.refusal import NoRoom
+from peer.store.reserve import Reserve, reserve_of
 from peer.store.room import Collected, Room
 from tracker_raft.errors import LocalError, NotFound
 
 SYNC_BATCH: Final = 128
-"""Contents that are synced together. Each takes a descriptor meanwhile."""
+"""The number of contents that are synced together. Each takes a descriptor meanwhile."""
 
 _log = logging.getLogger(__name__)
 
 
 class ContentStore:
-    """The store in ``directory``, which is created if it is missing.
+    """The store in ``directory``, which keeps verified contents and is created if it is missing.
 
-    ``limit_bytes``: what all files together may take. None: what the disk has, less a part that is
-    left to others if possible. ``free``: bytes that the disk has left. The methods raise
-    :class:`LocalError` if the disk fails. Those that read work on a full or read-only disk.
+    ``limit_bytes`` is the most that all files together may take; None means that only the disk
+    limits them. ``free`` returns the bytes that the disk has left.
+
+    ``reserve`` is the free space that the store leaves on its disk: ``"20%"``, ``"50G"`` or a
+    number of bytes. The store evicts for it, and refuses a fetch that fits only inside it. None
+    means 5%, which a fetch may use if nothing else helps. A bad value raises :class:`BadRequest`.
+
+    The methods raise :class:`LocalError` if the disk fails. Those that read work on a full or
+    read-only disk.
     """
 
     def __init__(
@@ -50,17 +59,22 @@ class ContentStore:
         directory: Path,
         *,
         limit_bytes: int | None = None,
+        reserve: Reserve | str | int | None = None,
         free: Callable[[Path], int] | None = None,
         disk: Disk = DISK,
     ) -> None:
         self.directory = Path(os.path.abspath(directory))  # noqa: PTH100  # resolve() follows links
         self.limit_bytes = limit_bytes
+        self.reserve = reserve_of(reserve)
         self.disk = disk
+        self._neighbour: ContentStore | None = None
         layout = self._layout = StoreLayout(self.directory, disk)
         inventory = self._inventory = Inventory(layout)
         catalog = self._catalog = Catalog(layout, inventory)
         changes = self._changes = Changes(layout, inventory, catalog)
-        self._room = Room(layout, inventory, catalog, changes, free or disk.free_bytes)
+        self._room = Room(
+            layout, inventory, catalog, changes, free or disk.free_bytes, self.reserve
+        )
         self._integrity = Integrity(layout, inventory, changes)
         self._arrivals = Arrivals(layout, inventory, changes, self._integrity, self._room)
         self.bases = Bases(
@@ -72,9 +86,10 @@ class ContentStore:
             self._arrivals,
             lambda: self.limit_bytes,
         )
-        """What this machine has pushed."""
+        """The versions that this machine has pushed, kept so that the next push can send deltas."""
         self.pieces = StoredPieces(layout, inventory, catalog)
-        """For a fetch into the store: what is here already is neither fetched nor written again."""
+        """Finds the files and pieces that are already here, so that a fetch neither downloads nor
+        writes them again."""
         with explained(f"open the store {self.directory}"):
             self._open()
 
@@ -104,32 +119,38 @@ class ContentStore:
         """Evict only what ``guard`` releases. It is asked while the store is locked."""
         self._room.guard = guard
 
+    def share_disk_with(self, other: ContentStore) -> None:
+        """Let each of two stores evict for a fetch that the other would refuse for lack of disk."""
+        self._neighbour, other._neighbour = other, self
+
     # -- what is here -----------------------------------------------------------------------------
 
     def revision(self) -> int:
-        """Grows when any process changes what :meth:`snapshot` shows, apart from the times of
-        use. While nothing changes, it costs four ``stat`` calls."""
+        """Return a number that grows when any process changes what :meth:`snapshot` shows, apart
+        from the times of use. While nothing changes, it costs four ``stat`` calls."""
         with self._reading():
             return self._catalog.revision()
 
     def changed_since(self, revision: int) -> set[bytes] | None:
-        """The contents that came, went or changed after a :meth:`revision`. None: any may have."""
+        """Return the contents that came, went or changed after a :meth:`revision`. None means that
+        any may have."""
         with self._reading():
             return self._catalog.changed_since(revision)
 
     def snapshot(self) -> Snapshot:
-        """What is here. It waits for an eviction that is under way, so it has no content that the
-        guard released before this call."""
+        """Return the store's current contents. This waits for a running eviction, so the result has
+        no content that the guard released before this call."""
         with self._reading():
             self._layout.wait_for_changes()
             return self._catalog.snapshot()
 
     def read_again(self) -> None:
-        """Have the next call read every content, for changes that leave no stamp."""
+        """Make the next call read every content from disk, to notice changes that move no time
+        stamp."""
         self._catalog.forget()
 
     def contents(self) -> list[StoredContent]:
-        """The stored contents, the one that was used last first."""
+        """Return the stored contents, the most recently used first."""
         with self._reading():
             return _by_use(self._catalog.snapshot().stored.values())
 
@@ -139,14 +160,20 @@ class ContentStore:
             return _by_use(self._catalog.snapshot().unfinished.values())
 
     def used_bytes(self) -> int:
-        """Bytes of all different files, with those that are to arrive."""
+        """Return the total size of all distinct files, including those that have yet to arrive."""
         with self._reading():
             return self._catalog.used_bytes()
 
     def room_bytes(self) -> int:
-        """What would fit if all went that is not pinned, placed here or known to be in use."""
+        """Return the bytes that would fit after evicting everything that is not pinned, placed here
+        or known to be in use."""
         with self._reading():
             return self._room.available_bytes(self.limit_bytes)
+
+    def reserve_bytes(self) -> int:
+        """Return the free space that the store leaves on its disk."""
+        with self._reading():
+            return self._room.reserve_bytes()
 
     def synced(self) -> dict[bytes, bool]:
         """The stored contents of a :meth:`snapshot`, and whether each survives a power cut."""
@@ -154,7 +181,7 @@ class ContentStore:
         return {content: content in now.durable for content in now.stored}
 
     def manifest(self, content: bytes) -> Manifest | None:
-        """Of a stored or unfinished content."""
+        """Return the manifest of a stored or unfinished content, or None."""
         with self._reading():
             entries = self._layout.stored(content), self._layout.incoming(content)
             return next(
@@ -174,14 +201,16 @@ class ContentStore:
         return found
 
     def verified_s(self, content: bytes) -> float:
-        """When all of a stored content was verified last, on the wall clock; 0: never."""
+        """Return when a whole stored content was last verified, on the wall clock. 0 means
+        never."""
         with self._reading():
             return self._layout.stored(content).verified_s()
 
     @contextmanager
     def hold(self, content: bytes, *, use: bool = True) -> Iterator[Scanned]:
-        """No process removes a content while the block runs. ``use``: it counts as a use, which
-        delays its eviction. Raises :class:`NotFound`."""
+        """Yield the files of a stored content, and keep every process from removing it during the
+        block. With ``use``, the hold counts as a use, which delays eviction. Raises
+        :class:`NotFound`."""
         entry = self._layout.stored(content)
         with self._reading():
             lock = entry.lock(exclusive=False)
@@ -192,6 +221,24 @@ class ContentStore:
             if use:
                 self._record_use(entry)
             yield scanned
+        finally:
+            if lock is not None:
+                os.close(lock)
+
+    @contextmanager
+    def hold_arriving(self, content: bytes) -> Iterator[ArrivingTree | None]:
+        """Yield a directory tree that is being fetched, and keep it from being removed during the
+        block, even after :meth:`adopt`. Yields None if no such tree is incoming."""
+        entry = self._layout.incoming(content)
+        with self._reading():
+            lock = entry.lock(exclusive=False)
+        try:
+            with self._reading():
+                found = None if lock is None else self._inventory.manifest(entry)
+            if found is None or found[0].kind is not Kind.TREE:
+                yield None
+            else:
+                yield ArrivingTree(self._layout, entry, *found, self._inventory.keys(found[0]))
         finally:
             if lock is not None:
                 os.close(lock)
@@ -214,9 +261,9 @@ class ContentStore:
         durable: bool = False,
         progress: CopyProgress | None = None,
     ) -> None:
-        """Create a content at ``destination``: its files share their blocks with those of the store
-        where the file system can, else they are copies. ``link``: they are hard links, which nobody
-        can write to. The other arguments are those of :meth:`peer.node.Peer.fetch`.
+        """Create a content at ``destination``. Its files are reflinks where the file system
+        supports them, and otherwise copies. With ``link`` they are read-only hard links. The other
+        arguments are those of :meth:`peer.node.Peer.fetch`.
 
         Raises :class:`NotFound`, :class:`BadRequest`, :class:`LocalError`, and :class:`DamagedFile`
         for a file that is out of use from now on; then the destination is as it was.
@@ -242,8 +289,8 @@ class ContentStore:
     # -- what arrives -----------------------------------------------------------------------------
 
     def incoming(self, content: bytes) -> Path:
-        """Where to fetch a content to. The next fetch goes on with what has arrived there, also
-        after a restart."""
+        """Return the path to which ``content`` is fetched. The next fetch resumes from what has
+        arrived there, even after a restart."""
         return self._arrivals.place_for(content)
 
     def room_for(
@@ -255,10 +302,10 @@ class ContentStore:
         *,
         giving_way: Collection[bytes] = (),
     ) -> int:
-        """Make room for a content, and reserve it until :meth:`adopt` or :meth:`give_up`. What was
-        used longest ago is removed for it, if need be. ``replaces``: a content whose files are to
-        become those of this one, so that both need the same room. ``giving_way``: contents that may
-        be removed for this one although they are placed.
+        """Make room for a content, and reserve it until :meth:`adopt` or :meth:`give_up`. The least
+        recently used contents are removed if necessary. ``replaces`` is a content whose files will
+        become those of this one, so that both need the same room. The contents in ``giving_way``
+        may be removed although they are placed.
 
         Files of it that are here already are hashed, with ``progress`` as in :meth:`check`.
 
@@ -266,9 +313,20 @@ class ContentStore:
         :class:`LocalError` with the numbers if there is too little room; nothing is reserved then.
         """
         with explained(f"make room in the store {self.directory}"):
-            return self._arrivals.reserve(
-                content, manifest, replaces, progress, self.limit_bytes, giving_way
-            )
+            while True:
+                try:
+                    return self._arrivals.reserve(
+                        content, manifest, replaces, progress, self.limit_bytes, giving_way
+                    )
+                except NoRoom as error:  # here, neither store is locked
+                    other, short = self._neighbour, error.short_bytes
+                    if other is None or not short or not other._give_up_bytes(short):
+                        raise
+
+    def _give_up_bytes(self, count: int) -> bool:
+        """Evict if that can free ``count`` bytes. Return whether anything went."""
+        with self._changes.of():
+            return bool(self._room.relieve(self._room.free_bytes() + count, all_or_nothing=True))
 
     def give_up(self, content: bytes) -> None:
         """End the reservation. What has arrived stays until its space is needed. Raises nothing,
@@ -279,8 +337,8 @@ class ContentStore:
             _log.warning("an empty directory stays in the store %s: %s", self.directory, error)
 
     def adopt(self, content: bytes, name: str = "") -> Scanned:
-        """Store what has arrived at :meth:`incoming`, or is here already. ``name``: by which it was
-        asked for.
+        """Store a content whose files have arrived at :meth:`incoming` or are here already.
+        ``name`` is the name by which it was asked for.
 
         Raises :class:`LocalError` if a file is missing.
         """
@@ -308,7 +366,7 @@ class ContentStore:
             self._layout.sync_entries([entry])
 
     def unpin(self, content: bytes) -> None:
-        """Raises :class:`NotFound`."""
+        """Let a pinned content be evicted again. Raises :class:`NotFound`."""
         with self._changes.of(content):
             entry = self._entry(content)
             entry.set_pinned(False)
@@ -328,12 +386,23 @@ class ContentStore:
             self._catalog.place(wanted, written=True)
 
     def remove(self, content: bytes) -> None:
-        """Raises :class:`NotFound`, and :class:`LocalError` if the content is in use."""
+        """Remove a content from the store. Raises :class:`NotFound`, and :class:`LocalError` if the
+        content is in use."""
         with self._changes.of():
             if not self._changes.remove([self._entry(content)]):
                 raise LocalError(
                     f"content {content.hex()} is in use and was not removed; try later"
                 )
+
+    def keep_reserve(self) -> tuple[int, int]:
+        """Evict until the reserve is free, or nothing more may go. Return the bytes that were
+        evicted, and those that the reserve still lacks."""
+        with self._reading():
+            if (reserve := self._room.reserve_bytes()) <= self._room.free_bytes():
+                return 0, 0
+        with self._changes.of():
+            evicted = self._room.relieve(reserve, all_or_nothing=False)
+            return evicted, max(0, reserve - self._room.free_bytes())
 
     def collect(self, limit_bytes: int | None = None) -> Collected:
         """Remove the remains of fetches, files that belong to nothing, and what was used longest
@@ -343,8 +412,8 @@ class ContentStore:
             return self._room.collect(limit_bytes)
 
     def gc(self, limit_bytes: int | None = None) -> int:
-        """:meth:`collect`, which returns the bytes that were freed. Raises :class:`LocalError`
-        afterwards if more than ``limit_bytes`` stay."""
+        """Collect garbage with :meth:`collect`, and return the bytes that were freed. Raises
+        :class:`LocalError` afterwards if more than ``limit_bytes`` stay."""
         collected = self.collect(limit_bytes)
         if collected.excess is not None:
             raise collected.excess
@@ -367,12 +436,13 @@ class ContentStore:
         resume: bool = False,
         progress: Callable[[int], object] = lambda count: None,
     ) -> list[str]:
-        """Hash all files of a content; return the paths of damaged and missing ones. Damaged ones
-        are set aside, and contents that lack one are :meth:`unfinished` until a fetch has brought
-        the wrong pieces again.
+        """Hash all files of a content, and return the paths of the damaged and missing ones.
+        Damaged files are set aside, and contents that lack one are :meth:`unfinished` until a fetch
+        has repaired them.
 
-        ``bytes_s``: read no faster. ``stop``: end once it is set. ``resume``: go on where the last
-        one ended. ``progress`` is called with the bytes of each piece. Raises :class:`NotFound`.
+        ``bytes_s`` limits the rate of reading, and ``stop`` ends the work once it is set. With
+        ``resume``, it continues where the last verification ended. ``progress`` receives the size
+        of each piece. Raises :class:`NotFound`.
         """
         with explained(f"verify the store {self.directory}"):
             return self._integrity.verify(
@@ -380,8 +450,8 @@ class ContentStore:
             )
 
     def verifying(self, content: bytes, damaged: list[str]) -> Generator[int]:
-        """:meth:`verify` with ``resume``, piece by piece: it yields the bytes of each. It adds the
-        damaged paths to ``damaged`` when it ends or is closed."""
+        """Resume the verification of a content, and yield the size of each hashed piece. The
+        generator adds the paths of damaged files to ``damaged`` when it ends or is closed."""
         with explained(f"verify the store {self.directory}"):
             yield from self._integrity.verifying(self._entry(content), damaged, resume=True)
 
@@ -395,14 +465,14 @@ class ContentStore:
             return self._integrity.check(files, progress)
 
     def make_durable(self, content: bytes) -> bool:
-        """Make a content survive a power cut: its data, its manifest and their directories. False:
-        it is not stored. It writes nothing if the content is durable already."""
+        """Make a content survive a power cut: its data, its manifest and their directories. Return
+        False if it is not stored. This writes nothing if the content is durable already."""
         with explained(f"sync the store {self.directory}"):
             return content in self._integrity.make_durable([content])
 
     def sync(self, content: bytes | None = None) -> None:
-        """:meth:`make_durable` for all stored contents, or for one, which must be here: that
-        raises :class:`NotFound`."""
+        """Make ``content`` survive a power cut, or all stored contents if it is None. Raises
+        :class:`NotFound` if the given content is not here."""
         if content is not None:
             if not self.make_durable(content):
                 raise self._unknown(content)

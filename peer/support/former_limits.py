@@ -73,6 +73,8 @@ def resolve(former: Former, defaults: _Tuning) -> _Tuning:
         changes.update(measures_uplink=False)
     if "steal_after_s" in former:
         changes.update(steal_after_pieces=0.0)
+    if former.keys() & {"run_s", "run_bytes_target", "run_bytes_max"}:
+        changes.update(lengthens_runs=False)
     if "run_bytes_max" in former:  # a peer requests no run that it would refuse to serve
         target = former.get("run_bytes_target", usual.run_bytes_target)
         changes.update(run_bytes_target=min(target, former["run_bytes_max"]))

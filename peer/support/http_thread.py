@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import socket
 import ssl
 from collections.abc import Callable
@@ -14,8 +15,10 @@ from peer.tasks import Scope, result_of, wait_for
 from tracker_raft.config import Address
 from tracker_raft.errors import LocalError
 from tracker_raft.support.http.port import USUAL, Handler, HttpPort, PortLimits
-from tracker_raft.support.net import sockets
+from tracker_raft.support.net import own_addresses, sockets
 from tracker_raft.support.system import real_time
+
+_log = logging.getLogger(__name__)
 
 
 class _Loop(asyncio.SelectorEventLoop):
@@ -41,6 +44,8 @@ class HttpThread:
         needs_tls: bool = False,
         limits: PortLimits = USUAL,
     ) -> None:
+        if isinstance(bind, Address) and (hidden := own_addresses.hidden_loopback(bind.host)):
+            _log.warning("%s", own_addresses.only_here(bind.host, hidden, f"the port {bind}"))
         self._bind = bind
         self._limits = limits
         self._handle = handle
@@ -67,7 +72,8 @@ class HttpThread:
 
     @property
     def address(self) -> Address:
-        """With the real port. Not for a socket that the caller has made."""
+        """The address that the server listens on, with the real port. It is not available if the
+        caller passed a socket."""
         assert isinstance(self._bind, Address)
         return self._bind
 
@@ -95,7 +101,7 @@ class HttpThread:
             await asyncio.sleep(0)
 
     def set_limits(self, limits: PortLimits) -> None:
-        """Apply ``limits`` from the next connection on. Any thread."""
+        """Apply ``limits`` from the next connection on. Any thread may call it."""
         self._call(lambda: self._port.set_limits(limits))
 
     def _call(self, work: Callable[[], object]) -> None:

@@ -1,4 +1,4 @@
-"""``--http`` of a peer that stays: its metrics and its health.
+"""Serves the metrics and the health of a long-running peer on its ``--http`` port.
 
 ``docs/metrics.md`` has the table of :data:`METRICS`, which a test compares.
 """
@@ -12,9 +12,10 @@ from peer.files.hash_cache import LOOKUPS
 from peer.support.counters import DownloadCounts, FetchCounters
 from peer.support.http_thread import HttpThread
 from peer.tasks import Scope
-from peer.transfer.announce.service import SharingService, parse_bind
+from peer.transfer.announce.place import parse_bind
+from peer.transfer.announce.service import SharingService
 from tracker_raft.admin.monitoring import health
-from tracker_raft.config import is_loopback
+from tracker_raft.config import Address, is_loopback
 from tracker_raft.errors import BadRequest
 from tracker_raft.identity.credentials import Credentials, Trust
 from tracker_raft.support.http import exposition
@@ -22,13 +23,14 @@ from tracker_raft.support.http.connection import HttpConnection
 from tracker_raft.support.http.messages import Request, Response, is_own_host, said
 from tracker_raft.support.http.metrics import Metric
 from tracker_raft.support.http.port import DATA, Handler
+from tracker_raft.support.net.own_addresses import listening_host
 from tracker_raft.support.structs import dataclass
 from tracker_raft.versions import SOFTWARE
 
 
 @dataclass(frozen=True, slots=True)
 class PeerReadings:
-    """One peer, read once for all metrics."""
+    """The state of a peer from which all metrics of one scrape are computed."""
 
     service: SharingService
     fetches: FetchCounters
@@ -99,10 +101,10 @@ METRICS: Final[tuple[Metric[PeerReadings], ...]] = (
 
 
 class PeerMonitoring:
-    """The HTTP port of one peer.
+    """The HTTP port on which a peer serves its metrics and its health.
 
-    ``bind``: ``host:port``; port 0 picks a free one. Beyond loopback it needs ``identity``, and
-    then wants certificates of the cluster. Raises :class:`BadRequest`, :class:`LocalError`.
+    ``bind`` is ``host:port``, and port 0 picks a free one. Beyond loopback it needs ``identity``,
+    and then demands certificates of the cluster. Raises :class:`BadRequest` or :class:`LocalError`.
     """
 
     def __init__(
@@ -126,14 +128,17 @@ class PeerMonitoring:
                 f"certificate to know others by; nothing was started"
             )
         self._host = address.host
+        host, _ = listening_host(address.host, is_protected=not is_local)
+        address = Address(host, address.port)
         self._thread = HttpThread(
             scope, address, self._respond, tls=self._tls, needs_tls=not is_local
         )
         self.address = self._thread.address
-        """With the real port."""
+        """The address that the server listens on, with the port that it actually got."""
 
     def add_pages(self, handle: Handler) -> None:
-        """Let ``handle`` answer requests for other pages. The port then has room for readers."""
+        """Let ``handle`` answer requests for other pages, and raise the port's limits to suit file
+        readers."""
         self._more = handle
         self._thread.set_limits(DATA)
 
@@ -143,7 +148,7 @@ class PeerMonitoring:
 
     async def _respond(self, request: Request, connection: HttpConnection) -> Response:
         # A client with a certificate is no foreign web page, whatever name it uses.
-        if connection.principal is None and not is_own_host(request.host, (self._host,)):
+        if connection.certificate is None and not is_own_host(request.host, (self._host,)):
             return said(421, f"this is not {request.host[:80]!a}; use the address of the peer")
         match request.path:
             case "/livez":

@@ -353,7 +353,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             UNKNOWN,
             ByTest(
                 without.TRIED_TO_THE_END,
-                "integration/test_client_exactly_once.py::"
+                "integration/tracker_raft/client/test_client_exactly_once.py::"
                 "test_a_definite_failure_is_not_spoiled_by_a_last_attempt_sent_too_late",
                 r"OutcomeUnknown: publish may or may not have happened",
             ),
@@ -364,7 +364,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             ATTACK,
             ByTest(
                 instead(sessions, "is_same", lambda *_: True),
-                "integration/test_session_secrets.py::"
+                "integration/tracker_raft/server/test_session_secrets.py::"
                 "test_a_number_that_comes_again_with_another_operation_is_not_answered_by_the_first",
                 r'\["error"\] == "session_expired"',
             ),
@@ -375,7 +375,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             ATTACK,
             ByTest(
                 never(owners, "_judge"),
-                "integration/test_session_secrets.py::"
+                "integration/tracker_raft/server/test_session_secrets.py::"
                 "test_a_session_with_a_secret_is_used_only_by_who_shows_it",
                 r'stolen\["error"\] == "session_expired"',
             ),
@@ -427,7 +427,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             TRIAL,
             ByTest(
                 never(tracker_machine, "_places_of"),
-                "integration/test_session_secrets.py::"
+                "integration/tracker_raft/server/test_session_secrets.py::"
                 "test_a_repeat_is_told_the_place_of_the_first_run",
                 r"\{'at': \(\d+, 0\)\} != \{'at': \(\d+, 0\)\}",
             ),
@@ -508,7 +508,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             ATTACK,
             ByTest(
                 without.NO_BOUNDARY,
-                "integration/test_serving.py::"
+                "integration/tracker_raft/server/test_serving.py::"
                 "test_what_is_raised_deeper_stays_with_its_connection[a local query]",
                 r"assert fatal == \[\]",
             ),
@@ -530,7 +530,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             FUZZING,
             ByTest(
                 never(row_checks, "check"),
-                "unit/tracker_raft/machine/test_row_checks.py::"
+                "unit/tracker_raft/machine/snapshot/test_row_checks.py::"
                 "test_a_field_of_another_kind_is_damage_or_a_state_that_works['a/../b']",
                 "TypeError",
             ),
@@ -541,7 +541,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             "reproducing `malformed-snapshot`",
             ByTest(
                 without.CHANGES_IN_ANY_ORDER,
-                "unit/tracker_raft/machine/test_row_checks.py::test_changes_out_of_order_are_damage",
+                "unit/tracker_raft/machine/snapshot/test_row_checks.py::test_changes_out_of_order_are_damage",
                 "DID NOT RAISE Damaged",
             ),
         ),
@@ -564,7 +564,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             UNKNOWN,
             ByTest(
                 instead(backups, "READING_MAX", 1_000),
-                "integration/test_serving.py::"
+                "integration/tracker_raft/server/test_serving.py::"
                 "test_few_parts_of_a_snapshot_are_read_from_disk_at_a_time",
                 r"assert set\(\) == \{'busy'\}",
             ),
@@ -575,7 +575,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             ATTACK,
             ByTest(
                 without.ANY_BACKUP,
-                "integration/test_backup_files.py::"
+                "integration/tracker_raft/admin/backup/test_backup_files.py::"
                 f"test_an_entry_that_no_cluster_could_come_to_is_refused[{2**62 + 1}]",
                 "DID NOT RAISE Damaged",
             ),
@@ -632,7 +632,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             ATTACK,
             ByTest(
                 never(SessionShares, "check"),
-                "unit/tracker_raft/net/test_budgets.py::"
+                "unit/tracker_raft/support/net/test_budgets.py::"
                 "test_no_connection_and_no_source_opens_all_sessions",
                 r"assert 9999 <= 100",
             ),
@@ -643,7 +643,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             ATTACK,
             ByTest(
                 without.FIRST_COME_FIRST_SERVED,
-                "integration/test_serving.py::test_nobody_is_kept_from_a_backup",
+                "integration/tracker_raft/server/test_serving.py::test_nobody_is_kept_from_a_backup",
                 r"limit (4|1024); 0 of them of this connection",
             ),
         ),
@@ -654,7 +654,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             ATTACK,
             ByTest(
                 instead(RareLog, "due", lambda *_: ""),
-                "integration/test_garbage.py::"
+                "integration/tracker_raft/server/test_garbage.py::"
                 "test_clients_that_break_the_protocol_again_and_again_do_not_fill_the_log",
                 r"assert 100 == 1",
             ),
@@ -666,7 +666,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             ATTACK,
             ByTest(
                 never(FrameDecoder, "clear"),
-                "integration/test_client_connections.py::"
+                "integration/tracker_raft/server/test_client_connections.py::"
                 "test_what_a_closed_connection_had_sent_is_forgotten_at_once",
                 r"assert \d+ == 0",
             ),
@@ -690,7 +690,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             ATTACK,
             ByTest(
                 instead(FewEvents, "select", DefaultSelector.select),
-                "unit/tracker_raft/system/test_few_events.py::"
+                "unit/tracker_raft/support/system/test_few_events.py::"
                 "test_a_crowd_is_reported_in_parts_and_in_order",
                 r"assert \[42, 42, 42\] == \[16, 16, 10\]",
             ),
@@ -858,7 +858,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             ATTACK,
             ByTest(
                 without.NEWCOMERS_STAY_OUT,
-                "unit/tracker_raft/net/test_admission.py::"
+                "unit/tracker_raft/support/net/test_admission.py::"
                 "test_a_crowd_that_says_nothing_makes_room_for_who_comes",
                 r"AssertionError: the oldest of the source that has most",
             ),
@@ -870,7 +870,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             TRIAL,
             ByTest(
                 without.A_MALFORMED_ADDRESS_ENDS_DIALLING,
-                "integration/test_links.py::"
+                "integration/tracker_raft/raft/test_links.py::"
                 "test_a_member_whose_address_is_malformed_is_found_by_what_it_says",
                 r"AssertionError: nobody dials it any more",
             ),
@@ -882,7 +882,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             UNKNOWN,
             ByTest(
                 instead(tracker_machine, "SWARMS_BOUNDED", 99),
-                "unit/tracker_raft/machine/test_swarm_table.py::"
+                "unit/tracker_raft/machine/swarm/test_swarm_table.py::"
                 "test_a_peer_that_leaves_everything_keeps_no_tracker_busy_for_long",
                 r"assert \(1, 1\) == \(2, 8\)",
             ),
@@ -927,7 +927,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             MEASUREMENT,
             ByTest(
                 never(sockets, "prompt"),
-                "integration/test_sockets.py::test_both_ends_are_prompt_before_they_are_connected",
+                "integration/tracker_raft/support/test_sockets.py::test_both_ends_are_prompt_before_they_are_connected",
                 r"assert is_prompt\(listener\)",
             ),
         ),
@@ -989,7 +989,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             UNKNOWN,
             ByTest(
                 without.OLD_HEAD_IS_LEFT,
-                "unit/tracker_raft/backup/test_recovery.py::test_a_recovered_directory_can_be_started",
+                "unit/tracker_raft/admin/backup/test_recovery.py::test_a_recovered_directory_can_be_started",
                 "Damaged: ",
             ),
         ),
@@ -1022,7 +1022,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             TRIAL,
             ByTest(
                 without.EACH_WATCH_LEARNS_FOR_ITSELF,
-                "integration/test_client_watch.py::"
+                "integration/tracker_raft/client/test_client_watch.py::"
                 "test_what_a_watch_learns_of_the_trackers_the_next_one_knows",
                 r"assert new\.address in client\.endpoints",
             ),

@@ -49,11 +49,12 @@ def running_agent(
     socket: Path,
     *,
     limit_bytes: int | None = None,
+    reserve: str | None = None,
     **options: Any,
 ) -> Iterator[RunningAgent]:
     """An agent of the store in ``directory``. ``trackers``: a :class:`MachineClient`, or any
     other ``client=``. ``options``: of its peer."""
-    store, said = ContentStore(directory, limit_bytes=limit_bytes), list[str]()
+    store, said = ContentStore(directory, limit_bytes=limit_bytes, reserve=reserve), list[str]()
     options = {"client": trackers, "limits": QUICK, "agent": False, **options}
     with (
         owned(store.directory) as peer_id,

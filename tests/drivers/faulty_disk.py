@@ -167,6 +167,9 @@ class FaultyDisk(Disk):
         self.enter("total_bytes", directory)
         return self.total
 
+    def await_free(self, directory, wanted, measure):
+        """This disk frees at once."""
+
     def write_meter(self, directory):
         return lambda: self.written_bytes
 

@@ -1,10 +1,13 @@
-"""Stand-ins for vLLM 0.35.0 and SGLang 1.0.1: the routes that deploy/switch uses, and one that
-answers a client. They follow each project's source. A model is the text of its file ``weights``.
+"""Stand-ins for vLLM 0.35.0 and SGLang 1.0.1, with the routes that deploy/switch uses.
+
+They follow each project's source. A model is the text of its file ``weights``, and it completes
+each prompt with that text. The weights "nan" and "-inf" give those numbers.
 """
 
 from __future__ import annotations
 
 import json
+import math
 import threading
 from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -44,7 +47,13 @@ class ModelServer(ThreadingHTTPServer):
         self.weights = Path(path, "weights").read_text()
         self.requests = []
         self.health = []
-        """The statuses of the next health checks. After them, the weights decide."""
+        """The statuses of the next health checks. After them it is 200, whatever the weights."""
+        self.api_key = None
+        self.task = "generate"
+        self.refusals = []
+        """The statuses of the next requests for output."""
+        self.asked = None
+        """The fields of the last such request."""
         self.loading, self.may_load = threading.Event(), threading.Event()
         self.may_load.set()
         self._thread = threading.Thread(target=self.serve_forever, args=(0.01,))
@@ -71,9 +80,20 @@ class ModelServer(ThreadingHTTPServer):
         return None
 
     def check_health(self):
-        if self.health:
-            return self.health.pop(0), {}
-        return (503 if self.weights == "nan" else 200), {}
+        return (self.health.pop(0) if self.health else 200), {}
+
+    def infer(self, fields, answer):
+        """Run the model. ``answer`` takes its text and its numbers."""
+        self.asked = fields
+        if self.refusals:
+            return self.refusals.pop(0), {"error": {"message": "refused"}}
+        if self.weights in ("nan", "-inf"):
+            return answer("!!", [-0.5, float(self.weights)])
+        return answer(self.weights, [-0.5, 0.0])
+
+
+def as_orjson(numbers):
+    return [number if math.isfinite(number) else None for number in numbers]
 
 
 class Vllm(ModelServer):
@@ -93,11 +113,16 @@ class Vllm(ModelServer):
     def answer(self, route, fields, key):
         if route == "GET /health_generate":
             return self.check_health() if self.running.is_set() else (503, {"reason": "sleeping"})
-        if route == "POST /v1/completions":
-            if self.pause_mode in ("abort", "wait"):
-                return 503, {}
-            self.running.wait()
-            return 200, self.weights
+        if " /v1/" in route and self.api_key not in (None, key):
+            return 401, {"error": "Unauthorized"}
+        match route, self.task:
+            case ("POST /v1/completions", "generate") | ("POST /v1/embeddings", "embed"):
+                if fields.get("model") not in (None, self.name):
+                    return 404, {"error": {"message": "The model does not exist."}}
+                if self.pause_mode in ("abort", "wait"):
+                    return 503, {}
+                self.running.wait()
+                return self.infer(fields, lambda *output: self._render(fields, *output))
         with self._engine:
             match route if self.dev_mode else None:
                 case "POST /pause":
@@ -113,9 +138,21 @@ class Vllm(ModelServer):
                     return 404, {"detail": "Not Found"}
         return 200, {}
 
+    def _render(self, fields, text, numbers):
+        if self.task == "embed":
+            return 200, {"data": [{"embedding": as_orjson(numbers)}]}
+        logprobs = None
+        if fields.get("logprobs") is not None:
+            logprobs = {"token_logprobs": [max(one, -9999.0) for one in numbers]}  # NaN stays
+        try:
+            json.dumps(logprobs, allow_nan=False)  # as Starlette's JSONResponse does
+        except ValueError as error:
+            return 400, {"error": {"message": str(error), "type": "BadRequestError"}}
+        return 200, {"choices": [{"text": text, "logprobs": logprobs}]}
+
 
 class Sglang(ModelServer):
-    api_key = None
+    disaggregation_mode = "null"
     admin_key = "admin-secret"
 
     def answer(self, route, fields, key):
@@ -131,5 +168,25 @@ class Sglang(ModelServer):
         if self.api_key not in (None, key):
             return 401, {}
         if route == "GET /model_info":
-            return 200, {"served_model_name": self.name}
-        return 404, {"detail": "Not Found"}
+            return 200, {
+                "served_model_name": self.name,
+                "is_generation": self.task == "generate",
+                "disaggregation_mode": self.disaggregation_mode,
+            }
+        if route not in ("POST /generate", "POST /encode"):
+            return 404, {"detail": "Not Found"}
+        if self.disaggregation_mode != "null":
+            return 400, {"error": {"message": "the request has no bootstrap room id"}}
+        if (route == "POST /generate") != (self.task == "generate"):
+            return 400, {"error": {"message": "the model is of another kind"}}
+        return self.infer(fields, lambda *output: self._render(fields, *output))
+
+    def _render(self, fields, text, numbers):
+        if self.task != "generate":  # FastAPI's own encoder raises for NaN
+            is_finite = all(map(math.isfinite, numbers))
+            shapes = {"embed": numbers, "score": numbers[-1], "tokens": [numbers, numbers]}
+            found = {**shapes, "sparse": dict(enumerate(numbers))}[self.task]
+            return (200, {"embedding": found}) if is_finite else (500, "Internal Server Error")
+        tokens = [[number, 0, None] for number in as_orjson(numbers)]
+        about = {"output_token_logprobs": tokens} if fields.get("return_logprob") else {}
+        return 200, {"text": text, "meta_info": about}

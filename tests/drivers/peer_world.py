@@ -204,6 +204,7 @@ def small_pieces() -> Iterator[None]:
             patch,
             hello_timeout_s=LIMIT_S,
             run_bytes_target=4 * PIECE,
+            lengthens_runs=False,
             retry_min_s=0.01,
             retry_max_s=0.05,
         )

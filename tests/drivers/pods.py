@@ -123,6 +123,8 @@ class Kubelet:
                 case other:
                     raise AssertionError(f"unknown variable {other}")
         words = [*container.get("command", ["p2p-cluster"]), *container.get("args", ())]
+        # All nodes share the disk of this machine, whose free space must not decide a test.
+        words = ["--reserve=0" if str(one).startswith("--reserve=") else one for one in words]
         rights = {**pod.get("securityContext", {}), **container.get("securityContext", {})}
         added = rights["capabilities"].get("add", ()) if "capabilities" in rights else None
         return Container(

@@ -1,6 +1,6 @@
 """Every decoder under a short, seeded fuzz; and a tracker that is fuzzed while it serves.
 
-The long runs are ``python -m tests.fuzz`` (``docs/safety.md`` says what they found). Here the seed
+The long runs are ``python -m tests.fuzz`` (see ``docs/internals/testing.md``). Here the seed
 is fixed, so that a failure is the same on every machine; the input is in the message.
 """
 

@@ -14,8 +14,12 @@ from itertools import pairwise
 from pathlib import Path
 
 import pytest
+from chart_stages import ids_of, released
+from chart_stages import installed as installed
+from chart_stages import p2p as p2p
+from chart_stages import serving as serving
 from image_guide import hosts_toml
-from installation import TRACKERS, WAIT_S, Installation, blocks_of
+from installation import TRACKERS, WAIT_S, blocks_of
 from real_cluster import CONTROL, REPOSITORY, image_of, is_ready
 from registries import PASSWORDS, Registry, tar_of
 from waiting import succeeding
@@ -38,31 +42,6 @@ except ConnectionRefusedError:
 
 
 @pytest.fixture
-def p2p(cluster):
-    return Installation(cluster)
-
-
-@pytest.fixture
-def installed(p2p):
-    if not (p2p.has("secrets -l owner=helm") and p2p.has("-n models pvc p2p-models")):
-        p2p.wipe()
-        p2p.paste("Install")
-    p2p.settle()
-    return p2p
-
-
-@pytest.fixture
-def serving(installed):
-    """Each node's server runs a good release, whose text is ``serving.text``."""
-    installed.paste("Serve a model")
-    try:
-        [installed.text] = set(installed.answers().values())
-    except (AssertionError, ValueError):  # The servers have no model yet, or different ones.
-        installed.text = released(installed)
-    return installed
-
-
-@pytest.fixture
 def registry(installed, cluster):
     """A registry beside the control plane. Each node's containerd pulls from it by the mirror."""
     with cluster.beside_the_control_plane(lambda: Registry(address=CONTROL)) as registry:
@@ -78,21 +57,9 @@ def registry(installed, cluster):
         yield registry
 
 
-def released(p2p):
-    """Release new weights, and return their text."""
-    text = uuid.uuid4().hex
-    has_succeeded, output = p2p.release(text)
-    assert has_succeeded, output
-    return text
-
-
 def images_of(p2p):
     pods = [*p2p.pods("p2p-tracker").values(), *p2p.pods("p2p-agent").values()]
     return {container["image"] for pod in pods for container in pod["spec"]["containers"]}
-
-
-def ids_of(pods):
-    return {pod["metadata"]["uid"] for pod in pods.values()}
 
 
 def test_helm_installs_trackers_and_agents_without_a_manual_step(p2p, cluster):
@@ -115,7 +82,7 @@ def test_restricted_servers_reload_a_release_one_node_at_a_time(installed, clust
     assert installed.answers() == dict.fromkeys(cluster.nodes(), text)
     assert len(spans) == len(cluster.nodes())
     assert all(end < start for (_, end), (start, _) in pairwise(spans)), spans
-    write = cluster.shell("kubectl exec -n models ds/model -- touch /p2p/new", check=False)
+    write = cluster.shell("kubectl exec -n models ds/model -- touch /data/paths/new", check=False)
     assert "Read-only file system" in write.stderr
 
 

@@ -18,6 +18,7 @@ from machine_logs import (
     logs,
     run,
 )
+from visible_state import visible
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import BY_CODE
@@ -133,27 +134,6 @@ def test_the_state_hash_is_equal_exactly_when_the_state_is(
     run(other, other_log)
 
     assert (one.state_hash == other.state_hash) == (visible(one) == visible(other))
-
-
-def visible(machine: TrackerMachine) -> Any:
-    """The state as a snapshot tells it, without the place in the log and the refusals' texts."""
-    state: dict[str, Any] = {"time_ms": machine.time_ms, "version": machine.version}
-    for block in machine.snapshot():
-        message = msgpack.unpackb(block[4:])
-        decoded = msgpack.unpackb(message["body"])
-        match message["kind"]:
-            case "head":
-                state["opened"] = decoded["sessions_opened"]
-            case "replies":
-                state["replies"] = [
-                    (*place, reply if isinstance(reply, bytes) else reply[0])
-                    for *place, reply in decoded
-                ]
-            case "end":
-                pass
-            case kind:
-                state[kind] = decoded
-    return state
 
 
 # -- limits ---------------------------------------------------------------------------------------

@@ -21,7 +21,7 @@ from machine_logs import (
     retentions,
     tag_words,
 )
-from test_machine_properties import visible
+from visible_state import visible
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.machine import TrackerMachine

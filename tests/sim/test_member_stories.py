@@ -12,8 +12,8 @@ from tests.sim.cluster import SimNode
 from tests.sim.members import Operator
 from tests.sim.mutants import KEPT_WHEN_CUT, LEARNERS_VOTE, mutated
 from tests.sim.run import library_globals, run
+from tests.sim.scenes import Scene, steady
 from tests.sim.seeds import seeds
-from tests.sim.test_elections import Scene, steady
 from tests.sim.violations import Rule, Violation
 from tracker_raft.errors import BadRequest, Busy, NoLeader, P2PError, Unavailable
 from tracker_raft.raft.membership import attested

@@ -12,8 +12,8 @@ from tests.sim.cluster import CLUSTER, SimNode
 from tests.sim.mutants import STORIES, mutated
 from tests.sim.network import SimLinks
 from tests.sim.run import library_globals
+from tests.sim.scenes import Scene
 from tests.sim.steadiness import SETTLED_S
-from tests.sim.test_elections import Scene
 from tests.sim.violations import Violation
 from tests.sim.watchers import SimWatcher
 from tests.sim.workload import SimClient

@@ -7,7 +7,7 @@ from unittest.mock import patch
 import pytest
 
 from tests.sim.network import Network
-from tests.sim.test_elections import Scene, scene
+from tests.sim.scenes import Scene, scene
 from tracker_raft.admin.monitoring.health import missing_links
 
 STALE_S = 4.0

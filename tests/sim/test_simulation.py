@@ -26,8 +26,8 @@ from tests.sim.violations import Rule, Violation  # noqa: E402
 from tracker_raft.machine.names.registry import Registry  # noqa: E402
 from tracker_raft.raft.proposals.read_index import ReadBarrier  # noqa: E402
 
-PLAIN_SEEDS = 20
-OTHER_SEEDS = 14
+PLAIN_SEEDS = 40
+OTHER_SEEDS = 30
 PLAYED_MAX = 100
 STORY_SEEDS = range(12)
 TOLD_INSTEAD = {"a change of the members truncated"}
@@ -72,7 +72,7 @@ def simulate(*options: str, hash_seed: str = "0") -> subprocess.CompletedProcess
         env={**os.environ, "PYTHONHASHSEED": hash_seed, "PYTHONPATH": str(ROOT)},
         capture_output=True,
         text=True,
-        timeout=280,
+        timeout=580,
     )
 
 
@@ -99,7 +99,7 @@ def test_a_seed_with_identity_holds() -> None:
 
 
 @pytest.mark.full
-@pytest.mark.seconds(35)
+@pytest.mark.seconds(70)
 @pytest.mark.parametrize("kind", KINDS)
 def test_fixed_seeds_hold(kind: str) -> None:
     """Broken: the same, also beside disks that damage files, while members change (S14: two

@@ -48,7 +48,9 @@ def test_an_agent_in_the_background_from_start_to_uninstall(run, tmp_path):
 
     agent = started(run("agent", "--detach", "--store", first))
     assert os.getsid(agent.pid) == agent.pid
-    assert f"already runs (pid {agent.pid}" in run("agent", "--detach", status=1)
+    refusal = run("agent", "--detach", "--store", f"{first}-other", status=1)
+    assert f"already runs (pid {agent.pid}" in refusal
+    assert refusal.strip().endswith(f"agent --stop --store {first}")
     agent.process().send_signal(signal.SIGSTOP)  # it cannot answer at its socket now
     assert f"stopped the agent (pid {agent.pid})" in run("agent", "--stop")
     assert agent.process() is None

@@ -54,8 +54,7 @@ def started_agent(ends: ExitStack, trackers: str, store: Path) -> subprocess.Pop
     """Returns once it serves."""
     agent = ends.enter_context(command("agent", "--store", store, "--trackers", trackers))
     assert agent.stdout is not None
-    said = [agent.stdout.readline() for _ in range(6)]
-    assert said[-1] == "serving; Ctrl-C stops\n", (said, agent.poll())
+    assert "serving; Ctrl-C stops\n" in iter(agent.stdout.readline, ""), agent.poll()
     return agent
 
 

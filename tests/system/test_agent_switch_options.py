@@ -1,9 +1,9 @@
 """A real agent runs the commands of its options and of its settings file."""
 
 import pytest
+from waiting import wait_until
 
 import peer
-from tests.drivers.waiting import wait_until
 from tracker_raft import TrackerClient
 from tracker_raft.testing import ChaosCluster
 

@@ -22,7 +22,6 @@ from bench.report.costs import py_spy
 ROOT = Path(__file__).resolve().parent.parent.parent
 LIMIT_S = 280
 
-needs_openssl = pytest.mark.skipif(not shutil.which("openssl"), reason="openssl is not installed")
 needs_nginx = pytest.mark.skipif(not shutil.which("nginx"), reason="nginx is not installed")
 needs_containerd = pytest.mark.skipif(bool(containers.missing()), reason="containerd is missing")
 needs_py_spy = pytest.mark.skipif(not py_spy(), reason="py-spy is not installed")
@@ -41,10 +40,6 @@ RUNS = [
     run("agents --agents 2 --runs 1 --seconds 0.1", "rollout"),
     run("attack --kind idle --runs 1 --seconds 0.5", "idle"),
     slow("capacity --names 2000 --peers 100 --clients 10", "name"),
-    run(
-        "choice --scenario sources --seeds 1 --runs 1 --mib 1 --rate 8 --rate 4 --choice rate",
-        "sources: rate",
-    ),
     run("compare --starts 1 --pairs 1 --seconds 0.2 --clients 2", "this / other, 2 clients"),
     run("contention --runs 1 --seconds 0.3 --writers 2", "signed"),
     run("delta --model {model} --runs 1 --agents 0", "resharded"),
@@ -52,13 +47,11 @@ RUNS = [
     run("download --mib 2 --runs 1 --trackers 1 --rival none --shape 1to1", "peer_to_copy 1to1"),
     run("failover --no-secure --faults 1 --kind kill --rival none", "tracker-raft kill"),
     slow("growth --contents 2 --placements 1 --runs 1 --seconds 0.5", "placing"),
-    run("hashing --mib 2 --files 20 --runs 1", "scan tree"),
     slow("mirror --hosts 2 --mb 1 --warm-mb 1 --no-direct", "agent_mib", needs_namespaces),
     run("one --runs 1 --rival none", "peer"),
     slow("origin --peers 3 --mb 6 --rate 3", "together"),
     run("overload --runs 1 --seconds 0.5 --connections 6 --nodes 1 --under-way 60", "4 x"),
     run("paths --mib 1 --files 2 --runs 1", "2 files"),
-    run("picker --gib 1 --peers 5 --runs 1", "1 GiB"),
     run(
         "publish --runs 1 --seconds 0.3 --clients 2 --batch 8 --without etcd --without stock",
         "ours, 2 clients",
@@ -84,7 +77,12 @@ RUNS = [
         slow(f"report --case {case} --runs 1 --scale 0.125", figure, needs_namespaces, *marks)
         for case, figure, *marks in (
             ("cpu", "the seeder's user and system time", needs_nginx),
-            ("lock", "the seeder holds the interpreter lock", needs_nginx, needs_py_spy),
+            (
+                "lock",
+                "the seeder holds the interpreter lock, for a file of 128 MiB",
+                needs_nginx,
+                needs_py_spy,
+            ),
             (
                 "capped-flows",
                 "50 MB from one seeder, each flow capped at 50 of 400 Mbit/s",
@@ -102,7 +100,7 @@ RUNS = [
                 needs_containerd,
             ),
             ("first-push", "sent by a first push of 50 MB to 3 agents, uplinks of 400 Mbit/s"),
-            ("step", "1 % of 128 MiB changes: from `push` until the path has switched"),
+            ("step", "that update of 128 MiB, beside the least work that it needs"),
         )
     ),
     run("rollout --agents 2 --pieces 10 --runs 1 --seconds 0.1", "tenth"),
@@ -113,7 +111,6 @@ RUNS = [
     run("snapshot --files 100 --runs 1", "with"),
     run("steady --kind disk --sync-ms 1 --runs 1", "disk 1 ms, at once"),
     run("swarm --peers 5 --peers 10 --pieces 8 --scenario racks", "racks 10"),
-    run("tls --mib 3 --runs 1 --way 'tls 1'", "tls 1", needs_openssl),
 ]
 
 

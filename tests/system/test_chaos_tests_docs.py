@@ -9,8 +9,10 @@ import pytest
 from click.testing import CliRunner
 from processes import python, run_pytest
 
+from tracker_raft import testing
 from tracker_raft.testing.linearizability import History
 from tracker_raft.testing.linearizability.command import main
+from tracker_raft.testing.nemeses import by_name
 
 DOCS = Path(__file__).parent.parent.parent / "docs"
 TEXT = (DOCS / "chaos-tests.md").read_text(encoding="utf-8")
@@ -18,6 +20,16 @@ TEXT = (DOCS / "chaos-tests.md").read_text(encoding="utf-8")
 
 def blocks(language: str) -> list[str]:
     return re.findall(rf"^```{language}\n(.*?)^```$", TEXT, re.MULTILINE | re.DOTALL)
+
+
+def test_every_fault_is_listed_by_its_name_and_with_its_context_manager() -> None:
+    """Broken: a fault is missing, or ``Chaos`` refuses a name that a reader has copied."""
+    tables = re.findall(r"^\| name \| context manager .*\n.*\n((?:\|.*\n)+)", TEXT, re.MULTILINE)
+    rows = [re.findall(r"`(.+?)`", row)[:2] for row in "".join(tables).splitlines()]
+    faults = by_name()
+    assert sorted(name for name, _ in rows) == sorted(faults)
+    for name, manager in rows:
+        assert getattr(testing, manager) is getattr(faults[name], "func", faults[name]), name
 
 
 @pytest.mark.full

@@ -3,25 +3,17 @@
 from __future__ import annotations
 
 import json
-import shutil
-import subprocess
 import tomllib
 from fnmatch import fnmatchcase
 
 import pytest
 import yaml
-from pods import MANIFESTS, ROOT, rendered
+from chart_driver import COMMAND, by_name, helm, objects
+from chart_driver import pytestmark as pytestmark
+from pods import MANIFESTS, rendered
 
 from tracker_raft.admin.kubernetes import decisions
 
-pytestmark = [
-    pytest.mark.full,
-    pytest.mark.skipif(
-        not (shutil.which("helm") and shutil.which("kubectl")), reason="helm or kubectl is missing"
-    ),
-]
-CHART = ROOT / "deploy" / "chart"
-COMMAND = "echo \"$P2P_SWITCH_PATH\" $$ $(POD_IP) '<é>' \\\n  && true"
 PLACED = {
     "nodeSelector": {"pool": "a"},
     "tolerations": [{"operator": "Exists"}],
@@ -70,6 +62,11 @@ DIFFERENCES = {
         "*/metadata/namespace",
         "*/imagePullPolicy",
     ],
+    "only a release has the usual labels": [
+        "*/metadata/labels/app.kubernetes.io/*",
+        "StatefulSet/p2p-tracker/metadata/labels/app",
+        "DaemonSet/p2p-agent/metadata/labels/app",
+    ],
     "the chart's trackers write the Secrets, which invite.sh writes for the manifests": [
         "Secret/*",
         "ServiceAccount/*",
@@ -86,6 +83,9 @@ DIFFERENCES = {
         f"{TRACKER}/spec/containers/tracker/volumeMounts/join/*",
         f"{TRACKER}/spec/volumes/join/*",
     ],
+    "only the chart changes the number of trackers": [
+        f"{TRACKER}/spec/containers/tracker/lifecycle/*",
+    ],
     "only the chart's Secret tells a node that its key belongs to another cluster": [
         f"{AGENT}/spec/initContainers/join/command",
         f"{AGENT}/spec/initContainers/join/env/P2P_JOIN_AUTHORITIES/*",
@@ -94,25 +94,6 @@ DIFFERENCES = {
         f"{AGENT}/spec/initContainers/*/resources/*",
     ],
 }
-
-
-def helm(*arguments, values):
-    command = ["helm", *arguments, CHART, "--values", "-"]
-    return subprocess.run(command, input=json.dumps(values), capture_output=True, text=True)
-
-
-def objects(values):
-    done = helm("template", "p2p", "--namespace", "fleet", values=values)
-    assert done.returncode == 0, done.stderr
-    return by_name(filter(None, yaml.safe_load_all(done.stdout)))
-
-
-def by_name(documents):
-    found = {}
-    for one in documents:
-        name = f"{one['kind']}/{one['metadata']['name']}"
-        found[f"{name}/{one['metadata']['namespace']}" if name in found else name] = one
-    return found
 
 
 def leaves(value, path=()):
@@ -159,6 +140,8 @@ def test_the_manifests_differ_from_the_chart_only_for_named_reasons():
         ({"agents": {"resources": {"limit": {}}}}, "limit"),
         ({"agents": {"hostPath": "/"}}, "hostPath"),
         ({"trust": "all"}, "trust"),
+        ({"trackers": {"replicas": 1}}, "replicas"),
+        ({"trackers": {"replicas": 4}}, "replicas"),
         ({"gateways": {"oci": {"registries": ["registry.corp"]}}}, "registries"),
         ({"gateways": {"oci": {"share": ["oci://registry.corp/team"]}}}, "share"),
         (
@@ -182,9 +165,46 @@ def test_the_trackers_may_touch_only_their_own_empty_secrets():
     secrets = {one["metadata"]["name"]: one for one in found.values() if one["kind"] == "Secret"}
     assert {decisions.TRACKERS_SECRET, decisions.NODES_SECRET} < set(secrets)
     assert {key for one in secrets.values() for key in one} == {"apiVersion", "kind", "metadata"}
-    (rule,) = found["Role/p2p-tracker"]["rules"]
+    rule, other = found["Role/p2p-tracker"]["rules"]
+    assert (other["resources"], other["verbs"]) == (["statefulsets"], ["get"])
     assert (set(rule["resourceNames"]), rule["verbs"]) == (set(secrets), ["get", "patch"])
     assert not [name for name in objects({}) if name.startswith("Cluster")]
+
+
+def test_the_number_of_trackers_changes_no_pod():
+    """Broken: the update waits for the new pods, which the old keepers do not admit."""
+    three, five = objects({}), objects({"trackers": {"replicas": 5}})
+    assert five["StatefulSet/p2p-tracker"]["spec"]["replicas"] == 5
+    five["StatefulSet/p2p-tracker"]["spec"]["replicas"] = 3
+    assert five == three
+
+
+def test_two_releases_share_no_object_and_nothing_on_a_node():
+    agents = {**EVERYTHING["agents"], "hostPath": "/mnt/second"}
+    gateways = {"oci": {"enabled": True, "port": 7184}}
+    second = {**EVERYTHING, "agents": agents, "claimName": "second", "gateways": gateways}
+    taken = []
+    for namespace, values in (("a", EVERYTHING), ("b", second)):
+        text = helm("template", "p2p", "--namespace", namespace, values=values).stdout
+        found = [*filter(None, yaml.safe_load_all(text))]
+        names = {(x["kind"], x["metadata"].get("namespace"), x["metadata"]["name"]) for x in found}
+        ends = "/hostPort", "/hostPath/path", "/local/path"
+        taken.append(names | {one for path, one in leaves(by_name(found)) if path.endswith(ends)})
+    assert {7184, "/mnt/second/data/paths"} < taken[1]
+    assert taken[0].isdisjoint(taken[1])
+
+
+def test_the_keepers_may_free_only_their_volumes_and_only_if_allowed():
+    values = {"claimNamespaces": ["models"]}
+    found = objects(values)
+    (rule,) = found["ClusterRole/p2p-volumes.fleet"]["rules"]
+    (volume,) = rule["resourceNames"]
+    assert f"PersistentVolume/{volume}" in found
+    assert f"--volume={volume}" in json.dumps(found["StatefulSet/p2p-tracker"])
+    assert "ValidatingAdmissionPolicyBinding/p2p-agent.fleet" in found
+    found = objects({**values, "clusterWide": {"freeVolumes": False, "holdHostPath": False}})
+    assert not [name for name in found if name.startswith(("Cluster", "Validating"))]
+    assert "--volume" not in json.dumps(found)
 
 
 def test_a_switch_command_arrives_as_it_was_written():
@@ -235,8 +255,13 @@ def test_a_long_numeric_tag_keeps_its_digits():
 def test_optional_values_may_be_null():
     """Broken: the chart does not render, or every agent refuses its empty --limit."""
     unset = {"podAnnotations": None}
-    agent = agent_of({"trackers": unset, "agents": {**unset, "limit": None}})
-    assert not [one for one in agent["args"] if one.startswith("--limit")]
+    agent = agent_of({"trackers": unset, "agents": {**unset, "limit": None, "reserve": None}})
+    assert not [one for one in agent["args"] if one.startswith(("--limit", "--reserve"))]
+
+
+def test_agents_leave_more_of_the_disk_free_than_a_kubelet_wants():
+    """Broken: the store fills a node's disk, and the kubelet evicts pods."""
+    assert "--reserve=20%" in agent_of({})["args"]
 
 
 def test_values_that_the_pods_need_may_not_be_null():

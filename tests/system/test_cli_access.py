@@ -3,44 +3,19 @@
 from __future__ import annotations
 
 import json
-import subprocess
-import sys
-from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from waiting import LIMIT_S, wait_until
+from founded_cluster import Command
+from founded_cluster import founded as founded
+from waiting import wait_until
 
 from tracker_raft import Busy, LimitReached, NotFound, TrackerClient, Unavailable
-from tracker_raft.cluster import ports
 from tracker_raft.settings import Settings
 
 ASK = ("tag", "models/a", "stable")
 NOT_FOUND = "no file is named 'models/a'"
 """What the trackers answer to those whom they serve."""
-
-Command = Callable[..., "subprocess.CompletedProcess[str]"]
-
-
-@pytest.fixture
-def founded(own_machine: Path, p2p: Command) -> Iterator[list[str]]:
-    """The options that select a new cluster with identity."""
-    (place,) = ports.LOOPBACK.places(1)
-    directory = own_machine / "n1"
-    command = [sys.executable, "-m", "tracker_raft", "node", "--data-dir", str(directory)]
-    command += ["--listen", str(place.endpoint), "--raft-listen", str(place.raft), "--secure"]
-    options = ["--data-dir", str(directory)]
-    with (
-        (own_machine / "n1.log").open("ab") as log,
-        subprocess.Popen(command, stderr=log) as process,
-    ):
-        try:
-            wait_until(lambda: p2p("invite", *options).returncode == 0, "it invites")
-            wait_until(lambda: " tracker " in p2p("certs", *options).stdout, "its key is known")
-            yield options
-        finally:
-            process.terminate()
-            process.wait(LIMIT_S)
 
 
 def test_invite_join_list_and_revoke(

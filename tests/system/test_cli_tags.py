@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner, Result
+from follow_driver import following, told
 from ports import free_port
-from test_follow import following, told
 
 from peer import Peer
 from peer.cli import group

@@ -1,4 +1,4 @@
-"""docs/fleet.md and its next chapter, docs/serving.md, on nine machines, typed line by line.
+"""docs/fleet.md with its middle chapter, docs/serving.md, on nine machines, typed line by line.
 
 No line is repeated or waited for.
 """
@@ -26,7 +26,7 @@ ADDRESSES = {
 }
 STABLE = "models/a@stable"
 PATH = f"/var/lib/p2p-peer/paths/{STABLE}"
-SERVERS = ("gpu1", "gpu3")
+SERVERS = ("gpu1", "gpu2")
 CHECKED_RELOAD = "POST:200 GET:200 GET:200 GET:200"
 DEBUG = "export P2P_WIRE_DEBUG=1 P2P_NODE_LOG_LEVEL=debug"
 PATIENT_STATUS = f"""
@@ -106,7 +106,6 @@ class Effects:
 
     def start_the_agents(self) -> None:
         assert self._running() == {"gpu1": "h200", "gpu2": "h200", "gpu3": "a100"}
-        self._pids = self._agent_pids()
 
     def push_a_version(self) -> None:
         self._reader.type("bob", f"p2p-cluster get {STABLE} -o fetched")
@@ -119,6 +118,11 @@ class Effects:
 
     def roll_out_the_next_version(self) -> None:
         self._rolled_out(2, {"gpu1", "gpu2"})
+
+    def watch_the_fleet(self) -> None:
+        link = self._ask("page")["url"]
+        page = self._reader.type("ops", f"curl -fsSkL --noproxy '*' --cookie '' '{link}'")
+        assert "<!doctype html" in page.lower()
 
     def roll_back(self) -> None:
         self._rolled_out(1, {"gpu1", "gpu2"})
@@ -138,13 +142,15 @@ class Effects:
         self._has_three_voters("p2p-b")
         assert self._agent_pids() == self._pids
         assert self._running() == {"gpu1": "h200", "gpu3": "a100"}
-        self._rolled_out(3, {"gpu1"})
+        self._rolled_out(7, {"gpu1"})
+        assert self._reader.type("gpu1", "curl -sS 127.0.0.1:8000") == "restored\n"
         self.remove_a_host()
         self.back_up()
         for name in (*TRACKERS, *HOSTS):
             log = self._machines[name].run("cat /var/log/p2p-*")
             assert [line for line in self._reader.join_lines if secret_of(line) in log] == []
             assert "Traceback" not in log
+        self._other_units()
 
     def _new_requests(self) -> list[str]:
         """What each example server has answered since the last call, in alphabetical order."""
@@ -162,33 +168,33 @@ class Effects:
         self._new_requests()
 
     def start_the_servers(self) -> None:
-        self._rolled_out(3, set(SERVERS))
-        # A restarted agent need not run its command, so nothing has waited for the first server.
-        succeeding(lambda: self._servers_answer("three"))
+        self._pids = self._agent_pids()
+        succeeding(lambda: self._rolled_out(1, set(SERVERS)))
+        # A restarted agent need not run its command, so nothing has waited for the servers.
+        succeeding(lambda: self._servers_answer("one"))
 
     def release(self) -> None:
-        self._rolled_out(4, set(SERVERS))
+        self._rolled_out(3, set(SERVERS))
         for requests in self._new_requests():
             assert requests.endswith(f"{CHECKED_RELOAD} GET:200")
 
     def a_broken_version(self) -> None:
         """The next section checks the servers, because the first host may still be returning."""
-        assert self._ask(f"rollout {STABLE}")["file"]["version"] == 5
+        assert self._ask(f"rollout {STABLE}")["file"]["version"] == 4
 
     def the_way_back(self) -> None:
-        self._rolled_out(4, set(SERVERS))
+        self._rolled_out(3, set(SERVERS))
         returned = f"POST:200 GET:500 {CHECKED_RELOAD} GET:200"
         assert self._new_requests() == ["GET:200", returned]
 
     def release_from_a_script(self) -> None:
-        self._servers_answer("six")
+        self._servers_answer("five")
         release = sections("serving.md")["Release from a script"][-1].command
         for spoil in ("mv weights aside", "mv aside weights && echo nan > weights/model.bin"):
             self._reader.type("ann", f"{spoil} && ! {{ {release}; }}")
-            self._rolled_out(6, set(SERVERS))
-            self._servers_answer("six")
+            self._rolled_out(5, set(SERVERS))
+            self._servers_answer("five")
         self._reader.type("ann", "echo one > weights/model.bin")
-        self._other_units()
 
     def _other_units(self) -> None:
         """The lines of docs/deploy.md, which continue on this fleet."""
@@ -204,7 +210,7 @@ class Effects:
         host.run("systemctl enable --now p2p-peer@models-b")
         self._reader.type("ann", "p2p-cluster push weights/model.bin --name models/b")
         files = "cd /var/lib/p2p-peer/files && cat models-a/model.bin models-b"
-        wait_until(lambda: host.run(files, may_fail=True) == "nan\none\n", "both followed names")
+        wait_until(lambda: host.run(files, may_fail=True) == "restored\none\n", "both names")
         assert "is in use, so this peer listens on" in host.run("cat /var/log/p2p-peer@*")
         host.run("systemctl disable --now p2p-peer@models-a p2p-peer@models-b p2p-agent@carol")
         host.run("runuser -u carol -- p2p-cluster uninstall --yes")
@@ -230,9 +236,9 @@ def secret_of(join_line: str) -> str:
 def test_the_guide_as_written(installed: Path, tmp_path: Path) -> None:
     """Broken: a line of the guide fails, races with the one before, prints something else, or does
     not have its effect."""
-    guide = sections("fleet.md")
-    uninstall = guide.pop("Uninstall")
-    guide |= sections("serving.md") | {"Uninstall": uninstall}
+    fleet = list(sections("fleet.md").items())
+    upkeep = [heading for heading, _ in fleet].index("Remove a host")
+    guide = dict([*fleet[:upkeep], *sections("serving.md").items(), *fleet[upkeep:]])
     # The fixture has typed these.
     guide["Install"] = [step for step in guide["Install"] if step.prompt != "all"]
     with machines_of(tuple(ADDRESSES), tmp_path, installed) as machines:

@@ -5,13 +5,10 @@ from __future__ import annotations
 import json
 import random
 import signal
-import subprocess
-from contextlib import AbstractContextManager
 from pathlib import Path
-from typing import Any
 
 import pytest
-from peer_limits import command
+from follow_driver import following, told
 
 from peer import Peer
 from peer.files.destination import part_path
@@ -19,21 +16,6 @@ from tracker_raft import TrackerClient
 from tracker_raft.cluster import Cluster
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("own_machine")]
-
-
-def following(trackers: str, *arguments: object) -> AbstractContextManager[subprocess.Popen[str]]:
-    return command("follow", *arguments, "--json", "--trackers", trackers)
-
-
-def told(process: subprocess.Popen[str], event: str) -> dict[str, Any]:
-    """The next line of that kind; those of progress may come before it."""
-    assert process.stdout is not None
-    while True:
-        value = json.loads(process.stdout.readline())
-        if value["event"] == event:
-            assert isinstance(value, dict)
-            return value
-        assert value["event"] in ("progress", "done", "version"), value
 
 
 def test_each_new_version_arrives_also_when_the_leader_is_killed(own_machine: Path) -> None:

@@ -12,7 +12,7 @@ from image_guide import hosts_toml, registries_conf
 from needs import needs_namespaces
 from waiting import wait_until
 
-from bench.data.tls import make_certificate
+from bench.harness.certificates import make_certificate
 from bench.harness.containers import DockerRegistry, containerd, missing
 from bench.harness.hosts import hosts, on_each
 

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.usefixtures("own_machine")
 ROOT = Path(__file__).resolve().parents[2]
 LIMIT_S = 240
 TOOLS = ("pytest", "pytest-timeout", "pytest-xdist", "hypothesis")
-CLIENT_TESTS = "tests/integration/test_client.py"
+CLIENT_TESTS = "tests/integration/tracker_raft/client/test_client.py"
 """Run where there is time: the demonstration needs most of the same."""
 
 

@@ -14,7 +14,6 @@ from waiting import succeeding
 
 from tracker_raft import settings
 from tracker_raft.testing import isolation
-from tracker_raft.testing.nemeses import by_name
 
 ROOT = Path(__file__).resolve().parents[2]
 KEPT = {"P2P_PORTS", "P2P_NODE_ELECTION_TIMEOUT", "P2P_NODE_LOG_LEVEL", "P2P_NODE_LOG_FORMAT"}
@@ -202,10 +201,3 @@ def test_each_variable_of_a_setting_is_hidden_or_kept_on_purpose():
     text = "".join(path.read_text(encoding="utf-8") for path in sources)
     read = {*settings._VARIABLES, *re.findall(r'envvar="(P2P_\w+)"', text)}
     assert read - isolation.UNSET == {"P2P_TRACKERS", *KEPT} - {"P2P_PORTS"}
-
-
-def test_the_manual_lists_the_names_of_all_faults():
-    page = (ROOT / "docs" / "chaos-tests.md").read_text(encoding="utf-8")
-    tables = re.findall(r"^\| fault \| names? \|.*\n.*\n((?:\|.*\n)+)", page, re.MULTILINE)
-    cells = "".join(row.split("|")[2] for table in tables for row in table.splitlines())
-    assert sorted(re.findall(r"`(.+?)`", cells)) == sorted(by_name())

@@ -10,13 +10,12 @@ import sys
 import threading
 
 import pytest
-from click.testing import CliRunner
 from peer_limits import be_patient
 from peer_world import Gate
+from push_driver import run
 from waiting import wait_until
 
 import peer
-from peer.cli.group import main
 from peer.pushing import Push, PushRequest
 from peer.pushing.decisions import is_held
 from tracker_raft import BadRequest, Conflict, NotFound, TrackerClient
@@ -51,11 +50,6 @@ def client(cluster):
 def source(tmp_path):
     (tmp_path / "model.bin").write_bytes(random.Random(1).randbytes(600_000))
     return tmp_path / "model.bin"
-
-
-def run(cluster, *words, agent="none"):
-    words = [*map(str, words), "--trackers", ",".join(cluster.endpoints)]
-    return CliRunner().invoke(main, words, env={"P2P_AGENT": agent})
 
 
 @pytest.mark.full

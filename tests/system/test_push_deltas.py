@@ -8,7 +8,7 @@ import shutil
 
 import pytest
 from peer_limits import be_patient
-from test_push import run
+from push_driver import run
 
 import peer
 from peer.store import ContentStore

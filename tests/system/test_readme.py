@@ -53,6 +53,21 @@ def test_the_chaos_test_passes_as_written(tmp_path: Path) -> None:
     assert "1 passed" in said
 
 
+VARYING = (
+    r"(?<= )/\S+|^/\S+",  # paths
+    r"\b\d{3,}\b(?! %)|(?<=pid )\d+|(?<=er )\d+$",  # ports and process ids
+    r"\b(n\d|leader|follower)\b",  # who was elected
+    r"(?<=^agent )\S+|^\S+(?= has )",  # the host's name
+    r"(?<=^reserve ).*",  # the size of the disk
+    r"(?<=MB in )[^,]+",  # a duration
+)
+
+
+def comparable(lines: list[str]) -> set[str]:
+    """These lines of output, without what differs from run to run."""
+    return {re.sub("|".join(VARYING), "*", " ".join(line.split())) for line in lines}
+
+
 @pytest.fixture
 def agent_socket():
     with socket_directory() as directory:
@@ -61,9 +76,10 @@ def agent_socket():
 
 @pytest.mark.full
 def test_the_console_lines_run_as_written(own_machine: Path, agent_socket: Path) -> None:
-    """Broken: someone who types the first commands of the README ends without a copy."""
+    """Broken: someone who types the first commands of the README is warned, sees other output, or
+    ends without a copy."""
     console = "".join(blocks("console"))
-    typed = [line.removeprefix("$ ") for line in console.splitlines() if line.startswith("$ ")]
+    steps = [step.splitlines() for step in re.split(r"^\$ ", console, flags=re.MULTILINE)[1:]]
     content = random.Random(1).randbytes(3_000_000)
     (own_machine / "model.bin").write_bytes(content)
     environment = {**os.environ, "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
@@ -80,16 +96,16 @@ def test_the_console_lines_run_as_written(own_machine: Path, agent_socket: Path)
             timeout=LIMIT_S,
         )
 
-    printed = list[str]()
     try:
-        for line in typed:
+        for line, *shown in steps:
             done = run(line)
-            expected = 3 if line == "p2p-cluster status" else 0  # a tracker is down
-            assert done.returncode == expected, f"{line}: {done.stderr}"
-            printed += done.stdout.splitlines()
+            printed = done.stdout + done.stderr
+            assert done.returncode == 0, f"{line}: {printed}"
+            assert not re.search(r"^(warning|note):", printed, re.MULTILINE), f"{line}: {printed}"
+            assert comparable(shown) <= comparable(printed.splitlines()), f"{line}: {printed}"
+            if line.startswith("p2p-cluster get"):
+                assert run("p2p-cluster status").returncode == 3, "a tracker is down"
     finally:
         run("p2p-cluster agent --stop")
         run("p2p-cluster down")
-    shown = [line for line in console.splitlines() if not line.startswith("$ ")]
-    assert set(shown) <= set(printed)
     assert (own_machine / "copy.bin").read_bytes() == content

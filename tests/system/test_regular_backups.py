@@ -156,8 +156,10 @@ def test_the_command_runs_until_it_is_stopped(
             process.communicate(timeout=LIMIT_S)
         assert process.returncode == 0
         assert len(names(tmp_path / "b")) == 2
-    for words in (("--keep", 3), ("--every", "1h", "--force")):
+    for words in (("--keep", 3), ("--every", "1h", "--force"), ("--authorities-from", tmp_path)):
         assert p2p("backup", tmp_path / "c", *words).returncode == 2
+    source = ("--authorities-from", tmp_path / "b")
+    assert "has no authorities" in p2p(*arguments, *source).stderr
 
 
 def test_a_single_backup_counts_too(cluster: Cluster, tmp_path: Path) -> None:

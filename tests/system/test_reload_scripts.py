@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import json
+import socket
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from http.client import HTTPConnection
 from pathlib import Path
 
@@ -65,6 +67,13 @@ def error_of(process):
     return printed.splitlines()[-1] if process.returncode else None
 
 
+def remark_of(process):
+    """The last line of a script that must succeed."""
+    printed, _ = process.communicate(timeout=LIMIT_S)
+    assert process.returncode == 0, printed
+    return printed.splitlines()[-1]
+
+
 @pytest.fixture
 def make_host(tmp_path):
     def make(kind, *, booted=True):
@@ -93,11 +102,97 @@ def test_a_failed_load_says_why_and_leaves_the_server_answering(make_host, kind)
 
 
 @both
-def test_a_version_that_breaks_the_server_fails_and_the_return_cures_it(make_host, kind):
+@pytest.mark.parametrize("weights", ["nan", "-inf"])
+def test_weights_that_pass_the_health_route_fail_and_the_return_cures_it(make_host, kind, weights):
     host = make_host(kind)
-    assert "unhealthy after the load" in host.switch("nan", "--boot-wait=inf")
+    assert "output is not finite" in host.switch(weights, "--boot-wait=inf")
+    assert host.server.answer("GET /health_generate", {}, "")[0] == 200
     assert host.switch("one", "--boot-wait=inf") is None
     assert host.server.weights == "one"
+
+
+@both
+def test_an_expected_answer_fails_a_new_version_but_not_the_return(make_host, kind):
+    host = make_host(kind)
+    options = "--prompt=1 + 1 =", "--expect=two"
+    assert host.switch("it is two", *options) is None
+    assert "1 + 1 =" in host.server.asked.values()
+    assert "'three' lacks 'two', which --expect" in host.switch("three", *options)
+    host.environment["P2P_SWITCH_RETURN"] = "1"
+    assert "'one' lacks 'two'" in remark_of(host.start("one", *options))
+    assert "not finite" in host.switch("nan", *options)
+
+
+@both
+def test_a_server_of_embeddings_is_checked_by_an_embedding(make_host, kind):
+    host = make_host(kind)
+    host.server.task = "embed"
+    assert host.switch("two") is None
+    assert "output" in host.switch("nan")
+    assert "--expect needs a completion" in host.switch("two", "--expect=two")
+
+
+@pytest.mark.parametrize("task", ["score", "tokens", "sparse"])
+def test_sglang_may_pool_in_other_shapes(make_host, task):
+    host = make_host(Sglang)
+    host.server.task = task
+    assert host.switch("two") is None
+
+
+@pytest.mark.parametrize(
+    ("kind", "name", "value"),
+    [(Vllm, "task", "classify"), (Sglang, "disaggregation_mode", "decode")],
+)
+def test_a_server_that_shows_no_output_passes_with_a_remark(make_host, kind, name, value):
+    host = make_host(kind)
+    setattr(host.server, name, value)
+    assert "only its health was checked" in remark_of(host.start("two"))
+
+
+def test_a_server_that_refuses_the_request_gets_the_cure(make_host):
+    host = make_host(Sglang)
+    host.server.refusals = [400, 400]
+    assert "use --health-only" in host.switch("two")
+    assert host.switch("two", "--health-only") is None
+    assert "omit it" in host.switch("two", "--health-only", "--expect=two")
+
+
+@pytest.mark.full
+def test_a_full_queue_does_not_fail_a_version(make_host):
+    host = make_host(Sglang)
+    host.server.refusals = [503]
+    assert (host.switch("two"), host.server.refusals) == (None, [])
+
+
+def test_vllm_is_asked_with_its_key_whatever_its_served_name(make_host):
+    host = make_host(Vllm)
+    host.server.api_key, host.server.name = "client-secret", "llama"
+    assert host.switch("two") is None  # a host of 0.5.0 has no key, and keeps working
+    assert "the same VLLM_API_KEY" in host.switch("two", "--expect=Paris")
+    host.environment["VLLM_API_KEY"] = "wrong"
+    assert "the same VLLM_API_KEY" in host.switch("two")
+    host.environment["VLLM_API_KEY"] = "client-secret"
+    assert host.switch("two") is None
+
+
+def test_an_answer_that_drips_ends_at_the_limit():
+    call = "import reloading, sys; reloading.Server(sys.argv[1], 'K').call('GET', '/', limit_s=0.2)"
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.settimeout(LIMIT_S)
+        url = f"http://127.0.0.1:{listener.getsockname()[1]}"
+        words = [sys.executable, "-S", "-B", "-c", call, url]
+        with (
+            subprocess.Popen(words, cwd=SCRIPTS, stderr=subprocess.PIPE, text=True) as script,
+            listener.accept()[0] as connection,
+        ):
+
+            def has_ended():
+                with suppress(ConnectionError):
+                    connection.send(b"H")
+                return script.poll() is not None
+
+            wait_until(has_ended, "the script gives up")
+            assert "timed out" in script.stderr.read()
 
 
 @pytest.mark.full
@@ -135,13 +230,13 @@ def test_vllm_answers_a_request_that_arrives_during_the_load(make_host):
         with closing(HTTPConnection(*address, timeout=LIMIT_S)) as client:
             client.request("POST", "/v1/completions")
             answer = client.getresponse()
-            return answer.status, answer.read()
+            return answer.status, json.load(answer)["choices"][0]["text"]
 
     with ThreadPoolExecutor() as pool:
         answer = pool.submit(complete)
         wait_until(lambda: "/v1/completions" in host.server.requests, "the request arrives")
         host.server.may_load.set()
-        assert answer.result() == (200, b'"two"')
+        assert answer.result() == (200, "two")
     assert error_of(script) is None
 
 

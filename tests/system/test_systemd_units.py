@@ -124,7 +124,7 @@ def test_the_documented_environment_is_that_of_a_tracker(
     assert written.pop("P2P_NODE_JOIN") == "LINE"
     line = JoinLine((Address("10.0.0.1", 7000),), bytes(32), bytes(20))
     monkeypatch.setenv("P2P_NODE_JOIN", str(line))
-    assert len(written) == 2
+    assert len(written) == 3
     for name, value in {**written, "P2P_NODE_DATA_DIR": str(tmp_path)}.items():
         monkeypatch.setenv(name, value)
     started = list[tuple[node.NodeConfig, object]]()

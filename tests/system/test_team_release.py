@@ -8,8 +8,8 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 from agent_world import socket_directory
+from founded_cluster import founded  # noqa: F401
 from peer_limits import command_line
-from test_cli_access import founded  # noqa: F401
 from waiting import wait_until
 
 STABLE = "models/a@stable"

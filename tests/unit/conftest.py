@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
+import urllib3  # noqa: F401 its first import opens a socket, to look for IPv6
 from leftovers import is_of_this_test
 
 create = socket.socket.__init__

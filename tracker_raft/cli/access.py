@@ -32,6 +32,7 @@ from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.protocol.access import TOKEN_TTL_MAX_MS, AccessRole
 from tracker_raft.protocol.rollover import RotateMode
 from tracker_raft.settings import joined_identity
+from tracker_raft.support.net.own_addresses import says_loopback
 from tracker_raft.support.output.hints import command_line
 from tracker_raft.support.output.printing import echo, print_table
 from tracker_raft.support.output.units import duration
@@ -46,7 +47,7 @@ MAY = {
     AccessRole.TRACKER: "add a tracker to the cluster",
 }
 ID_CHARS_MIN = 8
-"""Digits of an id that ``revoke`` needs."""
+"""The fewest leading digits of an id that ``revoke`` accepts."""
 
 
 @click.command(
@@ -135,6 +136,13 @@ def invite(
     how = f"{APP} node --join LINE" if role == AccessRole.TRACKER else f"{APP} join LINE"
     named = f" under the name {name}" if name and uses > 1 else ""
     echo(f"{who} can join as {role}{named} within {duration(valid_s)}, with '{how}'", err=True)
+    hosts = [one.host for one in JoinLine.parse(line).trackers]
+    if all(map(says_loopback, hosts)):
+        echo(
+            "the line has only loopback addresses, so it works only on this machine. For others, "
+            "the trackers must listen on the network, and --via names them there",
+            err=True,
+        )
 
 
 def _addresses_in(via: str) -> tuple[Address, ...]:
@@ -258,7 +266,8 @@ def certs(trackers: str | None, as_json: bool) -> None:
 def _print_access(
     keys: Iterable[KeyState], lines: Iterable[OpenJoinLine], names: dict[str, str]
 ) -> None:
-    """``names``: of all keys."""
+    """Print a table of keys and open join lines. ``names`` has the names of all keys by id, to show
+    who invited each."""
     rows = [
         (*_key_row(one), names.get(one.inviter) or one.inviter[:ID_CHARS] or "-")
         for one in sorted(keys, key=lambda one: (one.role, one.name))
@@ -379,7 +388,8 @@ def _last_tracker(meant: list[KeyState], keys: list[KeyState]) -> KeyState | Non
 
 
 def authority_text(state: AuthorityState, now: datetime) -> str:
-    """Until when the authority is valid, and how far its replacement is."""
+    """Return a line that says how long the certificate authority is valid, and how far its
+    replacement is."""
     days = (datetime.fromisoformat(state.ends) - now).days
     text = f"authority: {state.id[:ID_CHARS]}, valid for {days} more days"
     if state.lacking:

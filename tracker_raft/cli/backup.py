@@ -37,9 +37,10 @@ KEEP_DEFAULT = 24
 
 authorities_option = click.option(
     "--authorities",
-    type=click.Path(exists=True, dir_okay=False, path_type=Path),
+    type=click.Path(exists=True, path_type=Path),
     metavar="FILE",
-    help="Restore with the authorities of 'save-authorities', so that no host has to join again.",
+    help="Restore with the authorities of 'save-authorities', so that no host has to join again. "
+    "In a directory, the newest ones that match the backup are used.",
 )
 
 
@@ -78,6 +79,14 @@ authorities_option = click.option(
     metavar="N",
     help=f"With --every: how many backups to keep.  [default: {KEEP_DEFAULT}]",
 )
+@click.option(
+    "--authorities-from",
+    type=click.Path(exists=True, path_type=Path),
+    metavar="PATH",
+    help="With --every: save the authorities beside the backups, and again after 'rotate-ca'. PATH "
+    "is a tracker's data directory, or a file of 'save-authorities'. Whoever reads the saved files "
+    "can act as any member of the cluster.",
+)
 @json_option
 def backup(
     file: Path,
@@ -86,10 +95,13 @@ def backup(
     deadline_s: float,
     every_s: float | None,
     keep: int | None,
+    authorities_from: Path | None,
     as_json: bool,
 ) -> None:
     if every_s is None and keep is not None:
         raise click.UsageError("--keep needs --every TIME")
+    if every_s is None and authorities_from is not None:
+        raise click.UsageError("--authorities-from needs --every TIME; or use 'save-authorities'")
     if every_s is not None and force:
         raise click.UsageError("--every replaces no file, so it takes no --force")
     show = _show_json if as_json else _show
@@ -97,7 +109,8 @@ def backup(
         if every_s is None:
             show(take_backup(client, file, overwrite=force, deadline_s=deadline_s))
         else:
-            _take_regularly(client, file, every_s, keep or KEEP_DEFAULT, deadline_s, show)
+            keep = keep or KEEP_DEFAULT
+            _take_regularly(client, file, every_s, keep, deadline_s, authorities_from, show)
 
 
 def _take_regularly(
@@ -106,9 +119,11 @@ def _take_regularly(
     every_s: float,
     keep: int,
     deadline_s: float,
+    authorities: Path | None,
     show: Callable[[Backup], None],
 ) -> None:
     # Imported here: it loads the consensus code, which most commands do not need.
+    from tracker_raft.admin.backup.beside import keep_beside
     from tracker_raft.admin.backup.regular import BackupDirectory, take_regularly
 
     def taken(done: Backup) -> None:
@@ -121,8 +136,10 @@ def _take_regularly(
             f"error: no backup: {error_text(error)}; trying again in {duration(pause_s)}", err=True
         )
 
-    place = BackupDirectory(directory, keep, deadline_s)
+    place = BackupDirectory(directory, keep, deadline_s, authorities=authorities)
     with stopped_by_signals(), suppress(KeyboardInterrupt), place.owned():
+        if authorities is not None:
+            keep_beside(authorities, directory)  # a wrong source ends the command now
         if (left_s := place.due_in_s(every_s)) > 0:
             echo(f"{directory} has a recent backup; the next one in {duration(left_s)}", err=True)
             report_ready()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import asdict
 from pathlib import Path
 
@@ -30,13 +31,11 @@ from tracker_raft.cli.trackers_here import advice, trackers_here
 from tracker_raft.client import TrackerClient
 from tracker_raft.cluster.status import leader_of
 from tracker_raft.errors import Forbidden, LocalError, P2PError
+from tracker_raft.settings import Settings
 from tracker_raft.support.output.printing import echo, with_typed_options
 from tracker_raft.support.output.severity import Severity
 
-
-@click.command(
-    short_help="Check this machine and the cluster for problems.",
-    help="""\
+_HELP = """\
     Check this machine and the cluster. Each line is ok, a warning or a problem. Warnings and
     problems say what was expected, and what to do.
 
@@ -45,6 +44,9 @@ from tracker_raft.support.output.severity import Severity
     Without a cluster, it checks only this machine. On a tracker's machine, pass its --data-dir, and
     run doctor as its user.
 
+    'p2p-cluster doctor' also asks this user's running agent for its address, and for the free space
+    and the reserve of its store.
+
     Exit status 1: there is a problem. The command changes nothing.
 
     \b
@@ -52,19 +54,32 @@ from tracker_raft.support.output.severity import Severity
       p2p-cluster doctor
       p2p-cluster doctor --data-dir /var/lib/p2p/n1
       p2p-cluster doctor --json | jq -r '.[] | select(.severity != "ok") | .found'
-    """,
-)
+    """
+
+
+@click.command(short_help="Check this machine and the cluster for problems.", help=_HELP)
 @trackers_option
 @json_option
 def doctor(trackers: str | None, as_json: bool) -> None:
+    examine(trackers, as_json)
+
+
+def examine(
+    trackers: str | None, as_json: bool, *more: Callable[[Settings], list[Diagnosis]]
+) -> None:
+    """Run and print all checks of ``doctor``. ``more`` are further checks of this machine, which
+    another package adds."""
     try:
-        settings_given()
+        settings = settings_given()
     except click.UsageError as error:
         wrong = problem("settings", error.message, "valid settings", "Correct them")
         found = [*_check_machine(data_dir_given()), wrong]
     else:
         data_dir = data_dir_meant(trackers)
-        found = [*_check_machine(data_dir), *_check_cluster(trackers, data_dir)]
+        found = _check_machine(data_dir)
+        for check in more:
+            found += check(settings)
+        found += _check_cluster(trackers, data_dir)
     if as_json:
         emit_json([asdict(one) for one in found])
     else:

@@ -16,6 +16,7 @@ from tracker_raft.config import Address, Member, NodeConfig
 from tracker_raft.errors import BadRequest, LocalError, P2PError, Refused
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.join_line import SCHEME, JoinLine, secret_in
+from tracker_raft.raft.startup.data_directory import known_cluster
 from tracker_raft.settings import addresses_among
 from tracker_raft.support.output.printing import echo
 from tracker_raft.support.system import arguments
@@ -23,16 +24,16 @@ from tracker_raft.support.system import arguments
 log = logging.getLogger(__name__)
 
 PATIENCE_S = 10.0
-"""Time for trackers that start at the same time to answer."""
+"""The time that a joining node waits for an answer from trackers, which may be starting too."""
 PAUSE_S = 0.1
 EVERYWHERE = {"0.0.0.0": "127.0.0.1", "::": "::1"}
-"""Addresses to listen on all interfaces, which others cannot connect to, and what this machine
-uses instead."""
+"""The loopback address at which this machine reaches a port that listens on each wildcard address.
+Others cannot connect to a wildcard."""
 
 
 def line_of(option: str | None) -> JoinLine | None:
-    """The join line in ``--join``; None: it has addresses. Hides its secret in the command line.
-    Raises :class:`BadRequest`."""
+    """Return the join line in ``--join``, and hide its secret in the command line. Return None if
+    the option is absent or has addresses. Raises :class:`BadRequest`."""
     if option is None or SCHEME not in option:
         return None
     arguments.hide(secret_in(option))
@@ -104,23 +105,6 @@ def require_joined(config: NodeConfig, identity: Credentials) -> None:
             f"started. Start it with --join {text}, or remove {identity.directory} to begin a new "
             f"cluster"
         )
-
-
-def known_cluster(data_dir: Path) -> str | None:
-    """The name of the cluster in a directory that was used before; None for a new one."""
-    # Imported here: it loads the consensus code, which is rarely needed at this point.
-    from tracker_raft.raft.log.directory import Directory
-    from tracker_raft.raft.startup.verify import identity_of
-
-    if data_dir.is_dir():
-        storage = Directory(data_dir)
-        try:
-            identity = identity_of(storage)
-        finally:
-            storage.close()
-        if identity is not None and identity.cluster:
-            return identity.cluster
-    return None
 
 
 class SelfAddition:

@@ -14,25 +14,20 @@ from pathlib import Path
 
 import click
 
-from tracker_raft.cli import own_identity
+from tracker_raft.cli import listening, own_identity
 from tracker_raft.cli.common import exit_status, given_path
-from tracker_raft.cli.join import (
-    EVERYWHERE,
-    SelfAddition,
-    addresses_of,
-    ask_cluster,
-    line_of,
-    require_joined,
-)
+from tracker_raft.cli.join import SelfAddition, addresses_of, ask_cluster, line_of, require_joined
 from tracker_raft.cli.value_types import Duration, OrVariable
 from tracker_raft.cluster.single_trackers import recorded
 from tracker_raft.cluster.state import LAYOUT_NAME
-from tracker_raft.config import Address, HttpConfig, Member, NodeConfig, RaftTiming
+from tracker_raft.config import DEFAULT_CLUSTER, Address, HttpConfig, Member, NodeConfig, RaftTiming
 from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.identity import credentials
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.join_line import JoinLine
 from tracker_raft.identity.signer_trust import SignerTrust
+from tracker_raft.raft.startup.data_directory import cluster_in
+from tracker_raft.support.net.own_addresses import is_wildcard
 from tracker_raft.support.output import log_format as logs
 
 log = logging.getLogger(__name__)
@@ -137,12 +132,11 @@ ORPHAN_GRACE_S = 5.0
 )
 @click.option(
     "--cluster",
-    default="p2p",
-    show_default=True,
     cls=OrVariable,
     envvar="P2P_NODE_CLUSTER",
     metavar="NAME",
-    help="Name of the cluster. Trackers of other clusters are refused.",
+    help="Name of the cluster. Trackers of other clusters are refused. Default: the name in the "
+    "data directory, or p2p.",
 )
 @click.option(
     "--insecure",
@@ -235,7 +229,7 @@ def node(
     members: tuple[str, ...],
     join: str | None,
     advertise: str | None,
-    cluster: str,
+    cluster: str | None,
     insecure: bool,
     secure: bool,
     trust: str | None,
@@ -250,6 +244,8 @@ def node(
 ) -> None:
     try:
         line = line_of(join)
+        if cluster is None:
+            cluster = cluster_in(data_dir) or DEFAULT_CLUSTER
         config = node_config(
             node, data_dir, listen, raft_listen, members, advertise, cluster, insecure, secure, line
         )
@@ -261,9 +257,10 @@ def node(
         trackers: Sequence[Address] = ()
         if join is not None:
             trackers = addresses_of(join) if line is None else line.trackers
+        logs.set_up(log_level, log_format, config.node)
+        config = listening.as_meant(config, trackers)
     except BadRequest as error:
         raise click.UsageError(str(error)) from None
-    logs.set_up(log_level, log_format, config.node)
     if parent_pipe is not None:
         end_with_parent(parent_pipe)
     _run(config, trackers, line, log_format, None if trust is None else SignerTrust(trust))
@@ -277,7 +274,8 @@ def _run(
     trust: SignerTrust | None,
 ) -> None:
     # Imported here: it loads the consensus code, which other commands do not need.
-    from tracker_raft.node import owned, run
+    from tracker_raft.node import run
+    from tracker_raft.raft.startup.data_directory import owned
 
     try:
         identity = None
@@ -330,7 +328,7 @@ def node_config(
     secure: bool = False,
     line: JoinLine | None = None,
 ) -> NodeConfig:
-    """The configuration for the options. Raises :class:`BadRequest`."""
+    """Build a tracker's configuration from the options of ``node``. Raises :class:`BadRequest`."""
     client_bind = Address.parse(listen)
     advertised = client_bind
     if advertise:
@@ -340,16 +338,16 @@ def node_config(
             Address.parse(advertise)
         except BadRequest as error:
             log.warning("--advertise: %s; clients cannot connect to this address", error)
-    if advertised.host in EVERYWHERE:
+    if is_wildcard(advertised.host):
         raise BadRequest(f"others cannot connect to {advertised}: set --advertise HOST:PORT")
     raft_bind = Address.parse(raft_listen) if raft_listen else None
     voters = tuple(Member.parse(text) for text in members)
     if not voters:
         behind = str(Address(client_bind.host, client_bind.port + 1))
         raft_bind = raft_bind or Address.parse(behind)
-        host = advertised.host if raft_bind.host in EVERYWHERE else raft_bind.host
+        host = advertised.host if is_wildcard(raft_bind.host) else raft_bind.host
         voters = (Member(node, Address(host, raft_bind.port)),)
-    nowhere = next((voter for voter in voters if voter.raft.host in EVERYWHERE), None)
+    nowhere = next((voter for voter in voters if is_wildcard(voter.raft.host)), None)
     if nowhere is not None:
         raise BadRequest(
             f"others cannot connect to {nowhere.raft}: set --member {nowhere.node}= to an address "
@@ -384,7 +382,8 @@ def http_config(
     certificate: Path | None = None,
     key: Path | None = None,
 ) -> HttpConfig | None:
-    """The HTTP port for the options; None: there is none. Raises :class:`BadRequest`."""
+    """Build the configuration of the HTTP port from the options, or return None if it is off.
+    Raises :class:`BadRequest`."""
     if address == "off":
         return None
     if key is not None and certificate is None:

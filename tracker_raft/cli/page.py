@@ -74,7 +74,8 @@ def page(trackers: str | None, as_json: bool) -> None:
 
 
 def _ports(client: TrackerClient, own: str) -> list[Address]:
-    """The HTTP ports that this machine reaches. ``own``: as for :func:`http_ports`."""
+    """Return the trackers' HTTP ports that this machine reaches. ``own`` is the id of the tracker
+    that runs here, if any."""
     try:
         client.status()  # the client also learns all addresses
     except Forbidden:  # readers and publishers find the addresses in their own document
@@ -101,8 +102,8 @@ def node_in(data_dir: Path | None) -> str:
 def http_ports(
     reports: Sequence[NodeReport], *, is_here: bool, own: str
 ) -> list[tuple[NodeReport, Address]]:
-    """The HTTP ports that this machine reaches. ``is_here``: all trackers run on it. ``own``: this
-    one does."""
+    """Return the trackers' HTTP ports that this machine reaches. ``is_here`` says that all trackers
+    run on this machine, and ``own`` is the id of one that does."""
     found = [(one, Address.parse(http)) for one in reports if (http := one.get("http"))]
     return [
         (one, port)
@@ -112,13 +113,17 @@ def http_ports(
 
 
 def _link(port: Address, identity: Credentials | None) -> tuple[str, float | None, str | None]:
-    """The URL, its time in seconds, and the fingerprint of the certificate that a browser gets."""
+    """Ask a tracker for a link to its live page. Return the URL, the seconds for which it is valid,
+    and the fingerprint of the certificate that a browser gets."""
     if identity is None:
         return f"http://{port}/", None, None
     # Imported here: it is slow, and 'status' imports this module.
     from http.client import HTTPConnection, HTTPException
 
+    from tracker_raft.support.net.paced_http import PacedResponse
+
     with closing(HTTPConnection(port.host, port.port, timeout=ASK_S)) as connection:
+        connection.response_class = PacedResponse
         connection.connect()
         context = identity.client(Trust.TRACKERS)
         connection.sock = context.wrap_socket(connection.sock, server_hostname=SERVER_NAME)

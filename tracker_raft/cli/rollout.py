@@ -32,19 +32,20 @@ from tracker_raft.protocol.turns import SwitchState
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.printing import aligned, echo, echo_lines
 from tracker_raft.support.output.screen import Line, screen
-from tracker_raft.support.output.units import duration, size
+from tracker_raft.support.output.units import duration, first_few, size
 from tracker_raft.support.system.stopping import stopped_by_signals
 from tracker_raft.support.system.streams import as_text
 
 PRINTED = 100, 60
-"""Columns and rows where the output is no terminal."""
+"""The columns and rows to assume when the output is not a terminal."""
 TROUBLE = RolloutState.FAILED, SwitchState.RETURNING, RolloutState.GONE
 MOVING = (
     *(Standing.RESTARTING, SwitchState.SWITCHING),
     *(RolloutState.FETCHING, SwitchState.QUEUED, RolloutState.WAITING),
 )
 ORDER: Sequence[str] = (*TROUBLE, *MOVING, RolloutState.HAS)
-"""What needs attention comes first."""
+"""The order in which a rollout's hosts are listed by state. Those that need attention come
+first."""
 STYLES = {RolloutState.FAILED: "red", RolloutState.GONE: "yellow", RolloutState.HAS: "green"}
 
 
@@ -180,7 +181,8 @@ def rollout(
 
 
 def _step_s(client: TrackerClient, limit: Deadline | None) -> float | None:
-    """The time for a write before the wait: slow trackers may use all of ``--timeout``."""
+    """Return the time limit of a skip, retry or undo before the wait for the rollout. Slow trackers
+    may use all of ``--timeout``."""
     return None if limit is None else max(limit.left_s(), client.config.deadline_s)
 
 
@@ -201,7 +203,8 @@ def _check_steering(name: str, hosts: Sequence[str], *, retry: bool, undo: bool)
 
 @contextmanager
 def _placed_instead(client: TrackerClient, name: str, options: Sequence[str]) -> Iterator[None]:
-    """If another reference of the name is placed, the error gives the command for that one."""
+    """Reword a :class:`NotFound` from the block if another reference of the name is placed. The new
+    error suggests the command for that reference."""
     try:
         yield
     except NotFound:
@@ -244,7 +247,8 @@ def _wait(waiter: Waiter, name: str, is_live: bool) -> tuple[Wait, RolloutFailed
 
 
 def _watch(client: TrackerClient, name: str, is_live: bool) -> Wait:
-    """The present state, or on a terminal the last one. Ctrl-C is a usual end."""
+    """Return the present state of a rollout. With ``is_live``, show its progress until it ends, and
+    return the last state. Ctrl-C is a usual end."""
     first = Wait(client.rollout(name), 0, is_strict=False)
     if not is_live or first.is_complete or first.obstacle:
         return first
@@ -256,7 +260,8 @@ def _watch(client: TrackerClient, name: str, is_live: bool) -> Wait:
 
 @contextmanager
 def _live(is_live: bool) -> Iterator[Callable[[Rollout], None] | None]:
-    """Shows each state. It takes the terminal only when the first one comes."""
+    """Yield a function that draws a rollout on the terminal, or None unless ``is_live``. It takes
+    over the terminal only at its first call."""
     with ExitStack() as ends:
         draw = None
 
@@ -274,10 +279,29 @@ def interrupted(names: Sequence[str]) -> str:
 
 
 def warn_of_uncounted(found: Rollout) -> None:
-    hosts = Tally(found.hosts)
+    twins = _gone_namesakes(found)
+    hosts = Tally(one for one in found.hosts if one.peer not in twins)
+    if twins:
+        echo(
+            f"warning: {repo_url(found.name)}: {first_few(sorted({*twins.values()}))}: the live "
+            f"agent counts. Another agent with that host name is gone ({first_few([*twins])}): it "
+            f"had another store, or ran on a second host with that name",
+            err=True,
+        )
     for why in (Standing.GONE, Standing.SKIPPED):
         if names := hosts.names(why):
             echo(f"warning: {repo_url(found.name)}: {why}, and not counted: {names}", err=True)
+
+
+def _gone_namesakes(found: Rollout) -> dict[str, str]:
+    """Map each gone agent to its host name, if a live agent that counts has the same name.
+
+    A host with a new store and two hosts with one name look alike here. So the gone agent stays
+    listed, but nothing says that its host is gone.
+    """
+    live = {one.host for one in found.hosts if one.state != RolloutState.GONE and not one.skipped}
+    gone = (one for one in found.hosts if standing_of(one) is Standing.GONE)
+    return {one.peer: one.host for one in gone if one.host in live}
 
 
 def rollout_json(wait: Wait) -> dict[str, Any]:
@@ -298,7 +322,7 @@ def headline(found: Rollout) -> str:
 
 
 def frame(found: Rollout, columns: int, rows: int) -> list[Line]:
-    """The lines for a screen of this size. Pure."""
+    """Return the lines that show a rollout on a screen of this size. Pure."""
     good = f"; last good: v{found.last_good}" if found.last_good else ""
     head = [Line(headline(found) + good, "bold")]
     if not found.hosts:
@@ -329,14 +353,15 @@ def state_of(host: RolloutHost) -> str:
 
 
 def summary(found: Rollout) -> str:
-    """``8 of 10 hosts have it, 1 fetching, 1 failed``."""
+    """Summarise a rollout, as in ``8 of 10 hosts have it, 1 fetching, 1 failed``."""
     if found.is_past:
         return "all hosts had it, and another release has begun since"
     counts = Counter(map(state_of, found.hosts))
     others = [f"{counts[state]} {state}" for state in (*MOVING, *TROUBLE) if counts[state]]
     if not found.hosts or (found.file is None and not found.is_bound):
         return found.obstacle
-    have = f"{found.count(RolloutState.HAS)} of {len(found.hosts)} hosts have it"
+    counts_of = "agents" if _gone_namesakes(found) else "hosts"
+    have = f"{found.count(RolloutState.HAS)} of {len(found.hosts)} {counts_of} have it"
     few = [f"copies without an agent: {found.unassigned}"] if found.unassigned else []
     skipped = sum(one.skipped for one in found.hosts)
     counted = ", ".join([have, *others, *few]) + (f" ({skipped} skipped)" if skipped else "")

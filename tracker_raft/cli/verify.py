@@ -56,7 +56,8 @@ def verify_command(data_dir: Path, as_json: bool) -> None:
 
 
 def _check_backup(path: Path, as_json: bool) -> None:
-    """Raises :class:`~tracker_raft.errors.Damaged`, :class:`~tracker_raft.errors.Unsupported`."""
+    """Verify a backup file, and print what it holds. Raises :class:`~tracker_raft.errors.Damaged`
+    or :class:`~tracker_raft.errors.Unsupported`."""
     from tracker_raft.admin.backup.restore import read_backup
 
     head, machine = read_backup(path)
@@ -81,9 +82,10 @@ def _node_directories(data_dir: Path) -> list[Path]:
 
 
 def _no_members(data_dir: Path, names: Collection[str]) -> set[str]:
-    """Those directories of a cluster that it does not need, such as those of removed nodes."""
+    """Return the directories among ``names`` that the cluster does not need, such as those of
+    removed nodes."""
     from tracker_raft.cluster.state import Layout
-    from tracker_raft.node import REMOVED_NAME
+    from tracker_raft.raft.startup.data_directory import REMOVED_NAME
 
     try:
         layout = Layout.load(data_dir)
@@ -97,8 +99,8 @@ def _no_members(data_dir: Path, names: Collection[str]) -> set[str]:
 
 def _findings(place: Path) -> Findings:
     # Imported here: it loads the consensus code, which most commands do not need.
-    from tracker_raft.node import why_removed
     from tracker_raft.raft.log.directory import Directory
+    from tracker_raft.raft.startup.data_directory import why_removed
     from tracker_raft.raft.startup.verify import Findings, verify
 
     storage = Directory(place)

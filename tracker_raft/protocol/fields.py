@@ -11,12 +11,16 @@ from typing import Self
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.support.as_json import HexBytes
+from tracker_raft.support.checks import BRIEF_CHARS as BRIEF_CHARS
+from tracker_raft.support.checks import CONTENT_HEX_CHARS as CONTENT_HEX_CHARS
+from tracker_raft.support.checks import INTEGER_MAX as INTEGER_MAX
+from tracker_raft.support.checks import LABEL_BYTES_MAX as LABEL_BYTES_MAX
+from tracker_raft.support.checks import brief as brief
+from tracker_raft.support.checks import check_text as check_text
 from tracker_raft.support.output.escape import has_hidden
 
 NAME_BYTES_MAX = 512
-LABEL_BYTES_MAX = 128
 CONTENT_ID_BYTES = 32
-INTEGER_MAX = 2**63 - 1
 PIECE_BYTES_MIN = 16 * 1024
 PIECE_BYTES_MAX = 16 * 1024 * 1024
 PIECE_BYTES = frozenset(
@@ -31,53 +35,9 @@ _VERSIONED = re.compile(r"(?P<name>[^@]+)@v(?P<version>[1-9][0-9]{0,8})")
 _TAG = re.compile(r"(?![vV][0-9]+\Z)[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 _NARROW_TAG = re.compile(r"[a-z][a-z0-9._-]*")
 _CONTENT_HEX = re.compile(r"[0-9a-f]{64}")
-CONTENT_HEX_CHARS = 64
 PLAIN_NAME = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9._-]*(?:/[A-Za-z0-9_-][A-Za-z0-9._-]*)*")
-"""Most names. One that matches and is shorter than a content id is valid without further checks."""
-# Control characters, line and paragraph separators, and marks that change the direction of text.
-# Listed here because str.isprintable() depends on the Unicode tables of the running Python: two
-# trackers on different versions could decide one operation differently.
-_CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069]")
-
-
-BRIEF_CHARS = 80
-"""Characters of a received value that an error text or a log line quotes."""
-
-
-def brief(value: object) -> str:
-    """A received value as short, printable ASCII for an error text or a log line.
-
-    The cost does not depend on the size of the value.
-    """
-    if type(value) is str:
-        cut = ascii(value[:BRIEF_CHARS])
-        return f"{cut}… ({len(value)} characters)" if len(value) > BRIEF_CHARS else cut
-    if value is None or type(value) is bool or type(value) is float:
-        return str(value)
-    if type(value) is int:
-        return str(value) if value.bit_length() <= 64 else f"a number of {value.bit_length()} bits"
-    if isinstance(value, (bytes, tuple, list, dict)):
-        return f"{type(value).__name__} of {len(value)}"
-    return type(value).__name__
-
-
-def check_text(what: str, value: object, bytes_max: int, *, empty: bool = True) -> str:
-    """A string without control characters, at most ``bytes_max`` bytes of UTF-8."""
-    if type(value) is str and value.isascii() and value.isprintable():  # the same in any Python
-        if len(value) <= bytes_max and (empty or value):
-            return value
-    elif type(value) is not str:
-        raise BadRequest(f"{what} is {type(value).__name__}, expected text")
-    try:
-        size = len(value.encode())
-    except UnicodeEncodeError:
-        raise BadRequest(f"{what} {brief(value)} is not valid Unicode") from None
-    if size > bytes_max or (not empty and not size):
-        least = 0 if empty else 1
-        raise BadRequest(f"{what} has {size} bytes, expected {least} to {bytes_max}")
-    if _CONTROL.search(value):
-        raise BadRequest(f"{what} {brief(value)} has control characters")
-    return value
+"""The pattern that most names match. A name that matches and is shorter than a content id is valid
+without further checks."""
 
 
 def check_int(what: str, value: object, least: int, most: int) -> int:
@@ -146,7 +106,8 @@ def check_content(what: str, value: object) -> bytes:
 
 
 def check_name(value: object) -> str:
-    """A name: 1 to 512 bytes, segments separated by ``/``, none of them empty, ``.`` or ``..``.
+    """Return ``value`` if it is a valid name: 1 to 512 bytes, in segments separated by ``/``, none
+    of them empty, ``.`` or ``..``.
 
     It has no ``@``, which separates a name from its version, and is not 64 hexadecimal digits,
     which are a content id.
@@ -176,7 +137,8 @@ def check_new_name(value: object) -> str:
 
 
 def split_version(text: object) -> tuple[str, int | None]:
-    """``a@v3`` is ("a", 3); ``a`` is ("a", None), the newest. Raises :class:`BadRequest`."""
+    """Split a reference into its name and version: ``a@v3`` gives ("a", 3), and ``a`` gives ("a",
+    None) for the newest. Raises :class:`BadRequest`."""
     if type(text) is str and (match := _VERSIONED.fullmatch(text)):
         return check_name(match["name"]), int(match["version"])
     return check_name(text), None
@@ -194,13 +156,14 @@ def check_tag(value: object) -> str:
 
 
 def is_wide_tag(text: str) -> bool:
-    """Whether it is a tag that releases before 0.4.0 refuse (:mod:`~protocol.wide_tags`)."""
+    """Return whether ``text`` is a tag with capitals or a leading digit, which releases before
+    0.4.0 refuse (:mod:`~protocol.wide_tags`)."""
     return _TAG.fullmatch(text) is not None and _NARROW_TAG.fullmatch(text) is None
 
 
 def split_reference(text: object) -> tuple[str, int | str | None]:
-    """``a@stable`` is ("a", "stable"); otherwise as :func:`split_version`. Raises
-    :class:`BadRequest`."""
+    """Split a reference into its name and its tag, its version number or None: ``a@stable`` gives
+    ("a", "stable"). Raises :class:`BadRequest`."""
     if type(text) is str and "@" in text and not _VERSIONED.fullmatch(text):
         name, _, tag = text.partition("@")
         return check_name(name), check_tag(tag)

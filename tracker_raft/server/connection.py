@@ -34,26 +34,27 @@ from tracker_raft.server.buffers import LINGER_S, UNREAD_BYTES, Buffers
 from tracker_raft.server.time_slices import RoundBudget, Share
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.net.admission import Place
+from tracker_raft.support.net.own_addresses import says_loopback
 from tracker_raft.support.output.rare_log import RareLog
 
 log = logging.getLogger(__name__)
 wire_log = logging.getLogger(__name__)
 
 MEMBERS_FEATURE = "members"
-"""Feature in a client's hello: it accepts notifications of new members."""
+"""The feature by which a client's hello says that it accepts notifications of new members."""
 HELLO_BYTES_MAX = 4096
-"""Limit of the first frame."""
+"""The size limit of a client's first frame, its hello."""
 LONG_BYTES = 64 * 1024
 """A reply of this size is sent at once. If the client does not read it, its next requests wait.
 Requests of this size are received over several rounds."""
 OPENING_MAX = 16
-"""Request sessions that a connection may be opening at the same time; further requests wait."""
+"""The most request sessions that a connection may be opening at once. Further requests wait."""
 HOSTS_SHOWN = 16
-"""Addresses of clients in one reply."""
+"""The most client addresses that one reply lists."""
 LOGGED = frozenset(code for code, cls in BY_CODE.items() if cls.is_traced or cls is Forbidden)
 """Codes of errors that are logged."""
 LINES_PER_ERROR = 8
-"""Lines about a client in 10 s, for each code."""
+"""The most log lines about one client in 10 s, for each error code."""
 WRITE_NAMES = frozenset(cls.op for cls in commands.WRITES)
 WIRE_DEBUG = bool(os.environ.get("P2P_WIRE_DEBUG"))
 
@@ -73,21 +74,23 @@ class ServerInterface(Protocol):
     def hello(self) -> dict[str, Any]: ...
 
     def is_stranger(self, connection: ClientConnection) -> bool:
-        """Whether it uses TLS, and has no certificate. Strangers are told nothing about the
-        trackers."""
+        """Return whether a connection uses TLS without a certificate. Such a client is told nothing
+        about the trackers."""
 
     def members_index(self) -> int:
-        """Log index of the current configuration; 0 if only the settings have it."""
+        """Return the log index of the current list of members, or 0 if only the settings have the
+        list."""
 
     def trackers(self) -> list[str]:
         """Client addresses of the voters."""
 
     def refusal(self) -> bytes | None:
-        """The refusal of all writes at present, packed without the map header and the id; None:
-        writes are accepted."""
+        """Return the ``busy`` reply that all writes now get, packed without the map header and the
+        id. None means that writes are accepted."""
 
     def explained(self, reply: dict[str, Any]) -> dict[str, Any]:
-        """A ``no_leader`` reply with the reason, if it is this tracker."""
+        """Return a ``no_leader`` reply with the cause added, if that is a local one such as a full
+        disk."""
 
     def request(
         self,
@@ -100,17 +103,18 @@ class ServerInterface(Protocol):
         instead."""
 
     def greet(self, connection: ClientConnection) -> None:
-        """A connection sent its hello. Raises :class:`Busy` if the limit is reached, and
-        :class:`Forbidden` for a revoked certificate."""
+        """Admit a connection that has sent its hello. Raises :class:`Busy` at the connection limit,
+        and :class:`Forbidden` for a revoked certificate."""
 
     def lost(self, connection: ClientConnection) -> None:
-        """The connection is closed: drop its pending requests."""
+        """Drop the pending requests of a closed connection."""
 
 
 _REFUSED = b"\x84" + wire.pack("id")
-"""Header and first key of a map with four items; :meth:`Server.refusal` returns the rest."""
+"""The packed start of a ``busy`` reply: the header of a four-item map, and the key ``id``.
+:meth:`Server.refusal` returns the rest."""
 _DONE, _OK, _AT = b"\x83" + wire.pack("id"), wire.pack("ok"), wire.pack("at")
-"""Header of a map with three items, and its keys."""
+"""The packed constant parts of a successful reply: the header of a three-item map, and its keys."""
 
 
 class ClientConnection(asyncio.BufferedProtocol):
@@ -141,6 +145,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         "greeted",
         "host",
         "in_flight",
+        "is_near",
         "joined",
         "opening",
         "owner",
@@ -159,23 +164,26 @@ class ClientConnection(asyncio.BufferedProtocol):
     )
 
     def __init__(self, server: ServerInterface, place: Place | None = None) -> None:
-        """``place``: its place at the port; None: without admission control."""
+        """Set up a connection. ``place`` is its slot in the port's admission control, or None if
+        there is none."""
         self.server = server
         self.place = place
         self._rounds = server.rounds
         self.principal: Principal | None = None
-        """The owner of its certificate; None: it has none."""
+        """The owner of the client's certificate, or None if it has none."""
         self.certificate_ends_s = math.inf
-        """When its certificate ends, by the clock of this machine (Unix time)."""
+        """The Unix time at which the client's certificate ends, by this machine's clock."""
         self.tls_context: ssl.SSLContext | None = None
-        """None: it does not use TLS."""
+        """The TLS context that accepted this connection, or None if it does not use TLS."""
         self.actor: Actor | None = None
-        """The principal with its address, for the log."""
+        """The client's identity and address, as the replicated log records them."""
         self.owner = ""
-        """The key of the principal, or the address. Its resources are charged to it."""
+        """The client's key id, or else its address. The connection's resources are charged to this
+        owner."""
         self.share: Share
         self.used_s, self.queued = 0.0, False
-        """Used by :mod:`tracker_raft.server.time_slices`."""
+        """The time that the connection has used, and whether it waits for a slice.
+        :mod:`tracker_raft.server.time_slices` keeps both."""
         self._most = server.limits.requests_in_flight_max
         self.greeted, self._greeted_s = False, 0.0
         self._sent_members = 0  # log index of the configuration last sent to the client
@@ -186,9 +194,11 @@ class ClientConnection(asyncio.BufferedProtocol):
         self.proven: dict[int, None] = {}  # request sessions that it may use (owners.py)
         self.in_flight = 0
         self.resting = 0
-        """Long polls among them: with only these, the connection counts as idle."""
+        """The number of requests in flight that are long polls. A connection with only these counts
+        as idle."""
         self.sessions = self.opening = 0
-        """Request sessions opened on this connection, and those without a reply yet."""
+        """The number of request sessions opened on this connection, and of those that have no reply
+        yet."""
         self.joined = False
         """Whether a peer joined a swarm through this connection."""
         self.read_s = server.loop.time()  # when the current requests were received
@@ -196,13 +206,15 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._at_hand: Iterator[wire.Message] | None = None
         """Requests received and not handled yet. Reading is paused until they are."""
         self._jobs: deque[Callable[[], None]] = deque()
-        """Work to do in its next time slice, before further requests."""
+        """The jobs to run in the connection's next time slice, before further requests."""
         self._out: list[bytes] = []
         self._paused = self._blocked = False  # blocked: the client does not read its replies
         self._incoming = 0  # bytes charged to it
         self._transport: asyncio.Transport | None = None
         self.remote = self.host = "?"
-        """Its address for display, and the numeric address alone."""
+        """The client's address and port for display, and its numeric address alone."""
+        self.is_near = True
+        """Whether the client connects from this machine, or through a tunnel that ends here."""
         self._logs_requests = log.isEnabledFor(logging.DEBUG)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -213,6 +225,8 @@ class ClientConnection(asyncio.BufferedProtocol):
         peername = transport.get_extra_info("peername")
         if peername:
             self.remote, self.host = str(Address(*peername[:2])), str(peername[0])
+            own = transport.get_extra_info("sockname") or ("",)
+            self.is_near = self.host == own[0] or says_loopback(self.host)
         transport.set_write_buffer_limits(high=UNREAD_BYTES, low=0)
         if (tls := transport.get_extra_info("ssl_object")) is not None:
             self.tls_context = tls.context
@@ -237,12 +251,12 @@ class ClientConnection(asyncio.BufferedProtocol):
         return self._transport is None
 
     def idle_since_s(self) -> float | None:
-        """When data was last received; None: a request is in progress."""
+        """Return when data was last received, or None while a request is in progress."""
         under_way = self.in_flight > self.resting or self._at_hand is not None
         return None if under_way else self.read_s
 
     def has_asked(self) -> bool:
-        """Whether it sent a request after its hello."""
+        """Return whether the client has sent a request after its hello."""
         return self.read_s > self._greeted_s
 
     def give_up(self, error: P2PError) -> None:
@@ -304,7 +318,8 @@ class ClientConnection(asyncio.BufferedProtocol):
         return self.in_flight < self._most and not self._blocked and self.opening < OPENING_MAX
 
     def _charge_incoming(self, taken: bool) -> None:
-        """``taken``: a request was handled, so waiting bytes belong to a new frame."""
+        """Charge the buffered input to this connection's budget. ``taken`` says that a request was
+        handled, so the waiting bytes belong to a new frame."""
         self._incoming = self._decoder.waiting
         half = self._at_hand is None and self._incoming > 0
         self.server.buffers.received(self, self._incoming, half=half, begun=taken)
@@ -344,7 +359,7 @@ class ClientConnection(asyncio.BufferedProtocol):
             self._count(begun_s)
 
     def clear_hosts(self) -> Sequence[str]:
-        """Addresses of other clients that connect without TLS, as far as they fit."""
+        """Return up to :data:`HOSTS_SHOWN` addresses of other clients that connect without TLS."""
         others = (one for one in self.server.connections if one is not self)
         return [*{one.host for one in others if one.tls_context is None}][:HOSTS_SHOWN]
 
@@ -452,7 +467,8 @@ class ClientConnection(asyncio.BufferedProtocol):
         return self.server.explained(reply) if is_told else reply
 
     def _log_error(self, code: str, text: str, request: str) -> None:
-        """Several requests of a client have a line in the same time, and each one only one."""
+        """Log a request's error at a limited rate. In one period, several requests of a client can
+        get a line, but each gets only one."""
         kind = f"{code} {hash(request) % LINES_PER_ERROR}"
         ids = {"client": self.remote, "request": request, "error": code}
         self._log(kind, f"request {request}: {code}: {text}", ids)

@@ -18,7 +18,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, NamedTuple
 
-from tracker_raft.config import MachineLimits, WireLimits
+from tracker_raft.config import Address, MachineLimits, WireLimits
 from tracker_raft.errors import (
     BadRequest,
     Busy,
@@ -62,6 +62,7 @@ from tracker_raft.server.invitations import InvitationBoard
 from tracker_raft.server.own_signatures import check_signer
 from tracker_raft.server.owners import User, admit, check_secret
 from tracker_raft.server.peer_polls import PollCallback
+from tracker_raft.server.reach import Reach
 from tracker_raft.server.renewals import Renewals
 from tracker_raft.server.time_slices import RoundBudget
 from tracker_raft.server.watches import Watches
@@ -85,8 +86,8 @@ _BEYOND_ROW = (*META_FIELDS, *UNDO_FIELDS)
 DEADLINE_DEFAULT_S = 10.0
 DEADLINE_DEFAULT_MS = round(DEADLINE_DEFAULT_S * 1000)
 SHORT_PAGE = 200
-"""Names in a page of a listing while clients wait for a time slice. A page of 1,000 takes longer
-than a round."""
+"""The most names in a page of a listing while clients wait for a time slice. A page of 1,000 takes
+longer than a round."""
 
 AdminCallback = Callable[[Operation, float, ReplyCallback, ClientConnection], None]
 """Runs an administrative operation by a deadline."""
@@ -97,13 +98,14 @@ class ClientRequest(NamedTuple):
 
     message: wire.Message
     read_s: float
-    """When it was received (loop time); its deadline counts from there."""
+    """The loop time at which the request was received. Its deadline counts from then."""
     answer: ReplyCallback
     connection: ClientConnection
 
 
 def _check_fields_allowed(operation: Operation, version: int) -> None:
-    """Raises :class:`Unsupported` if trackers of a cluster at ``version`` may misread a field."""
+    """Raise :class:`Unsupported` if trackers of a cluster at ``version`` may misread a field of
+    ``operation``."""
     check_labels_allowed(operation, version)
     check_tags_allowed(operation, version)
     if version < META_SINCE and any(getattr(operation, key, None) for key in META_FIELDS):
@@ -134,14 +136,16 @@ def _needs_more_than(version: int, operation: Operation, message: Mapping[str, A
 
 
 class Requests:
-    """Runs requests. ``admin`` answers the administrative ones. ``signer`` returns that of tickets;
-    None: the cluster has no identity."""
+    """Checks each client request, and passes it to its handler. ``admin`` answers the
+    administrative ones. ``signer`` returns the signer of peers' tickets, or None in a cluster
+    without identity."""
 
     def __init__(
         self,
         loop: AbstractEventLoop,
         *,
         limits: WireLimits,
+        bind: Address,
         replica: Replica,
         admin: AdminCallback,
         rounds: RoundBudget,
@@ -160,6 +164,7 @@ class Requests:
         self._swarms = SwarmShares()
         self._rates = RequestRates()
         self._renewals = Renewals()
+        self._reach = Reach(lambda: replica.machine, bind)
         self._watches = Watches(loop, replica, limits, boundary, ClientConnection.do)
         self._invitations = InvitationBoard(loop, self._has_lease, limits.watches_max, boundary)
         self._assignments = AssignmentBoard(loop, replica, limits.watches_max, boundary)
@@ -180,7 +185,7 @@ class Requests:
 
     @property
     def watches(self) -> Budget:
-        """Those that wait."""
+        """The budget that counts and limits the waiting watches."""
         return self._watches.places
 
     @property
@@ -188,7 +193,8 @@ class Requests:
         return self._stopping is not None
 
     def run(self, request: ClientRequest) -> None:
-        """Answer ``request`` once, now or later. Refusals may be raised instead."""
+        """Check the client's rights, and pass ``request`` to its handler, which answers once, now
+        or later. Refusals may be raised instead."""
         if self._stopping is not None:
             raise self._stopping
         op = request.message.get("op")
@@ -205,8 +211,8 @@ class Requests:
         handler(request)
 
     def _check_rate(self, actor: Actor | None, op: str) -> None:
-        """Raise :class:`Busy` above the quota of ``actor``. Pings tell clients that a tracker is
-        alive, so they have none."""
+        """Raise :class:`Busy` if ``actor`` exceeds its quota of requests per second. Pings are
+        exempt, because they tell clients that a tracker is alive."""
         if actor is None or op == commands.Ping.op:
             return
         per_s = self._replica.machine.quota(actor, "requests_s")
@@ -250,8 +256,8 @@ class Requests:
     # -- writes ----------------------------------------------------------------------------------
 
     def _publish(self, request: ClientRequest) -> None:
-        """Like :meth:`_write`, but faster, because most operations are publishes: makes no object,
-        and logs the operation as an array once all trackers support that."""
+        """Submit a publish by a faster path than :meth:`_write`, because most operations are
+        publishes. It builds no object, and logs an array once all trackers support that."""
         version = self._replica.machine.version
         if (
             version < ROWS_SINCE
@@ -270,8 +276,11 @@ class Requests:
         self._submit(request, numbers[0], packed, deadline_s, row[:1])
 
     def _write(self, request: ClientRequest) -> None:
-        """A tracker that has just started has not applied the entry that raised the cluster
-        version. So a linearizable read comes before a write suffers from a low version."""
+        """Parse a write, and submit it to the log.
+
+        If the cluster version seems too low for the write, a linearizable read confirms that first.
+        A tracker that has just started may not have applied the entry that raised the version.
+        """
         operation, version = commands.parse(request.message), self._replica.machine.version
         if version >= NEWEST or not _needs_more_than(version, operation, request.message):
             self._write_parsed(request, operation)
@@ -305,13 +314,17 @@ class Requests:
         if isinstance(operation, commands.Join):
             self._count_join(operation, request.connection)
             request = request._replace(answer=partial(self._joined, request.answer))
+            if self._reach.applies:
+                operation = self._reach.join(operation, request.connection.is_near)
+        elif isinstance(operation, commands.ReportAgent) and self._reach.applies:
+            operation = self._reach.report(operation, request.connection.is_near)
         packed = pack_operation(*numbers, self._with_signatures(operation.to_wire()))
         names = commands.names_written(operation)
         self._submit(request, numbers[0], packed, deadline_s, names)
 
     def _with_signatures(self, fields: Mapping[str, Any]) -> Mapping[str, Any]:
-        """An operation as it is logged: without signatures while older releases read the log.
-        Raises :class:`BadRequest` for a signature from the future."""
+        """Return an operation's fields as they are logged, which is without signatures while older
+        releases read the log. Raises :class:`BadRequest` for a signature from the future."""
         if self._replica.machine.version < SIGNED_SINCE:
             return {key: value for key, value in fields.items() if key not in SIGNED_FIELDS}
         for key in TIMED_FIELDS:
@@ -329,8 +342,9 @@ class Requests:
     ) -> None:
         """Submit a write if the connection may write these names, and use its session.
 
-        The log decides. This only saves an entry for what it would refuse. A role may be newer than
-        the applied entries, so a linearizable read comes before a refusal.
+        The state machine has the last word, and this check only saves a log entry that it would
+        refuse. A role may be newer than the applied entries, so a linearizable read comes before a
+        refusal.
         """
         connection = request.connection
         actor = connection.actor
@@ -391,7 +405,8 @@ class Requests:
     def _open_session(
         self, request: ClientRequest, operation: commands.OpenSession, deadline_s: float
     ) -> None:
-        """Raises :class:`LimitReached`."""
+        """Submit the opening of a request session, within the client's share of sessions. Raises
+        :class:`LimitReached`."""
         connection = request.connection
         now_ms = round(self._loop.time() * 1000)
         in_use = self._replica.machine.counts()["sessions"]
@@ -413,7 +428,7 @@ class Requests:
         connection.opening += 1
 
     def _count_join(self, wanted: commands.Join, connection: ClientConnection) -> None:
-        """Count a new membership. Raises :class:`LimitReached`."""
+        """Count a new swarm membership against the client's share. Raises :class:`LimitReached`."""
         room = self._replica.machine.capacity_for(wanted)
         if room is not None:
             now_ms = round(self._loop.time() * 1000)
@@ -428,14 +443,16 @@ class Requests:
     # -- tickets ---------------------------------------------------------------------------------
 
     def _for_tickets(self) -> dict[str, Any]:
-        """What peers need to check the tickets of others, for replies to them."""
+        """Return the reply fields that peers need to check each other's tickets: the trackers' keys
+        and the logical time."""
         if self._signer() is None:
             return {}
         machine = self._replica.machine
         return {"signers": machine.tracker_keys(), "time_ms": machine.time_ms}
 
     def _ticket(self, wanted: commands.Peers, actor: Actor | None) -> dict[str, Any]:
-        """The same, with a ticket if that is wanted and ``actor`` may have one."""
+        """Return the reply fields for checking tickets, and a ticket for the content if ``actor``
+        wants one and may have it."""
         found, machine, signer = self._for_tickets(), self._replica.machine, self._signer()
         if signer is None or actor is None or not wanted.ticket:
             return found
@@ -452,12 +469,21 @@ class Requests:
         deadline_s = self._deadline_s(request)
         level = level_of(message)
         seen = check_int("seen", message.get("seen", 0), 0, INTEGER_MAX)
+        if isinstance(operation, commands.Peers) and self._reach.applies:
+            answer = partial(self._answer_peers, answer, connection.is_near)
         query = partial(self._query, operation, connection.actor if connection else None, answer)
         answered = query
         if level is not Level.LOCAL:
             answered = partial(self._query_in_slice, query, connection)
         owner = connection.owner if connection is not None else ""
         self._replica.read(level, seen, deadline_s, answered, owner=owner, holder=connection)
+
+    def _answer_peers(
+        self, answer: ReplyCallback, is_near: bool, reply: Reply, at: Position
+    ) -> None:
+        if "ok" in (found := opened(reply)):
+            reply = {"ok": self._reach.peers(found["ok"], is_near)}
+        answer(reply, at)
 
     def _query_in_slice(
         self,
@@ -516,8 +542,14 @@ class Requests:
         left_ms = self._replica.machine.lease_left_ms(peer)
         if left_ms is None:
             raise NotFound(f"peer {peer!r} has no lease here; join again")
-        self._renewals.add(peer)
+        if self._reach.applies and self._reach.must_join_again(peer, request.connection.is_near):
+            raise NotFound(f"the copies of peer {peer!r} can count again; join again")
+        if not self._must_lapse(peer, request.connection):
+            self._renewals.add(peer)
         request.answer({"ok": {"lease_ms": left_ms, **self._for_tickets()}}, NOWHERE)
+
+    def _must_lapse(self, peer: str, connection: ClientConnection) -> bool:
+        return self._reach.applies and self._reach.must_lapse(peer, connection.is_near)
 
     def _require_leader(self) -> None:
         if self._replica.leader is None:
@@ -527,7 +559,8 @@ class Requests:
         return self._replica.machine.lease_left_ms(peer) is not None
 
     def _queue_write(self, request: ClientRequest) -> None:
-        """A follower declines, so the client moves on until all writers meet at the leader."""
+        """Add a signing writer to a name's queue at the leader, or remove it. A follower declines,
+        so the client moves on until all writers meet at the leader."""
         wanted = commands.QueueWrite.from_wire(request.message)
         deadline_s, connection = self._deadline_s(request), request.connection
         if connection.actor is not None and (
@@ -560,7 +593,7 @@ class Requests:
         deadline_s, connection = self._deadline_s(request), request.connection
         go_on = partial(self._wait_for_assignments, request, wanted, deadline_s)
         go_on = partial(self._query_in_slice, go_on, connection)
-        # Nothing older than the agent knows already, from whichever tracker.
+        # The reply must not be older than one that the agent has had from another tracker.
         level, owner = Level.LINEARIZABLE, connection.owner
         self._replica.read(level, 0, deadline_s, go_on, owner=owner, holder=connection)
 
@@ -586,7 +619,8 @@ class Requests:
 
     @contextmanager
     def _resting(self, request: ClientRequest) -> Iterator[PollCallback]:
-        """The callback for a long poll, unless the block raises. Its connection counts as idle."""
+        """Yield the reply callback for a long poll. The poll does not keep its connection from
+        counting as idle. If the block raises, the poll has not begun."""
         connection = request.connection
 
         def answered(reply: Reply) -> None:
@@ -601,13 +635,17 @@ class Requests:
             raise
 
     def _report_agent(self, request: ClientRequest) -> None:
-        """Log a report. One that says nothing new is only a heartbeat, and logged with others."""
+        """Log an agent's report. A report with nothing new is only a heartbeat, and is logged in a
+        batch with other renewals."""
         message, connection = request.message, request.connection
         said = commands.ReportAgent.from_wire(message)
         session, *_ = numbered(message)
         known = session in connection.proven and "secret" not in message
         machine = self._replica.machine
-        if not known or not machine.placements.says_nothing_new(said, connection.actor):
+        if self._reach.applies:
+            said = self._reach.report(said, connection.is_near)
+        is_heartbeat = known and machine.placements.says_nothing_new(said, connection.actor)
+        if not is_heartbeat or self._must_lapse(said.peer, connection):  # it renews both leases
             self._write(request)
             return
         self._require_leader()

@@ -36,15 +36,15 @@ from tracker_raft.support.output.rare_log import RareLog
 RENEW_PERIOD_S = 1.0
 FEATURES: tuple[str, ...] = (MEMBERS_FEATURE, wide_tags.FEATURE)
 NOTIFIED_PER_ITERATION = 200
-"""Connections notified of new members per iteration of the event loop."""
+"""The number of connections that are notified of new members in one iteration of the event loop."""
 CHECKED_PER_ITERATION = 1000
-"""Connections whose certificate is looked up per iteration of the event loop."""
+"""The number of connections whose certificate is checked in one iteration of the event loop."""
 LOCAL_PLACES = 16
 """Connections reserved for clients on this machine, so that its operator can always connect."""
 
 
 class Certified(Protocol):
-    """A connection, by what its certificate says."""
+    """The fields of a connection that describe its certificate."""
 
     principal: Principal | None
     certificate_ends_s: float
@@ -84,6 +84,7 @@ class Server:
         self.requests = Requests(
             self.loop,
             limits=config.limits,
+            bind=config.client_bind,
             replica=replica,
             admin=admin,
             rounds=self.rounds,
@@ -126,11 +127,12 @@ class Server:
         self._tasks.append(self.loop.create_task(self._run_every_second()))
 
     def _tls(self) -> ssl.SSLContext | None:
-        """To accept a client with. Without a certificate it may join."""
+        """Return the TLS context for accepting clients, if there is one. It admits a client without
+        a certificate, which may then join."""
         return self._protection.accept(Trust.CLIENTS, Trust.TRACKERS, anonymous=True)
 
     def _signer(self) -> TicketSigner | None:
-        """Signs the tickets of peers; None: the cluster has no identity."""
+        """Return the signer of peers' tickets, or None if the cluster has no identity."""
         own = self._protection.credentials
         if self._ticket_signer is None and own is not None:
             self._ticket_signer = TicketSigner(own)
@@ -165,6 +167,7 @@ class Server:
             "cluster": self.config.cluster,
             "trackers": self._trackers(),
             "members": self.members_index(),
+            "election_timeout_set_ms": round(self.config.timing.election_timeout_s * 1000),
         }
         if self._protection.credentials is not None:
             said["authorities"] = self._protection.credentials.trusted
@@ -188,8 +191,8 @@ class Server:
         return self._trackers()
 
     def refusal(self) -> bytes | None:
-        """The refusal of all writes at present, packed without the map header and the id; None:
-        writes are accepted."""
+        """Return the ``busy`` reply that all writes now get, packed without the map header and the
+        id. None means that writes are accepted."""
         busy = None if self.requests.stopping else self._replica.admission_refusal()
         if busy is None:
             return None
@@ -203,8 +206,8 @@ class Server:
         return wire.encode({"id": 0, **error.to_wire()}, self.limits.client_frame_bytes_max)
 
     def greet(self, connection: ClientConnection) -> None:
-        """A connection sent its hello. Raises :class:`Busy` if the limit is reached, and as
-        :meth:`require_valid`.
+        """Admit a connection that has sent its hello. Raises :class:`Busy` at the connection limit,
+        and the errors of :meth:`require_valid`.
 
         A connection without a certificate stays pending: it may only join, within the time for a
         hello, and takes no place from others.
@@ -214,7 +217,7 @@ class Server:
             self._acceptor.greet(connection.place)
 
     def is_stranger(self, connection: ClientConnection) -> bool:
-        """Whether it uses TLS, and has no certificate."""
+        """Return whether a connection uses TLS without a certificate."""
         return connection.tls_context is not None and connection.principal is None
 
     def require_valid(self, connection: Certified) -> None:
@@ -238,7 +241,8 @@ class Server:
             )
 
     def explained(self, reply: dict[str, Any]) -> dict[str, Any]:
-        """A ``no_leader`` reply with the reason, if it is this tracker."""
+        """Return a ``no_leader`` reply with the cause added, if this tracker's disk is full or it
+        has no file descriptors left."""
         if not self._replica.journal.full:
             return reply
         why = f"the disk of {self.config.node} is full"
@@ -247,7 +251,7 @@ class Server:
         return {**reply, "message": f"{reply['message']}; {why}"}
 
     def lost(self, connection: ClientConnection) -> None:
-        """The connection is closed: drop its pending requests."""
+        """Drop the pending requests of a closed connection."""
         if connection.place is not None:
             self._acceptor.leave(connection.place)
         self.connections.discard(connection)
@@ -263,7 +267,8 @@ class Server:
     ) -> None:
         """Run one request and call ``answer`` once, now or later. Refusals may be raised instead.
 
-        ``read_s``: when it was received (loop time); its deadline counts from there.
+        ``read_s`` is the loop time at which the request was received. Its deadline counts from
+        then.
         """
         if self._protection.credentials is not None:
             self.require_valid(connection)

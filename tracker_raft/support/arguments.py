@@ -37,6 +37,9 @@ from typing import (
 
 from tracker_raft.errors import BadArgument, BadRequest
 from tracker_raft.support import deprecated
+from tracker_raft.support.checks import brief
+from tracker_raft.support.labels import join_labels
+from tracker_raft.support.values import rate_of, seconds_of, size_of, text_of
 
 Duration: TypeAlias = Annotated[float | str | timedelta, "duration"]
 """Seconds, text such as ``"30s"`` or ``"1h30m"``, or a ``timedelta``."""
@@ -55,7 +58,8 @@ _BUILT_IN: Final = (str, bytes, bytearray, bool, int, float, list, tuple, set, d
 
 
 class _Mismatch(Exception):
-    """The value does not have this form. The text, if any, describes the part that is wrong."""
+    """An argument does not have the form that was tried. The text, if any, describes the part that
+    is wrong."""
 
 
 class _Form:
@@ -84,12 +88,8 @@ def in_seconds(value: Duration) -> float: ...
 @overload
 def in_seconds(value: Duration | None) -> float | None: ...
 def in_seconds(value: Duration | None) -> float | None:
-    """A time as a number. None stays None, here and in the next two functions."""
+    """Convert a duration to seconds. None stays None."""
     if isinstance(value, str):
-        from tracker_raft.support.values import (
-            seconds_of,  # it imports modules that import this one
-        )
-
         return seconds_of(value)
     return value.total_seconds() if isinstance(value, timedelta) else value
 
@@ -100,8 +100,6 @@ def in_bytes(value: Size) -> int: ...
 def in_bytes(value: Size | None) -> int | None: ...
 def in_bytes(value: Size | None) -> int | None:
     if isinstance(value, str):
-        from tracker_raft.support.values import size_of
-
         return size_of(value)
     return value
 
@@ -112,8 +110,6 @@ def in_bytes_s(value: Rate) -> int: ...
 def in_bytes_s(value: Rate | None) -> int | None: ...
 def in_bytes_s(value: Rate | None) -> int | None:
     if isinstance(value, str | float) and value != 0:
-        from tracker_raft.support.values import rate_of
-
         return rate_of(value)
     return None if value is None else int(value)
 
@@ -122,9 +118,6 @@ def as_text(labels: Labels) -> str:
     """Labels as text, such as ``gpu=h200,zone=a``."""
     if isinstance(labels, str):
         return labels
-    from tracker_raft.protocol.agents import join_labels
-    from tracker_raft.support.values import text_of
-
     return join_labels({text_of(key): text_of(value) for key, value in labels.items()})
 
 
@@ -217,7 +210,8 @@ _ANYTHING: Final = _Form("anything", lambda value: value, (object,))
 
 
 def _form_of(hint: Any, name: str) -> _Form:
-    """``name`` has the unit of a plain number, as in ``delay_s`` or ``frame_bytes_max``."""
+    """Return the checker for an argument with the type ``hint``. ``name`` gives the unit of a plain
+    number, as in ``delay_s`` or ``frame_bytes_max``."""
     origin, inside = get_origin(hint) or hint, get_args(hint)
     if origin is Annotated:
         return _FORMS[inside[1]]
@@ -293,7 +287,8 @@ def _list_of(item: _Form) -> _Form:
 
 
 def _instance_of(kind: type) -> _Form:
-    """Objects of other classes pass: programs give stand-ins, such as another kind of event."""
+    """Return the checker for an argument of the class ``kind``. It refuses only built-in types,
+    because programs give stand-ins, such as another kind of event."""
 
     def read(value: Any) -> Any:
         return _require(type(value) not in _BUILT_IN or kind in type(value).__mro__, value)
@@ -302,9 +297,7 @@ def _instance_of(kind: type) -> _Form:
 
 
 def _shown(value: object) -> str:
-    """A short description, without the secret of a join line or a URL."""
-    from tracker_raft.protocol.fields import brief
-
+    """Describe a value briefly for an error, without the secret of a join line or a URL."""
     if isinstance(value, str) and "://" in value:
         return "a URL as text"
     if isinstance(value, timedelta):

@@ -11,8 +11,8 @@ import sys
 from collections.abc import Sequence
 from importlib import import_module
 from importlib.machinery import ModuleSpec
-from types import ModuleType
-from typing import Final
+from types import CodeType, ModuleType
+from typing import Any, Final
 
 
 def _moved(names: str, *, out_of: str, into: str) -> dict[str, str]:
@@ -58,8 +58,12 @@ SUCCESSORS: Final = {
     "peer.transfer.announce.copies": "peer.transfer.announce.other_seeders",
     "peer.transfer.download.copies": "peer.transfer.download.equal_pieces",
     "peer.transfer.fetcher": "peer.fetching",
+    # The paths of 0.5.0.
+    "tracker_raft.admin.kubernetes.__main__": "tracker_raft.cli.kubernetes",
+    "tracker_raft.support.switch_settings": "tracker_raft.settings.switches",
 }
-"""The modules inside a package move with it. A successor may have a successor of its own."""
+"""The new path of each module that has moved, by its former path. The modules inside a package move
+with it. A successor may have a successor of its own."""
 
 
 def successor_of(name: str) -> str | None:
@@ -73,14 +77,23 @@ def successor_of(name: str) -> str | None:
 
 
 class FormerModules:
-    """A finder and loader for :data:`sys.meta_path`."""
+    """A finder and loader for :data:`sys.meta_path` that imports a moved module by its former
+    path."""
 
     def find_spec(
         self, name: str, path: Sequence[str] | None = None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
         if (successor := successor_of(name)) is None:
             return None
-        return ModuleSpec(name, self, loader_state=successor)  # type: ignore[arg-type]
+        return ModuleSpec(name, self, origin=name.rpartition(".")[2], loader_state=successor)  # type: ignore[arg-type]
+
+    def get_code(self, name: str) -> CodeType:
+        """Return the code of the successor, so that ``python -m`` runs a former path."""
+        from importlib.util import find_spec  # few programs need it
+
+        spec: Any = find_spec(successor_of(name) or name)
+        code: CodeType = spec.loader.get_code(spec.name)
+        return code
 
     def create_module(self, spec: ModuleSpec) -> None:
         return None
@@ -91,5 +104,6 @@ class FormerModules:
 
 
 def install() -> None:
-    """The finder goes first, because another one would load the file of a module a second time."""
+    """Make the former paths of modules importable. The finder goes first, because another one would
+    load the file of a module a second time."""
     sys.meta_path.insert(0, FormerModules())

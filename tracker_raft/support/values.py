@@ -15,15 +15,15 @@ import unicodedata
 from typing import Final
 
 from tracker_raft.errors import BadRequest
-from tracker_raft.protocol.agents import parse_labels
-from tracker_raft.protocol.fields import CONTENT_HEX_CHARS, INTEGER_MAX, brief
+from tracker_raft.support.checks import CONTENT_HEX_CHARS, INTEGER_MAX, brief
+from tracker_raft.support.labels import parse_labels
 from tracker_raft.support.output.escape import has_hidden
 from tracker_raft.support.output.units import SECONDS
 
 CHARS_MAX: Final = 100
-"""Of a size, a rate or a duration."""
+"""The greatest length of the text of a size, a rate or a duration."""
 DURATION_MAX_S: Final = 36_500.0 * SECONDS["d"]
-"""A hundred years. Longer times, and ``inf``, are read as this."""
+"""The longest duration, a hundred years. Longer times, and ``inf``, are read as this."""
 
 # Patterns are compiled when they are first used: most commands need none.
 _NUMBER: Final = r"(?:\d+(?:_\d+)*(?:\.\d+)?|\.\d+)"
@@ -74,8 +74,8 @@ def decoded(data: bytes) -> str:
 
 
 def size_of(value: object) -> int:
-    """Bytes, at least 1: ``500M`` and ``1.5TB`` in powers of 1000, ``2TiB`` and ``500Gi`` in powers
-    of 1024."""
+    """Parse a size into bytes, at least 1. ``500M`` and ``1.5TB`` use powers of 1000, and ``2TiB``
+    and ``500Gi`` powers of 1024."""
     expected = "bytes, such as 500M, 1.5TB or 2TiB"
     found = _amount(value, expected)
     if found["per"] or (found["unit"] or "").lower().startswith("bit"):
@@ -86,7 +86,8 @@ def size_of(value: object) -> int:
 
 
 def rate_of(value: object) -> int:
-    """Bytes per second, at least 1: a size with or without ``/s``, or ``100Mbit`` or ``1Gbps``."""
+    """Parse a rate into bytes per second, at least 1. It is a size with or without ``/s``, or bits
+    such as ``100Mbit`` or ``1Gbps``."""
     found = _amount(value, "bytes per second, such as 12M or 50MiB/s, or bits, such as 100Mbit")
     prefix, unit, per = (found[part] or "" for part in ("prefix", "unit", "per"))
     # Those who write "12mb" do not mind the case, and mean bytes. "12Mb" may be exact, or not.
@@ -107,7 +108,8 @@ def _amount(value: object, expected: str) -> re.Match[str]:
 
 
 def _bytes(value: object, found: re.Match[str], *, in_bits: bool) -> int:
-    """Computed with whole numbers, so that large ones are exact."""
+    """Convert the matched amount ``found`` to bytes. This uses whole numbers, so that large amounts
+    are exact. Errors quote ``value``."""
     prefix = (found["prefix"] or " ").lower()
     whole, _, decimals = found["number"].replace("_", "").partition(".")
     factor: int = (1024 if prefix.endswith("i") else 1000) ** " kmgtp".index(prefix[0])
@@ -121,8 +123,8 @@ def _bytes(value: object, found: re.Match[str], *, in_bits: bool) -> int:
 
 
 def seconds_of(value: object, bare: str = "s") -> float:
-    """A duration, 0 or more: ``30s``, ``1h30m``, ``1.5h``, ``30min``, ``7d``, ``1w``. ``bare``: the
-    unit of a number that has none."""
+    """Parse a duration such as ``30s``, ``1h30m``, ``1.5h``, ``30min``, ``7d`` or ``1w`` into
+    seconds, 0 or more. ``bare`` is the unit of a number that has none."""
     text = _with_number(value)
     try:
         seconds = float(text) * _UNITS_S[bare]
@@ -134,7 +136,8 @@ def seconds_of(value: object, bare: str = "s") -> float:
 
 
 def _sum_of_parts(value: object, text: str) -> float:
-    """NaN if ``text`` is not numbers with units."""
+    """Return the seconds in a duration such as ``1h30m``, or NaN if ``text`` is not numbers with
+    units."""
     if re.fullmatch(rf"(?:{_PART})+{_NUMBER}|\d+(?::\d+)+", text):
         raise BadRequest(f"{brief(value)} is ambiguous: give each number a unit, as in 1h30m")
     if not re.fullmatch(f"(?:{_PART})+", text):
@@ -175,7 +178,7 @@ def hex_digits(text: str) -> str | None:
 
 
 def digest_of(text: str) -> bytes:
-    """A whole SHA-256, written as for :func:`hex_digits`."""
+    """Parse a whole SHA-256 in hexadecimal digits of either case, with or without ``sha256:``."""
     digits = hex_digits(text)
     if digits is None or len(digits) != CONTENT_HEX_CHARS:
         found = "" if digits is None else f" has {len(digits)} digits"
@@ -184,7 +187,8 @@ def digest_of(text: str) -> bytes:
 
 
 def labels_of(text: str) -> dict[str, str]:
-    """Labels or a selector, in the order of the keys: ``site = zürich, gpu="NVIDIA H200"``."""
+    """Parse labels or a selector such as ``site = zürich, gpu="NVIDIA H200"`` into a dict, in the
+    order of the keys."""
     parts = (map(text_of, part.partition("=")) for part in text.split(","))
     tidy = ",".join(map("".join, parts))
     if hidden := has_hidden(tidy):
@@ -195,7 +199,7 @@ def labels_of(text: str) -> dict[str, str]:
 
 
 def switch_of(value: object) -> bool:
-    """``true``, ``yes``, ``on`` or ``1``, or their opposites."""
+    """Parse a boolean setting: ``true``, ``yes``, ``on`` or ``1``, or their opposites."""
     word = text_of(str(value)).lower()
     if word in ("1", "true", "yes", "on"):
         return True

@@ -1,4 +1,4 @@
-"""What a cluster takes of this machine while it runs, and what it leaves in its directory."""
+"""Measures the resources that a running cluster uses, and finds stray files in its directory."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ import psutil
 from tracker_raft.cluster import Cluster
 from tracker_raft.errors import P2PError
 from tracker_raft.identity.credentials import DIRECTORY
-from tracker_raft.node import REMOVED_NAME
+from tracker_raft.raft.startup.data_directory import REMOVED_NAME
 from tracker_raft.support.system import real_time as time
 from tracker_raft.testing.resources import Usage
 
@@ -21,14 +21,14 @@ PERIOD_S = 1.0
 SETTLES_S = 30.0
 POLL_S = 0.05
 FILES = frozenset({"lock", "journal", "members", "snapshot", DIRECTORY, f".{DIRECTORY}.lock"})
-"""Of a tracker, beside its log."""
+"""The files that a tracker's directory may have, besides its log segments."""
 
 
 class Meter:
     """Measures every tracker of ``cluster`` once a second during a ``with`` block."""
 
     def __init__(self, cluster: Cluster, now: Callable[[], float]) -> None:
-        """``now``: the seconds of the run so far."""
+        """Prepare the meter. ``now`` returns the seconds since the run began."""
         self.samples: list[Usage] = []
         self._cluster = cluster
         self._now = now
@@ -54,7 +54,7 @@ class Meter:
 
 
 def usage(cluster: Cluster, now_s: float) -> list[Usage]:
-    """Of each tracker that runs."""
+    """Measure the memory, descriptors, threads and disk space of each running tracker."""
     found = []
     for node in cluster.nodes:
         with suppress(P2PError, psutil.Error, OSError):  # it ended or was removed meanwhile
@@ -68,8 +68,8 @@ def usage(cluster: Cluster, now_s: float) -> list[Usage]:
 
 
 def strays(cluster: Cluster) -> list[str]:
-    """Files and directories that no tracker of ``cluster`` needs: unfinished snapshots, what a
-    fault has put aside."""
+    """Return the paths in the cluster's directory that no tracker needs, such as unfinished
+    snapshots or files that a fault set aside."""
     places = [*cluster.data_dir.iterdir()]
     nodes = {*cluster.nodes, *(one.name for one in places if (one / REMOVED_NAME).exists())}
     expected = {"cluster.json", "launch.json", DIRECTORY, *nodes}
@@ -85,7 +85,8 @@ def strays(cluster: Cluster) -> list[str]:
 
 
 def lasting_strays(cluster: Cluster) -> list[str]:
-    """Those that do not go away by themselves, as a snapshot does that is being made."""
+    """Return the stray files that are still there after ``SETTLES_S``. A snapshot in progress goes
+    away by itself."""
     until = time.monotonic() + SETTLES_S
     while (found := strays(cluster)) and time.monotonic() < until:
         time.sleep(POLL_S)

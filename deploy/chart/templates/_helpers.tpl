@@ -1,8 +1,14 @@
-{{- define "p2p.image" -}}
+{{- define "p2p.tag" -}}
 {{- $tag := .Values.image.tag | default .Chart.AppVersion -}}
 {{- /* Helm reads a number in a file as a float, and would print a long one with an exponent. */ -}}
 {{- if kindIs "float64" $tag }}{{ $tag = int64 $tag }}{{ end -}}
-image: {{ printf "%s:%v" .Values.image.repository $tag | quote }}
+{{ $tag }}
+{{- end }}
+
+{{- define "p2p.image" -}}
+{{- $image := printf "%s:%s" .Values.image.repository (include "p2p.tag" .) -}}
+{{- with .Values.image.digest }}{{ $image = printf "%s@%s" $.Values.image.repository . }}{{ end -}}
+image: {{ quote $image }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 {{- end }}
 
@@ -50,16 +56,14 @@ p2p-tracker.$(NAMESPACE).svc{{ with .Values.clusterDomain }}.{{ . }}{{ end }}
 {{- toJson $all }}
 {{- end }}
 
-{{- define "p2p.confined" -}}
-allowPrivilegeEscalation: false
-readOnlyRootFilesystem: true
-capabilities: {drop: [ALL]}
-{{- end }}
-
 {{/* Takes the root, and the values of trackers or agents. */}}
 {{- define "p2p.scheduling" -}}
 {{- $root := first . }}{{ $own := last . }}
-{{- with $root.Values.image.pullSecrets }}
+{{- $secrets := $root.Values.image.pullSecrets | default list }}
+{{- range ($root.Values.global | default dict).imagePullSecrets }}
+{{- $secrets = append $secrets (kindIs "map" . | ternary . (dict "name" .)).name }}
+{{- end }}
+{{- with uniq $secrets }}
 imagePullSecrets:
   {{- range . }}
   - name: {{ quote . }}
@@ -79,15 +83,18 @@ priorityClassName: {{ quote . }}
 {{/* The agents' p2p.toml; empty if they need none. JSON's strings are valid in TOML. */}}
 {{- define "p2p.settings" -}}
 {{- with .Values.agents.onSwitch }}
-on_switch = {{ toJson . }}
+on_switch = {{ include "p2p.switchCommand" (list . $.Values.agents.serverService) }}
 {{- end }}
 {{- with .Values.agents.switchTimeout }}
 switch_timeout = {{ toJson . }}
 {{- end }}
 {{- range $name, $switch := .Values.agents.switch }}
 [switch.{{ toJson $name }}]
-{{- range $key, $value := $switch }}
-{{ $key }} = {{ toJson $value }}
+{{- if hasKey $switch "command" }}
+command = {{ include "p2p.switchCommand" (list $switch.command $switch.serverService) }}
+{{- end }}
+{{- if hasKey $switch "timeout" }}
+timeout = {{ toJson $switch.timeout }}
 {{- end }}
 {{- end }}
 {{- end }}

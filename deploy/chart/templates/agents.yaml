@@ -10,6 +10,7 @@ kind: ConfigMap
 metadata:
   name: p2p-agent
   namespace: {{ quote .Release.Namespace }}
+  labels: {{ include "p2p.labels" (list $) }}
 data:
   p2p.toml: {{ toJson $settings }}
 ---
@@ -19,6 +20,7 @@ kind: DaemonSet
 metadata:
   name: p2p-agent
   namespace: {{ quote .Release.Namespace }}
+  labels: {{ include "p2p.workloadLabels" (list $ "p2p-agent") }}
 spec:
   selector:
     matchLabels: {app: p2p-agent}
@@ -27,37 +29,52 @@ spec:
     rollingUpdate: {maxUnavailable: {{ toJson $agents.maxUnavailable }}}
   template:
     metadata:
-      labels: {app: p2p-agent}
+      labels: {{ include "p2p.workloadLabels" (list . "p2p-agent" $agents.podLabels) }}
       {{- with $annotations }}
       annotations: {{ toJson . }}
       {{- end }}
     spec:
       terminationGracePeriodSeconds: 10
-      {{- if $agents.nodeLabels }}
-      serviceAccountName: p2p-agent
+      {{- with include "p2p.accountName" (list . "agents") }}
+      serviceAccountName: {{ quote . }}
       {{- end }}
-      automountServiceAccountToken: {{ not (empty $agents.nodeLabels) }}
+      automountServiceAccountToken: {{ not (empty (include "p2p.agentsAsk" .)) }}
       enableServiceLinks: false
       {{- include "p2p.scheduling" (list . $agents) | indent 6 }}
       {{- with $agents.affinity }}
       affinity: {{ toJson . }}
       {{- end }}
-      securityContext:
-        runAsUser: 10001
-        runAsGroup: 10001
-        seccompProfile: {type: RuntimeDefault}
+      securityContext: {{ include "p2p.security" (list . "agents" "podSecurityContext") }}
       initContainers:
+        {{- if dig "enabled" true ($agents.volumePermissions | default dict) }}
         # The kubelet creates host directories for root, and fsGroup does not apply to them.
+        # Files of an earlier user change hands. chown takes a directory last, so it can resume.
         - name: directories
           {{- include "p2p.image" . | nindent 10 }}
           command:
             - sh
             - -c
             - |
-              install -d -o 10001 -g 10001 -m 755 /data /data/paths &&
-              install -d -o 10001 -g 10001 -m 700 /home/p2p
+              saved=/home/p2p/.config/p2p-cluster/identity/trackers.txt
+              if [ -s $saved ] && [ "$(stat -c %u $saved)" != "$OWNER" ] && ! grep -qF ".p2p-tracker.$NAMESPACE.svc" $saved; then
+                echo "this directory belongs to the release of $(head -n 1 $saved); give each release its own agents.hostPath" >&2
+                exit 1
+              fi
+              for old in /data/store /data/paths /home/p2p/.[!.]*; do
+                [ -e "$old" ] || continue
+                was=$(stat -c %u "$old")
+                [ "$was" = "$OWNER" ] || chown -hR --from="$was" "$OWNER:$GROUP" "$old" || exit
+              done
+              install -d -o "$OWNER" -g "$GROUP" -m 755 /data /data/paths &&
+              install -d -o "$OWNER" -g "$GROUP" -m 700 /home/p2p
+          env:
+            - name: NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - {name: OWNER, value: {{ include "p2p.runAs" (list . "agents" "runAsUser") | quote }}}
+            - {name: GROUP, value: {{ include "p2p.runAs" (list . "agents" "runAsGroup") | quote }}}
           resources: {{ toJson $agents.resources }}
           securityContext:
+            runAsNonRoot: false
             runAsUser: 0
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -65,6 +82,7 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: home, mountPath: /home/p2p}
+        {{- end }}
         # The kubelet starts it once the trackers have written the line.
         - name: join
           {{- include "p2p.image" . | nindent 10 }}
@@ -78,27 +96,16 @@ spec:
             - name: P2P_JOIN_AUTHORITIES
               valueFrom: {secretKeyRef: {name: p2p-join-peers, key: authorities, optional: true}}
           resources: {{ toJson $agents.resources }}
-          securityContext:
-            runAsNonRoot: true
-            {{- include "p2p.confined" . | nindent 12 }}
+          securityContext: {{ include "p2p.security" (list . "agents" "securityContext") }}
           volumeMounts:
             - {name: home, mountPath: /home/p2p}
+        {{- if $agents.nodeLabels }}
+        # An agent that began without its labels would lose its placements.
+        {{- include "p2p.labelsContainer" (list . "first-labels" "--once") | nindent 8 }}
+        {{- end }}
       containers:
         - name: agent
           {{- include "p2p.image" . | nindent 10 }}
-          {{- with $agents.nodeLabels }}
-          command:
-            - python3
-            - -m
-            - tracker_raft.admin.kubernetes
-            - labelled
-            {{- range $key, $label := . }}
-            - --node-label
-            - {{ quote $key }}
-            - {{ quote $label }}
-            {{- end }}
-            - --
-          {{- end }}
           # Store and paths are in one mount, because they share files by hard links. Addresses have
           # brackets, which IPv6 needs and IPv4 may have.
           args:
@@ -106,6 +113,9 @@ spec:
             - --store=/data/store
             {{- with $agents.limit }}
             - --limit={{ . }}
+            {{- end }}
+            {{- with $agents.reserve }}
+            - --reserve={{ . }}
             {{- end }}
             - --paths=/data/paths
             - --readable-by=all
@@ -129,6 +139,9 @@ spec:
             {{- end }}
             {{- range $key, $value := $agents.labels }}
             - {{ printf "--label=%s=%s" $key $value | quote }}
+            {{- end }}
+            {{- if $agents.nodeLabels }}
+            - --labels-file=/labels/node
             {{- end }}
             {{- if $settings }}
             - --config=/etc/p2p/p2p.toml
@@ -164,15 +177,13 @@ spec:
             - {name: {{ $name }}, containerPort: {{ $port }}}
             {{- end }}
             {{- if $oci }}
-            - {name: oci, containerPort: 7183, hostIP: 127.0.0.1, hostPort: 7183}
+            - {name: oci, containerPort: 7183, hostIP: 127.0.0.1, hostPort: {{ include "p2p.ociPort" . }}}
             {{- end }}
           readinessProbe: # /readyz needs a certificate, which the kubelet lacks
             tcpSocket: {port: {{ keys $gateways | sortAlpha | first | default "http" }}}
             periodSeconds: 5
           resources: {{ toJson $agents.resources }}
-          securityContext:
-            runAsNonRoot: true
-            {{- include "p2p.confined" . | nindent 12 }}
+          securityContext: {{ include "p2p.security" (list . "agents" "securityContext") }}
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: home, mountPath: /home/p2p}
@@ -180,6 +191,13 @@ spec:
             {{- if $settings }}
             - {name: settings, mountPath: /etc/p2p, readOnly: true}
             {{- end }}
+            {{- if $agents.nodeLabels }}
+            - {name: labels, mountPath: /labels, readOnly: true}
+            {{- end }}
+            {{- include "p2p.items" $agents.extraVolumeMounts | indent 12 }}
+        {{- if $agents.nodeLabels }}
+        {{- include "p2p.labelsContainer" (list . "labels") | nindent 8 }}
+        {{- end }}
       volumes:
         - name: data
           hostPath: {path: {{ printf "%s/data" $agents.hostPath | clean | quote }}, type: DirectoryOrCreate}
@@ -191,6 +209,11 @@ spec:
         - name: settings
           configMap: {name: p2p-agent}
         {{- end }}
+        {{- if $agents.nodeLabels }}
+        - name: labels
+          emptyDir: {medium: Memory}
+        {{- end }}
+        {{- include "p2p.items" $agents.extraVolumes | indent 8 }}
 {{- range $name, $port := $gateways }}
 ---
 # The gateway of the caller's own node.
@@ -199,6 +222,7 @@ kind: Service
 metadata:
   name: p2p-{{ $name }}
   namespace: {{ quote $.Release.Namespace }}
+  labels: {{ include "p2p.labels" (list $) }}
 spec:
   internalTrafficPolicy: Local
   selector: {app: p2p-agent}
@@ -213,6 +237,7 @@ kind: NetworkPolicy
 metadata:
   name: p2p-agent
   namespace: {{ quote .Release.Namespace }}
+  labels: {{ include "p2p.labels" (list $) }}
 spec:
   podSelector:
     matchLabels: {app: p2p-agent}
@@ -228,18 +253,13 @@ spec:
             matchLabels: {kubernetes.io/metadata.name: {{ quote . }}}
         {{- end }}
     {{- end }}
-{{- if $agents.nodeLabels }}
----
-apiVersion: v1
-kind: ServiceAccount
-metadata:
-  name: p2p-agent
-  namespace: {{ quote .Release.Namespace }}
+{{- if include "p2p.agentsAsk" . }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: p2p-agent.{{ .Release.Namespace }}
+  labels: {{ include "p2p.labels" (list $) }}
 rules:
   - {apiGroups: [""], resources: [nodes], verbs: [get]}
 ---
@@ -247,7 +267,8 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
   name: p2p-agent.{{ .Release.Namespace }}
+  labels: {{ include "p2p.labels" (list $) }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: p2p-agent.{{ .Release.Namespace }}}
 subjects:
-  - {kind: ServiceAccount, name: p2p-agent, namespace: {{ quote .Release.Namespace }}}
+  - {kind: ServiceAccount, name: {{ include "p2p.accountName" (list . "agents") | quote }}, namespace: {{ quote .Release.Namespace }}}
 {{- end }}

@@ -8,9 +8,7 @@ kind: PodMonitor
 metadata:
   name: {{ .app }}
   namespace: {{ quote $.Release.Namespace }}
-  {{- with $monitors.labels }}
-  labels: {{ toJson . }}
-  {{- end }}
+  labels: {{ include "p2p.labels" (list $ $monitors.labels) }}
 spec:
   jobLabel: app # deploy/prometheus/alerts.yml expects these names
   selector:

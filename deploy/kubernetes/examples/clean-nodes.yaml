@@ -1,5 +1,6 @@
 # Deletes the store and the key on every node. Apply it only after uninstalling, and delete it
 # before you install again. Change the path if you have changed the chart's agents.hostPath.
+# It refuses a directory of a release in another namespace.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -23,7 +24,19 @@ spec:
       initContainers:
         - name: clean
           image: registry.example.com/p2p-cluster:0.6.0
-          command: [rm, -rf, /node/data, /node/home]
+          command:
+            - sh
+            - -c
+            - |
+              saved=/node/home/.config/p2p-cluster/identity/trackers.txt
+              if [ -s $saved ] && ! grep -qF ".p2p-tracker.$NAMESPACE.svc" $saved; then
+                echo "this directory belongs to the release of $(head -n 1 $saved); use its namespace, or another path" >&2
+                exit 1
+              fi
+              rm -rf /node/data /node/home
+          env:
+            - name: NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
           securityContext:
             runAsUser: 0
             allowPrivilegeEscalation: false

@@ -21,16 +21,28 @@ spec:
       containers:
         - name: server
           image: registry.example.com/p2p-cluster:0.6.0
-          command: [python3, /usr/local/bin/example_server.py, /p2p/team/a@stable/model.bin, 0.0.0.0]
+          # The link appears in this node's turn. A server that exits without it would make that turn
+          # wait for the kubelet's back-off, up to five minutes.
+          command:
+            - sh
+            - -c
+            - |
+              until test -e /data/paths/team/a@stable; do sleep 1; done
+              exec example_server.py /data/paths/team/a@stable/model.bin 0.0.0.0
           ports:
             - {name: http, containerPort: 8000}
           securityContext:
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}
           volumeMounts:
+            # Only this stand-in needs it, because its image closes /data to other users.
+            - {name: data, mountPath: /data}
             # The whole directory and no subPath: its links are relative, and change with each version.
-            - {name: models, mountPath: /p2p, readOnly: true}
+            # The agent has it at this path too, so P2P_SWITCH_PATH holds in both pods.
+            - {name: models, mountPath: /data/paths, readOnly: true}
       volumes:
+        - name: data
+          emptyDir: {}
         - name: models
           persistentVolumeClaim: {claimName: p2p-models, readOnly: true}
 ---

@@ -5,6 +5,10 @@ metadata:
   name: publish
 spec:
   backoffLimit: 0 # a retry would release a broken version again
+  podFailurePolicy: # after a drain, a new pod goes on waiting for the same release
+    rules:
+      - action: Ignore
+        onPodConditions: [{type: DisruptionTarget, status: "True"}]
   template:
     spec:
       restartPolicy: Never

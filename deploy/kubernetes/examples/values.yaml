@@ -2,6 +2,8 @@
 claimNamespaces: [models]
 publisher: {enabled: true}
 agents:
+  # A node without a pod of this Service, such as a drained one, switches without the command.
+  serverService: models/model
   # Reloads the server of model-server.yaml on the agent's own node, and checks it for three seconds.
   # The next node begins when this command succeeds.
   onSwitch: |

@@ -1,9 +1,9 @@
-"""What the programs of this host can ask the agent, over HTTP.
+"""The HTTP interface through which the programs of this host use the agent.
 
 ===============================  =================================================================
 path                             answers with
 ===============================  =================================================================
-``/agent``                       the release, peer id, process and store of this agent
+``/agent``                       the release, peer id, process, address, trackers and store
 ``/contents``                    what is in the store, and what is being fetched
 ``/fetch/REFERENCE``             server-sent events until the content is in the store
 ``/stored/REFERENCE[/PATH]``     where a file of the store is and the hashes of its pieces, for
@@ -54,12 +54,12 @@ from tracker_raft.versions import SOFTWARE
 T = TypeVar("T")
 
 REPORT_S: Final = 0.2
-"""Between two events of a fetch."""
+"""The seconds between two progress events of a fetch."""
 
 
 class Interface:
-    """Answers requests. The coroutines are for the event loops of HTTP ports. Its threads end with
-    ``scope``."""
+    """Answers the HTTP requests that local programs send to the agent. Its coroutines run in the
+    event loops of the HTTP ports. Its threads end with ``scope``."""
 
     def __init__(
         self,
@@ -78,10 +78,12 @@ class Interface:
         self._reader, self._bound_files = reader, BoundFiles(bound, reader, scope.cancel)
         self.responder = Responder(scope)
         self.answer = self.responder.handler(self._answer)
-        """For a socket that only this user can open."""
+        """The request handler for the agent's socket. It checks no rights, because only this user
+        can open that socket."""
 
     async def answer_web(self, request: Request, connection: HttpConnection) -> Response:
-        """As :attr:`answer`, at a port that all users and all web pages of this host reach."""
+        """Answer a request on the TCP port, which all users and web pages of this host can reach.
+        Pass it to :attr:`answer` only if a program of the agent's user sent it."""
         access = Access(hosts=(request.host,))  # the port has checked that name
         try:
             access.check(request)
@@ -93,7 +95,8 @@ class Interface:
         return await self.answer(request, connection)
 
     def _answer(self, request: Request) -> Response:
-        """In a thread, because the store reads the disk and a look-up asks the trackers."""
+        """Route a request by its path, and return the response. This runs in a thread, because the
+        store reads the disk and a look-up asks the trackers."""
         if request.method == "POST":
             return said(405, "only GET and HEAD are served; nothing was done", Allow="GET, HEAD")
         _, page, *rest = request.path.split("/", 2)
@@ -114,14 +117,19 @@ class Interface:
     # -- about the agent --------------------------------------------------------------------------
 
     def _about(self) -> dict[str, Any]:
+        address = self._peer.address
         return {
             "interface": events.INTERFACE,
             "release": SOFTWARE,
             "peer": self._peer.id,
             "pid": os.getpid(),
+            "address": None if address is None else str(address),
+            "trackers": [str(one) for one in self._trackers.endpoints],
             "store": str(self._store.directory),
             "store_bytes": self._store.used_bytes(),
+            "store_free_bytes": self._store.disk.free_bytes(self._store.directory),
             "store_limit_bytes": self._store.limit_bytes,
+            "store_reserve_bytes": self._store.reserve_bytes(),
         }
 
     def _contents(self) -> list[dict[str, Any]]:
@@ -190,14 +198,16 @@ class Interface:
         return Response(200, kind=EVENTS, parts=parts, end=partial(self._bound.leave, read))
 
     def _draft_of(self, name: str) -> bytes | None:
-        """None unless ``name`` is bound to an origin; empty until a peer has listed its files."""
+        """Return the id of the draft manifest that lists the files at the origin of ``name``. It is
+        empty until a peer has listed them, and None if ``name`` has no origin."""
         if "@" not in name:
             with suppress(NotFound, BadRequest, Unsupported):
                 return self._trackers.origin(name).origin.draft
         return None
 
     def _look_up(self, name: str, request: Request) -> Resolved:
-        """Raises also :class:`~tracker_raft.errors.NotTrusted`, as for any fetch of this user."""
+        """Resolve a name or content id to a version. Like any fetch of this user, this checks
+        signatures and may raise :class:`~tracker_raft.errors.NotTrusted`."""
         if (content := parse_content_hex(name)) is not None:
             return Resolved(name, content, None)
         return self._reader.look_up(name, fresh=_is_fresh(request))
@@ -206,8 +216,8 @@ class Interface:
         return {"store": str(self._store.directory)}
 
     def _check_cluster(self, trackers: Sequence[str]) -> None:
-        """Raises :class:`NotFound` for a program that uses another cluster: this agent would ask
-        its own trackers, in vain."""
+        """Raise :class:`NotFound` if the caller's ``trackers`` belong to another cluster, because
+        this agent would ask its own trackers in vain."""
         own = {str(one) for one in self._trackers.endpoints}
         if any(trackers) and own and own.isdisjoint(trackers):
             raise NotFound("this agent belongs to another cluster")
@@ -301,7 +311,8 @@ class Interface:
             self._fetches.leave(fetch)
 
     def _at_origin(self, name: str, path: str, request: Request) -> Response | None:
-        """None: the name is not bound, or is published by now."""
+        """Respond with a file or listing of a name that is bound to an origin. Return None if the
+        name is not bound, or is published by now."""
         while True:
             kept = self._bound.kept
             response = self._read_or_arriving(name, path, request, kept)
@@ -323,12 +334,13 @@ class Interface:
         return self.responder.file(request, file, tag=f'"{draft.hex()}"', kind=_kind_of(path))
 
     def _find(self, reference: str, request: Request) -> tuple[Resolved, str]:
-        """The content and the file that are meant. Raises :class:`NotFound`."""
+        """Resolve ``reference`` to a version and a path inside it, or raise :class:`NotFound`."""
         return self._reader.resolve(reference, fresh=_is_fresh(request))
 
 
 def _is_fresh(request: Request) -> bool:
-    """Whether the client wants the version that the trackers name now, or an error."""
+    """Return whether the request says ``no-cache``: the client wants the trackers' current version,
+    or else an error."""
     return "no-cache" in request.headers.get("cache-control", "").lower()
 
 
@@ -350,7 +362,8 @@ def _text(value: Any) -> str:
 
 
 def _kind_of(path: str) -> str:
-    """What a file is. Never a page: it would run in a browser as if the agent had made it."""
+    """Return the content type for a file. It is never that of a web page, which a browser would run
+    as if the agent had made it."""
     kind = mimetypes.guess_type(path)[0] or ""
     plain = kind.startswith(("image/", "audio/", "video/")) and "svg" not in kind
     return kind if plain or kind == JSON else BYTES

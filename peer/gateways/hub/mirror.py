@@ -1,4 +1,4 @@
-"""The mirror of one agent: its composition root."""
+"""Assembles an agent's mirror of the Hugging Face Hub from its parts."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 from peer.agent.fetches import Fetches
 from peer.files.scan import Scanned
-from peer.gateways.access import Access
+from peer.gateways.access import Access, local_address
 from peer.gateways.http.responses import Responder
 from peer.gateways.hub.api import LIMITS, HubApi
 from peer.gateways.hub.digests import Digests
@@ -32,12 +32,11 @@ from tracker_raft.config import Address, is_loopback
 from tracker_raft.errors import BadRequest
 
 HUB: Final = "https://huggingface.co"
-_WILDCARDS: Final = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # compared with, not bound to
 
 
 class Mirror:
-    """Listens until :meth:`close`, which also closes ``scope``, that of ``core``. Raises
-    :class:`BadRequest`, and
+    """A running mirror of the Hugging Face Hub, which listens until :meth:`close`. Closing it also
+    closes ``scope``, in which ``core`` runs. The constructor raises :class:`BadRequest` and
     :class:`~tracker_raft.errors.LocalError`."""
 
     def __init__(
@@ -74,19 +73,20 @@ class Mirror:
             )
             port = HttpThread(scope, bind, responder.handler(api.answer), limits=LIMITS)
             ends.callback(port.close)
-            at = Address(_WILDCARDS.get(bind.host, bind.host), port.address.port)
+            at = local_address(bind.host, port.address.port)
             self.endpoint = f"http://{at}"
-            """For ``HF_ENDPOINT`` on this machine."""
+            """The mirror's URL, to which programs on this machine set ``HF_ENDPOINT``."""
             self._ends = ends.pop_all()
 
     def close(self) -> None:
-        """Idempotent."""
+        """Close the port and stop the mirror's work. A second call does nothing."""
         self._ends.close()
 
 
 def upstream_for(endpoint: str, bind: Address, hosts: Sequence[str]) -> str:
-    """``endpoint``, or the Hub itself if that is the mirror: a profile may set ``HF_ENDPOINT`` for
-    the agent too. Raises :class:`BadRequest`."""
+    """Return the URL that the mirror reads from: ``endpoint``, or the public Hub if ``endpoint`` is
+    this mirror. A shell profile may set ``HF_ENDPOINT`` for the agent too. An invalid URL raises
+    :class:`BadRequest`."""
     try:
         parts = urlsplit(endpoint)
         host, port = parts.hostname, parts.port

@@ -1,4 +1,4 @@
-"""The mirror of images of one agent is built here."""
+"""Assembles an agent's mirror of container registries from its parts."""
 
 from __future__ import annotations
 
@@ -6,9 +6,8 @@ import logging
 import socket
 from collections.abc import Sequence
 from contextlib import ExitStack
-from typing import Final
 
-from peer.gateways.access import Access
+from peer.gateways.access import Access, local_address
 from peer.gateways.http.responses import Responder
 from peer.gateways.oci.api import LIMITS, OciApi
 from peer.gateways.oci.callers import Callers
@@ -20,19 +19,17 @@ from peer.support.http_thread import HttpThread
 from peer.tasks import Scope
 from peer.transfer.origin.oci.client import Registries
 from peer.transfer.origin.oci.names import BadName, checked_prefix
-from tracker_raft.config import Address, is_loopback
+from tracker_raft.config import is_loopback
 from tracker_raft.errors import BadRequest
 from tracker_raft.support.http.messages import host_of
-
-_WILDCARDS: Final = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # compared with, not bound to
 
 _log = logging.getLogger(__name__)
 
 
 class OciMirror:
-    """The mirror listens until :meth:`close`, which also closes ``scope``, that of ``core``.
-    ``origins`` is that setting. Raises :class:`BadRequest` and
-    :class:`~tracker_raft.errors.LocalError`."""
+    """A running mirror of container registries, which listens until :meth:`close`. Closing it also
+    closes ``scope``, in which ``core`` runs. ``origins`` is the agent's setting of that name. The
+    constructor raises :class:`BadRequest` and :class:`~tracker_raft.errors.LocalError`."""
 
     def __init__(
         self,
@@ -60,9 +57,9 @@ class OciMirror:
             api = OciApi(self.catalog, core.opener, responder, access, callers, self._is_own)
             port = HttpThread(scope, bind, responder.handler(api.answer), limits=LIMITS)
             ends.callback(port.close)
-            self._address = Address(_WILDCARDS.get(bind.host, bind.host), port.address.port)
+            self._address = local_address(bind.host, port.address.port)
             self.endpoint = f"http://{self._address}"
-            """For the settings of container runtimes on this machine."""
+            """The mirror's URL, for the settings of container runtimes on this machine."""
             self._ends = ends.pop_all()
         if not (access.is_local or callers.are_limited):
             _log.warning(
@@ -72,11 +69,12 @@ class OciMirror:
             )
 
     def _is_own(self, registry: str) -> bool:
-        """A loop under another name ends too: each turn takes one component from the path."""
+        """Return whether ``registry`` is this mirror's own address. A loop under another name goes
+        undetected but still ends, because each round removes one component from the path."""
         host = host_of(registry)
         is_here = host in self._hosts or is_loopback(host)
         return is_here and registry.endswith(f":{self._address.port}")
 
     def close(self) -> None:
-        """Idempotent."""
+        """Close the port and stop the mirror's work. A second call does nothing."""
         self._ends.close()

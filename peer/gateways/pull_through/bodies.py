@@ -20,31 +20,37 @@ from peer.reading.sources import StoredSource
 from peer.store import ContentStore
 from peer.store.checked_file import DamagedFile, PublishedFile
 from peer.tasks import Cancel, interrupted_by, wait_for
-from peer.transfer.origin.files import OriginError, OriginFile
+from peer.transfer.origin.files import Interrupted, OriginError, OriginFile
 from tracker_raft.errors import Damaged, LocalError, P2PError, Unavailable
 from tracker_raft.support.http.messages import Part
+from tracker_raft.support.net.least_rate import PROGRESS_BYTES
 
 RESERVE_BYTES: Final = 1024
 DRIP_S: Final = 3.0
-"""Clients give up after 10 s without a byte. So a response holds a reserve back, and sends one byte
-of it after this time."""
+"""The seconds after which a stalled response sends one byte of a reserve that it held back. Clients
+give up after 10 s without a byte."""
 FIRST_S: Final = 2.0
-"""If no piece arrives within this time, the reserve is read upstream."""
+"""How long a response waits for its first piece before it reads its first bytes directly from
+upstream."""
 LEAD_S: Final = 2.0
-"""The headers wait this long for that, to report an upstream that is down."""
+"""How long the response's headers wait for the first bytes from upstream, so that they can report
+an outage."""
 ANSWER_S: Final = 4.0
-"""And so much longer if it has not even begun to reply, unless it is known to be silent."""
+"""The extra time that the headers wait if the upstream has not begun to reply. It is skipped after
+a recent time-out."""
 CROWDED_S: Final = 24.0
-"""They wait this long in all while callers also wait for other layers of the repository. Those may
-fill the registry's link, and containerd allows 30 s."""
+"""The total time that the headers may wait while callers also wait for other layers of the
+repository. Those layers may fill the registry's link, and containerd allows 30 s."""
 LOOK_S: Final = 0.5
-"""Between two looks for the reserve. A piece and the end of the fetch wake at once."""
+"""The seconds between two checks for the first bytes from upstream. A new piece or the end of the
+fetch ends the wait at once."""
 
 
 def stored_file(
     store: ContentStore, stored: Scanned, on_close: Callable[[], object] | None = None
 ) -> VerifiedFile:
-    """The file of a content that the caller holds until ``on_close``."""
+    """Open a stored blob for verified reading. The caller must hold it in the store until
+    ``on_close`` is called."""
     file, source = (
         PublishedFile(stored.manifest.files[0], stored.manifest.piece_bytes),
         stored.sources[0],
@@ -61,18 +67,30 @@ def stored_file(
 
 
 def read_upstream(blob: Blob, start: int, end: int) -> Iterator[bytes]:
-    """Return unchecked bytes, with one request. Raises what an origin raises."""
+    """Yield a range of the blob straight from upstream, unverified. A request that breaks off or
+    trickles is continued at once if it has made progress. The origin's errors are passed on."""
     wanted = OriginFile("", blob.size, "", address=blob.upstream.address(blob))
-    return blob.upstream.origin(blob).read(wanted, start, end)
+    while True:
+        progress_at = start + PROGRESS_BYTES
+        try:
+            for chunk in blob.upstream.origin(blob).read(wanted, start, end):
+                start += len(chunk)
+                yield chunk
+        except Interrupted:
+            if not progress_at <= start < end:
+                raise
+        else:
+            return
 
 
 class ArrivingBody(OpenedFile):
-    """The bytes from ``start`` to ``end`` of a running fetch, in order. The last one waits until
-    the file has its hash, and all that was sent is known to be part of it.
+    """A response body that streams the bytes from ``start`` to ``end`` of a blob while it is
+    fetched. The last byte waits until the file's hash is verified, and all that was sent is known
+    to match.
 
-    ``blob`` is the caller's own. ``resumes``: it has earlier bytes from another response.
-    ``hold`` finds the stored file for that caller. The constructor waits a little, or longer while
-    ``is_crowded``, and raises if nothing is going to arrive.
+    ``blob`` is the caller's own. ``resumes`` says that the caller has earlier bytes from another
+    response. ``hold`` finds the stored file for that caller. The constructor waits a little, or
+    longer while ``is_crowded``, and raises if nothing is going to arrive.
     """
 
     def __init__(
@@ -90,9 +108,9 @@ class ArrivingBody(OpenedFile):
         self.size, self._blob, self._hold = blob.size, blob, hold
         self._fetch, self._ends, self._resumes = fetch, ends, resumes
         self._next, self._end = start, end
-        """What is still to be taken from the fetch."""
+        """The byte range that this body has yet to take from the fetch."""
         self._ahead = memoryview(b"")
-        """Taken and not sent."""
+        """The buffer of bytes that were taken from the fetch but not sent yet."""
         self._taken: set[SentPart] = set()
         self._lead: Future[bytes] | None = None
         self._stored: VerifiedFile | None = None
@@ -164,7 +182,7 @@ class ArrivingBody(OpenedFile):
             raise LocalError("the caller has gone")
 
     def _take(self) -> bool:
-        """Add to what is ahead, if more has arrived."""
+        """Append newly arrived bytes to the send buffer, and return whether there were any."""
         if self._next == self._end:
             return False
         fetch, lead = self._fetch, self._lead
@@ -203,8 +221,8 @@ class ArrivingBody(OpenedFile):
 
 
 class PassedBody(OpenedFile):
-    """A range as the upstream sends it. The constructor waits for the first bytes, and raises what
-    its reply raises."""
+    """A response body that relays a range straight from upstream. The constructor waits for the
+    first bytes, and raises if that request fails."""
 
     def __init__(self, size: int, chunks: Iterator[bytes]) -> None:
         self.size, self._chunks, self._lock = size, chunks, threading.Lock()

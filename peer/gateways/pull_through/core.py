@@ -19,12 +19,13 @@ from peer.gateways.pull_through.answers import Answers
 from peer.gateways.pull_through.files import BlobFiles
 from peer.gateways.pull_through.opening import Opener
 from peer.store import ContentStore, Upkeep
+from peer.store.reserve_watch import watch_reserve
 from peer.tasks import Scope
 
 
 class PullThrough:
-    """The core of an agent's mirrors works until ``scope`` closes. The constructor raises
-    :class:`~tracker_raft.errors.LocalError`."""
+    """The pull-through cache that an agent's mirrors share. It works until ``scope`` closes. The
+    constructor raises :class:`~tracker_raft.errors.LocalError`."""
 
     def __init__(
         self,
@@ -41,8 +42,12 @@ class PullThrough:
                 disk.make_directories(directory, sync=False)
             if stat.S_IMODE(disk.stat(top, follow=True).st_mode) & 0o077:
                 disk.chmod(top, 0o700)  # also if the store is readable by others
-        self.private = ContentStore(top / "private", limit_bytes=store.limit_bytes, disk=disk)
+        self.private = ContentStore(
+            top / "private", limit_bytes=store.limit_bytes, reserve=store.reserve, disk=disk
+        )
+        self.private.share_disk_with(store)
         Upkeep(self.private, scope)
+        watch_reserve(self.private, scope, on_event)
         self.answers = Answers(top / "answers", disk)
         self.files = BlobFiles(
             fetcher,

@@ -32,25 +32,28 @@ from tracker_raft.protocol.placed_repos import (
 )
 
 REPOS_MAX: Final = 8
-"""Repositories that are fetched at a time."""
+"""The most repositories that are fetched at a time."""
 AT_ONCE_MAX: Final = 8
-"""Files of one repository."""
+"""The most files of one repository that are fetched at a time."""
 PROGRESS_S: Final = 0.5
-"""Between two looks at how far the files are."""
+"""The seconds between two progress reports while a repository is fetched."""
 
 
 class Source(NamedTuple):
-    """A source is the part of a mirror that says what a placed URL consists of."""
+    """The part of a mirror that lists the files of a placed repository or image."""
 
     blobs: Callable[[str], list[Blob]]
-    """Takes an assigned name, and returns its blobs that are not empty."""
+    """The function that returns the non-empty blobs of an assigned name."""
     follow_s: float
-    """The pause before it is asked again."""
+    """The seconds before the blobs are listed again, to follow a branch or tag that moves."""
 
 
 class Preheat:
-    """The :class:`~peer.agent.interfaces.Origins` for repositories and images, until ``scope``
-    closes; what is here then stays protected. A source is None without its mirror. Any thread."""
+    """Fetches and keeps the Hub repositories and images that are placed on this host.
+
+    It implements :class:`~peer.agent.interfaces.Origins` until ``scope`` closes; the fetched files
+    then stay protected. ``hub`` or ``images`` is None if that mirror is off. Any thread may use it.
+    """
 
     def __init__(
         self,
@@ -66,9 +69,10 @@ class Preheat:
         self._lock = threading.Lock()
         self._assigned: Collection[str] = ()
         self._contents: dict[str, set[bytes]] = {}
-        """By placed name, so that an image stays protected from one round to the next."""
+        """The content ids to protect from eviction. They are keyed by the placed name without its
+        round, so that an image stays protected from one round to the next."""
         self._stores: dict[str, ContentStore] = {}
-        """Where the contents of each assigned name are."""
+        """The store that holds the files of each assigned name."""
         self._jobs = {
             for_images: PlacedJobs(
                 scope,
@@ -83,7 +87,7 @@ class Preheat:
         }
 
     def assign(self, names: Collection[str]) -> None:
-        """Keep these, and no others any more."""
+        """Set the repositories and images that this host keeps, replacing the previous ones."""
         with self._lock:
             self._assigned = names
             placed = map(without_round, names)
@@ -99,23 +103,25 @@ class Preheat:
         return found + [one for jobs in self._jobs.values() for one in jobs.reports()]
 
     def complete(self) -> list[str]:
-        """The names of which all files are here."""
+        """Return the assigned names whose files are all stored."""
         return [name for jobs in self._jobs.values() for name in jobs.done()]
 
     def contents(self) -> set[bytes]:
-        """Those that must not be evicted."""
+        """Return the content ids of the placed files, which must not be evicted."""
         with self._lock:
             return set[bytes]().union(*self._contents.values())
 
     def removed(self, content: bytes) -> None:
-        """A content is no longer in its store, which is locked."""
+        """Mark each placed name that needs ``content`` as incomplete, because it has left the
+        store. The store is locked during the call."""
         with self._lock:
             names = [o for o in self._assigned if content in self._contents[without_round(o)]]
         for name in names:
             self._jobs[is_image(name)].lost(name)
 
     def _look_for_losses(self) -> None:
-        """Another process, such as ``store rm``, does not call :meth:`removed`."""
+        """Mark each placed name whose files have left the store as incomplete. Another process,
+        such as ``store rm``, does not call :meth:`removed`."""
         done = set(self.complete())
         with self._lock:
             stores = {name: one for name, one in self._stores.items() if name in done}
@@ -132,7 +138,8 @@ class Preheat:
             contents = self._fetch(without_round(name), blobs, cancel, on_progress)
             if blobs and not all(map(self._files.store_of(blobs[0]).make_durable, contents)):
                 raise LocalError(
-                    "the store has no room for all of its files at once; raise the agent's --limit"
+                    "the store has no room for all of its files at once; raise the agent's "
+                    "--limit, or free disk space"
                 )
         except P2PError as error:
             if not cancel.is_set():
@@ -151,7 +158,8 @@ class Preheat:
         cancel: Cancel,
         on_progress: OnProgress,
     ) -> set[bytes]:
-        """Their contents. Those of the commit before stay until these are all here."""
+        """Fetch ``files`` into the store, and return their content ids. The files of the previous
+        commit stay protected until all have arrived."""
         contents, running = set[bytes](), dict[FileFetch, ExitStack]()
         total, done, waiting = sum(file.size for file in files), 0, files[::-1]
         with ExitStack() as all_ends:

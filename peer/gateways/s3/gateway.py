@@ -9,7 +9,7 @@ from dataclasses import replace
 from email.utils import formatdate
 from typing import Final
 
-from peer.gateways.access import Access
+from peer.gateways.access import Access, local_address
 from peer.gateways.http.responses import Responder, Unread, held_back
 from peer.gateways.s3 import calls, documents
 from peer.gateways.s3.bucket import Bucket
@@ -23,7 +23,7 @@ from peer.reading.reader import Reader
 from peer.support.http_thread import HttpThread
 from peer.tasks import Scope
 from peer.trackers import Trackers
-from tracker_raft.config import Address, is_loopback
+from tracker_raft.config import is_loopback
 from tracker_raft.errors import (
     BadRequest,
     Busy,
@@ -36,7 +36,6 @@ from tracker_raft.protocol.commands import parse_content_hex
 from tracker_raft.support.http.messages import Request, Response
 from tracker_raft.support.http.port import DATA, RECEIVE_BYTES
 
-_WILDCARDS: Final = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # compared with, not bound to
 _ERRORS: Final = (
     (NotFound, 404, "NoSuchKey"),
     ((Forbidden, NotTrusted), 403, "AccessDenied"),
@@ -55,7 +54,8 @@ _LIMITS: Final = replace(
 
 
 class S3Gateway:
-    """Listens until :meth:`close`. Raises :class:`~tracker_raft.errors.LocalError`."""
+    """A read-only S3 server for the cluster's names, which listens until :meth:`close`. The
+    constructor raises :class:`~tracker_raft.errors.LocalError`."""
 
     def __init__(
         self,
@@ -71,16 +71,16 @@ class S3Gateway:
         self._access = Access(hosts, options.names, is_local=is_loopback(bind.host))
         self._holds = Holds(scope.now_s, time.time)
         self._port = HttpThread(scope, bind, responder.handler(self.answer), limits=_LIMITS)
-        at = Address(_WILDCARDS.get(bind.host, bind.host), self._port.address.port)
+        at = local_address(bind.host, self._port.address.port)
         self.endpoint = f"http://{at}"
-        """For ``AWS_ENDPOINT_URL`` on this machine."""
+        """The gateway's URL, to which programs on this machine set ``AWS_ENDPOINT_URL``."""
 
     def close(self) -> None:
-        """Idempotent."""
+        """Close the gateway's port. A second call does nothing."""
         self._port.close()
 
     def answer(self, request: Request) -> Response:
-        """Blocks. Any thread."""
+        """Return the response to one S3 request. This blocks, and any thread may call it."""
         try:
             return self._answer(request)
         except S3Error as error:

@@ -1,4 +1,5 @@
-"""How far each name with a switch command has come: ``switches/`` in the store, a file for each.
+"""Records how far each name with a switch command has come. ``switches/`` in the store has a file
+for each name.
 
 Rules
 -----
@@ -30,37 +31,48 @@ _log = logging.getLogger(__name__)
 class Phase(StrEnum):
     IDLE = "idle"
     SWITCHING = "switching"
-    """The link may lead to the target, and the command may have run."""
+    """A switch has begun. The link may lead to the target, and the command may have run."""
     RETURNING = "returning"
     """The host goes back to the good version."""
     STRANDED = "stranded"
-    """A local fault has kept it from going back."""
+    """A local fault has kept the host from going back to the good version."""
 
 
 class Entry(NamedTuple):
     reference: str
     phase: Phase = Phase.IDLE
     good: FileRecord | None = None
-    """The version to return to."""
+    """The version to which the host goes back if a switch fails."""
     runs_good: bool = False
-    """The last command was for the good version, and succeeded. Without one: none has begun."""
+    """Whether the last switch command was for the good version, and succeeded. If there is no good
+    version, it means that no command has begun."""
     target: FileRecord | None = None
     """The version of the last switch, unless that succeeded."""
     previous: bytes = b""
-    """The content that this switch leaves."""
+    """The id of the content from which the host switches away."""
     is_paced: bool = False
     failure: str = ""
     """Why the target has failed, until the trackers have recorded it."""
+    no_server: bool = False
+    """Whether the last switch command found no server, so that this host does not show whether the
+    version works."""
+    is_return: bool = False
+    """Whether the target is the last good version, which replaces one that this host gave up when
+    its rollout halted."""
 
     def contents(self) -> set[bytes]:
-        """Those that must stay in the store."""
+        """Return the contents that must stay in the store: the good version, and the target during
+        a switch."""
         records = self.good, self.target if self.phase is Phase.SWITCHING else None
         return {bytes(one.content) for one in records if one is not None}
 
 
 class Journal:
-    """That of the store in ``store``, for its agent alone. Any thread, but one at a time for each
-    name. Raises :class:`LocalError` if it cannot be read."""
+    """The durable record of each name's switches, which only the agent of ``store`` uses.
+
+    Any thread may call it, but only one at a time for each name. Raises :class:`LocalError` if it
+    cannot be read.
+    """
 
     def __init__(self, store: Path, disk: Disk) -> None:
         self._directory, self._disk = store / SWITCHES, disk
@@ -83,13 +95,14 @@ class Journal:
         return self._unsaved.copy()
 
     def contents(self) -> set[bytes]:
-        """Those that the entries need, also the older ones that a restart would find."""
+        """Return the contents that the journal's entries need, including the older entries that a
+        restart would find on disk."""
         entries = [*self._entries.copy().values(), *self._written.copy().values()]
         return {content for one in entries for content in one.contents()}
 
     def put(self, reference: str, entry: Entry | None) -> None:
-        """None removes it. The change survives a power cut, unless this raises
-        :class:`LocalError`."""
+        """Write the journal entry of ``reference``, or remove it if ``entry`` is None. The change
+        survives a power cut, unless this raises :class:`LocalError`."""
         self._unsaved.add(reference)
         place = self._directory / _key(reference)
         with explained(f"record the switch of {reference} in {self._directory}"):
@@ -107,7 +120,8 @@ class Journal:
         self._unsaved.discard(reference)
 
     def _make_directory(self) -> None:
-        """An existing one may have been left by a kill before it was synced."""
+        """Create and sync the journal's directory. An existing one is synced once too, because a
+        kill may have left it unsynced."""
         if not self._is_made or not self._disk.exists(self._directory):
             self._is_made = False
             self._disk.mkdir(self._directory, 0o700, exist_ok=True)
@@ -140,7 +154,8 @@ def _decode(file: bytes) -> Entry | None:
     if hashlib.sha256(data).digest() != digest:
         return None
     try:
-        found = msgpack.unpackb(data)
+        added = {"no_server": False, "is_return": False}  # release 0.5.0 lacks them
+        found = added | msgpack.unpackb(data)
         fields = {name: found[name] for name in Entry._fields}
         for name in ("good", "target"):
             fields[name] = fields[name] and FileRecord.from_wire(fields[name])

@@ -1,4 +1,4 @@
-"""What an agent says about a fetch, as JSON objects. Pure.
+"""Encodes and decodes the JSON events with which an agent reports on a fetch. Pure.
 
 They are those of ``get --json`` (``docs/fetching.md``), and ``failed`` with the keys of an error.
 Readers ignore what they do not know, so that releases can be mixed.
@@ -15,16 +15,19 @@ from peer.progress import Fetched, Progress
 from tracker_raft.errors import P2PError
 
 INTERFACE: Final = 1
-"""Raised when an older program would misunderstand an answer."""
+"""The version number of the agent's socket interface. Increase it when an older program would
+misunderstand an answer."""
 PROGRESS, DONE, FAILED = "progress", "done", "failed"
 
 
 def of_progress(moment: Progress, silent_s: float = math.inf) -> dict[str, Any]:
-    """``silent_s``: the time since the agent received a byte. ``moment`` counts whole pieces, which
-    a slow source takes long to send."""
+    """Build a progress event. ``silent_s`` is the time since the agent received a byte. It is
+    needed because ``moment`` counts whole pieces, which a slow source takes long to send."""
     silence = {} if silent_s == math.inf else {"silent_s": round(silent_s, 3)}
     told = asdict(moment)
     del told["silent_s"]  # that of the moment is older
+    if not moment.reads_origin:  # a missing key means False
+        del told["reads_origin"]
     return {"event": PROGRESS, **told, **silence}
 
 
@@ -55,7 +58,7 @@ def of_failure(error: P2PError) -> dict[str, Any]:
 
 
 def progress_in(event: Mapping[str, Any]) -> Progress:
-    """Raises :class:`ValueError`."""
+    """Decode a progress event of the agent. Raises :class:`ValueError` if it is malformed."""
     known = {field.name for field in fields(Progress)}
     if not isinstance(event.get("silent_s"), float):
         known.remove("silent_s")

@@ -21,14 +21,15 @@ LEASE_S: Final = 60.0
 GRANTED_S_MIN: Final = 1.0
 GRANTED_S_MAX: Final = 86_400.0
 RENEWALS_PER_LEASE: Final = 3
-"""Two of them may fail before the lease expires."""
+"""The number of renewals within one lease period. Two may fail before the lease expires."""
 RENEWAL_S_MAX: Final = 60.0
-"""Also a long lease is renewed this often: the reply says which tickets are good."""
+"""The longest time between renewals, even of a long lease, because the reply says which tickets are
+valid."""
 RETRY_S: Final = 1.0
 CALL_DEADLINE_S: Final = 5.0
 LEAVE_DEADLINE_S: Final = 1.0
 JOINS_MAX: Final = 100
-"""Swarms that are joined again, or left, between two renewals."""
+"""The most swarms that the peer joins again, or leaves, between two renewals of its lease."""
 
 _log = logging.getLogger(__name__)
 
@@ -49,7 +50,8 @@ class PeerLease:
         self._scope = Scope() if scope is None else scope.child()
         self._trackers = trackers
         self._peer = peer
-        self._address = address
+        self._address = self._listed_at = address
+        """The address to announce, and the address that the last join sent to the trackers."""
         self._zone = zone
         self._lease_s = lease_s
         self._granted_s = lease_s
@@ -57,7 +59,7 @@ class PeerLease:
         self._lock = threading.Lock()
         self._contents: dict[bytes, bool] = {}
         self._unlisted: dict[bytes, None] = {}
-        """Those of them that went with a lease, and are to be joined again."""
+        """The served contents whose swarms must be joined again, because the lease was lost."""
         self._stale: set[bytes] = set()
         """Swarms that may still list this peer, although it has left them."""
         self._loop: Loop | None = None
@@ -80,7 +82,7 @@ class PeerLease:
                 self._stale.discard(content)
             if self._loop is None:
                 self._loop = self._scope.every("peer-lease", self._step, first_s=self._pause_s)
-            elif self._unlisted:
+            if self._unlisted or self._listed_at != self._address:
                 self._loop.wake()
 
     def leave(self, content: bytes) -> None:
@@ -103,15 +105,27 @@ class PeerLease:
                 self._loop.wake()
 
     def unlisted(self) -> frozenset[bytes]:
-        """The contents whose swarms have lost this peer. If the lease may have ended, this asks
-        the trackers, and raises :class:`P2PError` without an answer. Any thread."""
+        """Return the ids of the served contents whose swarms no longer list this peer.
+
+        If the lease may have ended, this asks the trackers, and raises :class:`P2PError` if none
+        answers. Any thread may call it.
+        """
         if self._contents and self._has_ended():
             self._renew()
         with self._lock:
             return frozenset(self._unlisted)
 
+    def move(self, address: str) -> None:
+        """Announce another address for all contents, as soon as a tracker answers. Any thread may
+        call it."""
+        with self._lock:
+            self._address = address
+            if self._loop is not None:
+                self._loop.wake()
+
     def renew_soon(self) -> None:
-        """Renew within :data:`RETRY_S`, for what a renewal tells about tickets. Any thread."""
+        """Renew the lease within :data:`RETRY_S`, to learn which tickets are valid. Any thread may
+        call it."""
         if self._loop is not None:  # not at once: anybody can show invalid tickets
             self._loop.wake(max(0.0, self._tried_s + RETRY_S - self._scope.now_s()))
 
@@ -136,7 +150,8 @@ class PeerLease:
                 _log.info("the trackers were not notified that this peer leaves: %s", error)
 
     def problem(self) -> str:
-        """Why the trackers may not list this peer any more; empty: they do. Any thread."""
+        """Return why the trackers may no longer list this peer, or "" if they list it. Any thread
+        may call it."""
         if self._loop is None or not self._has_ended():
             return ""
         return f"no tracker has renewed the lease for {self._scope.now_s() - self._renewed_s:.0f} s"
@@ -145,21 +160,25 @@ class PeerLease:
         return self._scope.now_s() - self._renewed_s >= self._granted_s
 
     def _join(self, content: bytes, complete: bool) -> None:
-        """A join opens a new lease without saying so, and that has no other content. So a lease
-        is renewed first, unless a tracker has just confirmed it."""
+        """Join the swarm of ``content`` at the trackers.
+
+        If the lease has expired, a join silently opens a new one that lacks the other contents. So
+        the lease is renewed first, unless a tracker has just confirmed it.
+        """
         is_old = self._scope.now_s() - self._renewed_s > min(RETRY_S, self._pause_s)
         if self._contents and is_old:
             self._renew(deadline_s=None)  # with the patience of the join
-        asked_s = self._scope.now_s()
+        asked_s, address = self._scope.now_s(), self._address
         granted_s = self._trackers.join(
             self._peer,
-            self._address,
+            address,
             content,
             complete=complete,
             zone=self._zone,
             lease_s=self._lease_s,
         )
         with self._lock:
+            self._listed_at = address
             if self._has_ended():  # the join took that long
                 self._lose_all()
             self._granted(granted_s, asked_s)
@@ -182,8 +201,8 @@ class PeerLease:
             self._loop.wake(RETRY_S)
 
     def _granted(self, lease_s: float, asked_s: float) -> None:
-        """Bound the granted time, so that no tracker makes this peer renew without pause, or never
-        again."""
+        """Record that the trackers granted a lease of ``lease_s``. The time is bounded, so that no
+        tracker makes this peer renew without pause, or never again."""
         least_s = min(GRANTED_S_MIN, self._lease_s)
         self._granted_s = min(max(lease_s, least_s), GRANTED_S_MAX)
         self._renewed_s = max(self._renewed_s, asked_s)
@@ -197,6 +216,7 @@ class PeerLease:
         try:
             self._renew()
             self._join_again()
+            self._announce_move()
             for content in sorted(self._stale.copy())[:JOINS_MAX]:
                 self._leave(content)
         except P2PError as error:
@@ -207,6 +227,17 @@ class PeerLease:
             return min(RETRY_S, self._pause_s)
         self._problem = ""
         return 0.0 if self._unlisted or self._stale else self._pause_s
+
+    def _announce_move(self) -> None:
+        """Send this peer's address to the trackers if it has changed. A lease has one address, so
+        one join moves all contents. They stay listed meanwhile."""
+        with self._lock:
+            if self._listed_at == self._address or not self._contents:
+                return
+            content, complete = next(iter(self._contents.items()))
+        self._join(content, complete)
+        if content not in self._contents:  # this join may have overtaken its leave
+            self.leave(content)
 
     def _join_again(self) -> None:
         with self._lock:

@@ -7,13 +7,11 @@ from __future__ import annotations
 
 import contextlib
 import errno
-import ipaddress
 import logging
 import os
-import re
 import threading
 from collections.abc import Callable, Hashable
-from dataclasses import field
+from dataclasses import field, replace
 from functools import partial
 
 from peer.files.open_files import OpenFiles
@@ -27,26 +25,27 @@ from peer.transfer.announce.equal_copies import combined
 from peer.transfer.announce.file_monitor import FileMonitor
 from peer.transfer.announce.invited import InvitationListener
 from peer.transfer.announce.lease import PeerLease
+from peer.transfer.announce.place import Place, local_address
 from peer.transfer.announce.tracker_location import LOOPBACK, TrackerLocation
 from peer.transfer.announce.trackers import may_read
 from peer.transfer.delta.host_store import HostStore
 from peer.transfer.protocol.tls import PeerTls
 from peer.transfer.upload.seeder import Seeder
-from tracker_raft.config import Address, is_loopback, require_loopback
-from tracker_raft.errors import BadRequest, LocalError, P2PError
+from tracker_raft.config import Address, is_loopback
+from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.settings import Settings
+from tracker_raft.support.net.own_addresses import is_own
 from tracker_raft.support.structs import dataclass
 
-_WILDCARDS = ("0.0.0.0", "::")  # compared with, not bound to
-_PORT = re.compile(r":\d+$")
-
 Withdrawn = Callable[[str], object]
-"""Called in another thread, with the reason, when a content is withdrawn."""
+"""A callback that receives the reason when a content is withdrawn. It runs in another thread."""
 
 ASK_S = 1.0
 PEERS_ASKED = 200
+FOLLOW_S = 2.0
+"""The interval at which a peer checks whether its host's address has changed."""
 SHARED_PORTS = 10
-"""Ports for the processes of a host that all have the same ``listen`` setting."""
+"""The number of consecutive ports to try when a host's processes share one ``listen`` setting."""
 
 _log = logging.getLogger(__name__)
 
@@ -57,7 +56,7 @@ class RunningService:
 
     seeder: Seeder
     address: Address
-    """What other peers connect to."""
+    """The address to which other peers connect."""
     lease: PeerLease | None = None
     monitor: FileMonitor | None = None
     process: int = field(default_factory=os.getpid)
@@ -72,7 +71,7 @@ class _Hold:
 
 
 class SharingService:
-    """Serves contents until :meth:`close`. Any thread.
+    """Serves contents until :meth:`close`. Any thread may use it.
 
     Raises :class:`BadRequest` for settings that contradict each other; nothing was started.
     """
@@ -90,25 +89,22 @@ class SharingService:
         watch_s: float,
         tls: PeerTls | None = None,
     ) -> None:
-        """``tls``: the identity of this peer, with which it may serve other machines."""
-        bind, advertise = settings.bind, settings.advertise
-        self._serves_others = settings.insecure or tls is not None
-        self._bind = parse_bind(bind) if bind is not None else None
-        if self._bind is not None:
-            require_loopback("peer address", self._bind, self._serves_others)
-            if advertise is None and self._bind.host in _WILDCARDS:
-                raise BadRequest(
-                    f"other peers cannot connect to {self._bind}: give the address to advertise "
-                    f"(--advertise HOST)"
-                )
-        advertised(advertise, Address("127.0.0.1", 1))
-        has_port = advertise is not None and _PORT.search(advertise)
-        self._ports = SHARED_PORTS if settings.bind_is_shared and not has_port else 1
+        """Set up the service without starting it. ``tls`` is the identity of this peer, with which
+        it may serve other machines."""
+        self._place = Place(
+            settings.bind,
+            settings.advertise,
+            location,
+            insecure=settings.insecure,
+            is_certified=tls is not None,
+        )
+        is_shared = settings.bind_is_shared and not self._place.has_fixed_port
+        self._ports = SHARED_PORTS if is_shared else 1
+        self._address_problem = ""
         self._location = location
         self._scope = scope.child()
         self._trackers = trackers
         self._peer = peer
-        self._advertise = advertise
         self._zone = settings.zone
         self._host_store = HostStore(settings.agent, partial(may_read, trackers), self._scope)
         self._tls = tls
@@ -123,7 +119,8 @@ class SharingService:
         self._running: RunningService | None = None
         self._invited: InvitationListener | None = None
         self._local: RunningService | None = None
-        """For other fetches on this machine, if no other machine could connect."""
+        """A service on loopback for other fetches on this machine, used if no other machine could
+        connect."""
         self._closed = False
         close_at_exit(self)
 
@@ -135,8 +132,8 @@ class SharingService:
             if self._closed:
                 raise LocalError("this peer is closed")
             if self._running is None:
-                seeder = self._new_seeder(self._place())
-                address = advertised(self._advertise, seeder.address)
+                seeder = self._new_seeder(self._place.first())
+                address = self._place.announced(seeder.address)
                 lease = PeerLease(
                     self._trackers,
                     self._peer,
@@ -151,10 +148,50 @@ class SharingService:
                     self._tls.tickets.on_unknown_signer = lease.renew_soon
                 self._running = RunningService(seeder, address, lease, watch)
                 self._invited = self._listen_for_invitations(seeder, address)
+                self._place.warn_if_cut_off(address)
+                if self._place.may_move:
+                    self._scope.every("peer-address", self._follow_address, first_s=FOLLOW_S)
             return self._running
 
+    def _follow_address(self, _now_s: float) -> float:
+        assert self._running is not None
+        before, problem = self._running.seeder.address, ""
+        try:
+            if host := self._place.moved(before.host):
+                self._move(Address(host, before.port))
+            elif not is_own(before.host):
+                problem = f"this machine has lost the address {before.host}, so nobody can fetch"
+        except LocalError as error:
+            problem = str(error)
+        if problem and problem != self._address_problem:
+            _log.warning("%s", problem)
+        self._address_problem = problem
+        return FOLLOW_S
+
+    def _move(self, place: Address) -> None:
+        """Listen at ``place``, and announce that. Raises :class:`LocalError`."""
+        with self._lock:
+            if self._closed or (running := self._running) is None:
+                return
+            seeder, before, given = running.seeder, running.seeder.address, self._place.bind
+            try:
+                seeder.move(place)
+            except LocalError:
+                if given is not None and given.port:
+                    raise
+                seeder.move(Address(place.host, 0))
+            address = self._place.announced(seeder.address)
+            self._running = replace(running, address=address)
+            self._invited = self._invited or self._listen_for_invitations(seeder, address)
+        if not is_own(before.host):
+            seeder.disconnect()
+        if running.lease is not None:
+            running.lease.move(str(address))
+        _log.warning("this peer now listens on %s instead of %s", seeder.address, before)
+
     def _new_seeder(self, first: Address) -> Seeder:
-        """On the port of ``first``, or on one of the next ones that this peer may use."""
+        """Start a seeder on the port of ``first``, or on the next free port that this peer may
+        use."""
         place, last = first, min(first.port + self._ports - 1, 65535)
         while True:
             try:
@@ -162,7 +199,7 @@ class SharingService:
                     self._peer,
                     self.contents,
                     place,
-                    insecure=self._serves_others,
+                    insecure=self._place.serves_others,
                     limits=self._limits,
                     tls=self._tls,
                     zone=self._zone,
@@ -186,15 +223,19 @@ class SharingService:
     def _listen_for_invitations(
         self, seeder: Seeder, address: Address
     ) -> InvitationListener | None:
-        """Not for peers on this machine, which can always connect."""
-        if self._advertise is None and is_loopback(address.host):
+        """Start listening for invitations from peers that cannot connect here. Return None if this
+        peer serves only its own machine, whose peers can always connect."""
+        if self._place.advertise is None and is_loopback(address.host):
             return None
         open_feed = partial(self._trackers.invitations, self._peer)
         return InvitationListener(seeder, open_feed, self._location.any_local, self._scope)
 
     def for_download(self, *, seed: bool, local: bool) -> RunningService | None:
-        """The service for a content that is being fetched. ``seed``: it is served afterwards.
-        ``local``: if no other machine could connect, serve this one and announce nothing."""
+        """Start and return the service that serves a content while it is fetched, if one is of use.
+
+        ``seed`` says that the content is served afterwards too. If no other machine could connect,
+        ``local`` serves this machine alone and announces nothing.
+        """
         if seed or self.is_of_use:
             return self.start()
         if not local:
@@ -217,28 +258,8 @@ class SharingService:
 
     @property
     def is_of_use(self) -> bool:
-        """Whether other peers can connect. May look up names."""
-        return (
-            self._bind is not None
-            or self._serves_others
-            or is_loopback(self._location.route_address())
-        )
-
-    def _place(self) -> Address:
-        """The address to listen on. Raises :class:`BadRequest`."""
-        if self._bind is not None:
-            return self._bind
-        host = self._location.route_address()
-        if is_loopback(host):
-            return Address(LOOPBACK, 0)
-        if not self._serves_others:
-            raise BadRequest(
-                f"the trackers are on another machine, and peers there cannot connect to a "
-                f"loopback address; nothing was shared. Get a certificate with 'p2p-cluster join "
-                f"LINE', use --insecure to serve anybody on {host}, or --listen {LOOPBACK}:0 to "
-                f"serve this machine only"
-            )
-        return Address(host, 0)
+        """Whether other peers can connect. Reading it may wait for a name server."""
+        return self._place.is_of_use
 
     def serve(
         self,
@@ -263,7 +284,7 @@ class SharingService:
     def serve_content(
         self, content: Content, on_withdrawn: Withdrawn | None = None, holder: Hashable = None
     ) -> None:
-        """As :meth:`serve`, for a complete content of any kind."""
+        """Serve and announce a complete content of any kind, by the rules of :meth:`serve`."""
         lease = self.start().lease
         with self._holding:
             holds = self._holds.setdefault(content.id, {})
@@ -281,8 +302,8 @@ class SharingService:
             raise
 
     def release(self, content: bytes, holder: Hashable) -> None:
-        """End the hold of ``holder``, and stop serving the content if that was the last one.
-        Idempotent. In a forked process it ends nothing of the parent."""
+        """End the hold of ``holder``, and stop serving the content if that was the last one. It is
+        idempotent. In a forked process it ends nothing of the parent."""
         if self.is_inherited:
             return
         with self._holding:
@@ -338,7 +359,8 @@ class SharingService:
         return self._running is not None and self._running.process != os.getpid()
 
     def _if_last(self, content: bytes) -> str:
-        """A note if no other peer has a complete copy, as far as the trackers know."""
+        """Return a note to append to a message if the trackers know no other complete copy, or else
+        ""."""
         with contextlib.suppress(P2PError):
             peers = self._trackers.peers(content, limit=PEERS_ASKED, deadline_s=ASK_S).peers
             if not any(peer.complete and peer.peer != self._peer for peer in peers):
@@ -352,7 +374,7 @@ class SharingService:
 
     @property
     def local_address(self) -> Address | None:
-        """Where this machine reaches the seeder; None before :meth:`start`."""
+        """The address at which this machine reaches the seeder, or None before :meth:`start`."""
         return local_address(self._running.seeder.address) if self._running else None
 
     @property
@@ -362,12 +384,12 @@ class SharingService:
 
     @property
     def bytes_sent_by_zone(self) -> dict[str, int]:
-        """See :attr:`Seeder.bytes_sent_by_zone`."""
+        """The bytes sent so far, by the receiver's zone. See :attr:`Seeder.bytes_sent_by_zone`."""
         return self._running.seeder.bytes_sent_by_zone if self._running else {}
 
     @property
     def connections(self) -> int:
-        """Peers that are connected to fetch from this one."""
+        """The number of peers that are connected to fetch from this one."""
         return self._running.seeder.connections if self._running else 0
 
     @property
@@ -375,17 +397,23 @@ class SharingService:
         return self._running.seeder.bans if self._running else 0
 
     def unlisted(self) -> frozenset[bytes]:
-        """See :meth:`PeerLease.unlisted`."""
+        """Return the ids of the served contents whose swarms no longer list this peer. See
+        :meth:`PeerLease.unlisted`."""
         lease = self._running.lease if self._running else None
         return frozenset() if lease is None else lease.unlisted()
 
+    def close_idle_files(self) -> None:
+        """Close the served files that nobody reads now. They are opened again when needed."""
+        self._open_files.forget(lambda _: True)
+
     def lease_problem(self) -> str:
-        """Why the trackers may not list this peer; empty: they do, or there is nothing to list."""
+        """Return why the trackers may not list this peer, or "" if they do or there is nothing to
+        list."""
         lease = self._running.lease if self._running else None
         return "" if lease is None else lease.problem()
 
     def close(self) -> None:
-        """Leave the swarms and stop serving. Idempotent."""
+        """Leave the swarms and stop serving. It is idempotent."""
         with self._lock:
             if self._closed:
                 return
@@ -405,35 +433,3 @@ class SharingService:
 
     def __repr__(self) -> str:
         return f"<SharingService {len(self.contents)} contents at {self.address}>"
-
-
-def parse_bind(text: str) -> Address:
-    """Parse ``host:port``; port 0 picks a free one. The port is required, so an IPv6 address is
-    unambiguous without brackets, as templates such as ``$(POD_IP):7100`` write it."""
-    host, _, port = text.rpartition(":")
-    with contextlib.suppress(ValueError):
-        host = f"[{ipaddress.IPv6Address(host)}]"
-        text = f"{host}:{port}"
-    try:
-        if port == "0":
-            return Address(Address.parse(f"{host}:1").host, 0)
-        return Address.parse(text)
-    except BadRequest as error:
-        raise BadRequest(f"listen: {error}") from None
-
-
-def advertised(advertise: str | None, listening: Address) -> Address:
-    """The address to announce: ``host:port``, or ``host`` with the port of ``listening``."""
-    if advertise is None:
-        return listening
-    try:
-        if _PORT.search(advertise):
-            return Address.parse(advertise)
-        return Address.parse(f"{advertise}:{listening.port}")
-    except BadRequest as error:
-        raise BadRequest(f"advertise: {error}") from None
-
-
-def local_address(listening: Address) -> Address:
-    """Where other processes of this machine connect."""
-    return Address(LOOPBACK, listening.port) if listening.host in _WILDCARDS else listening

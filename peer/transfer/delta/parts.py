@@ -1,4 +1,4 @@
-"""Parts of a piece, and the patch that stands for them. Pure.
+"""Encodes the parts of a piece, and compresses them into a patch against an old version. Pure.
 
 A patch is one Zstandard frame of the joined parts. Its dictionary is the *reference*: the joined
 bytes of the base that the parts name. It is slower than :mod:`.xor_patch`, but also serves where
@@ -14,21 +14,22 @@ from typing import Final, NamedTuple
 from tracker_raft.errors import BadRequest
 
 NOWHERE: Final = 2**63
-"""A source beyond every base."""
+"""An offset beyond every base, which says that a part has no similar bytes there."""
 _PART: Final = struct.Struct(">IIQ")
 PART_BYTES: Final = _PART.size
 
 Read = Callable[[int, int], bytes]
-"""Reads a base by offset and length. Returns less at its end, and where it cannot be read."""
+"""A function that reads a base by offset and length. It returns fewer bytes at the end of the base,
+and where that cannot be read."""
 
 
 class Part(NamedTuple):
-    """Bytes of a piece."""
+    """A range of bytes in a piece, with the offset of equal or similar bytes in the old version."""
 
     offset: int
     length: int
     source: int
-    """Where equal or similar bytes are in the base."""
+    """The offset in the base at which equal or similar bytes are."""
 
 
 def encode_parts(parts: Iterable[Part]) -> bytes:
@@ -36,7 +37,8 @@ def encode_parts(parts: Iterable[Part]) -> bytes:
 
 
 def decode_parts(data: bytes, piece_bytes: int) -> list[Part]:
-    """Raises :class:`BadRequest` unless they are in order, apart, and inside the piece."""
+    """Decode a list of parts. Raises :class:`BadRequest` unless the parts are in order, do not
+    overlap, and lie inside the piece."""
     if len(data) % PART_BYTES:
         raise BadRequest(f"parts of {len(data)} bytes, expected {PART_BYTES} for each")
     parts, end = [Part(*fields) for fields in _PART.iter_unpack(data)], 0
@@ -53,6 +55,17 @@ def bytes_of(parts: Iterable[Part]) -> int:
 
 def reference_of(parts: Sequence[Part], read: Read) -> bytes:
     return b"".join(read(part.source, part.length) for part in parts)
+
+
+def reference_into(
+    parts: Sequence[Part], read_into: Callable[[int, memoryview], int], buffer: memoryview
+) -> memoryview:
+    """Read the bytes of the base that ``parts`` point to into ``buffer``, and return the filled
+    part."""
+    filled = 0
+    for _, length, source in parts:
+        filled += read_into(source, buffer[filled : filled + length])
+    return buffer[:filled]
 
 
 def make_patch(data: bytes | memoryview, reference: bytes | memoryview) -> bytes:
@@ -74,7 +87,8 @@ def make_patch(data: bytes | memoryview, reference: bytes | memoryview) -> bytes
 
 
 def apply_patch(patch: bytes, reference: bytes, size: int) -> bytes | None:
-    """The ``size`` bytes that ``patch`` stands for, or None. No more than that is allocated."""
+    """Decompress ``patch`` against ``reference`` into ``size`` bytes, or return None if it is
+    invalid. No more than ``size`` is allocated."""
     import zstandard
 
     known = zstandard.ZstdCompressionDict(reference, dict_type=zstandard.DICT_TYPE_RAWCONTENT)

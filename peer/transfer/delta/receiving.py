@@ -1,9 +1,11 @@
-"""The base of one download, and what its connections have learned about it.
+"""Builds a download's pieces from an old version, the base, and decides when that is worth it.
 
 Rules
 -----
 * **Probe**: one connection asks for the outlines of a few pieces from all over the content, and
   only samples of the base are indexed. If they have too little in common, all pieces come plain.
+* **The index begins empty**: a large download reads no samples while its pieces resemble the bytes
+  at their old places.
 * **The index is paid for**: between related versions, each byte that is not found lets it grow by
   :data:`INDEX_FACTOR` bytes. So few changes cost little reading, and little travels needlessly.
 * **The base is named late**: hashing it for its content id pays only where bytes are similar
@@ -29,41 +31,48 @@ from peer.files.store import Store
 from peer.limits import DELTA_BYTES_MAX
 from peer.tasks import Cancel
 from peer.transfer.delta.base import Base
+from peer.transfer.delta.buffers import Buffers
 from peer.transfer.delta.matching import AnchorIndex, Plan, plan_piece
 from peer.transfer.delta.outline import Chunk, average_bytes
-from peer.transfer.delta.parts import apply_patch, bytes_of, reference_of
+from peer.transfer.delta.parts import apply_patch, bytes_of, reference_into, reference_of
 from peer.transfer.delta.sending import WORKERS, DeltaSender
 from peer.transfer.delta.xor_patch import is_xor_patch, patch_in_place
 from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.support.system import real_time as time
 
 MISSING_BYTES_MIN: Final = 32 * 1024
-"""Less than this takes no longer than the round trip for an outline."""
+"""The fewest missing bytes for which a download uses deltas. Fewer take no longer than the round
+trip for an outline."""
 PIECE_BYTES_MIN: Final = 4096
-"""The same for the average piece of a run."""
+"""The smallest average piece size at which a run is requested as a delta. Smaller pieces take no
+longer than the round trip for an outline."""
 PROBES_MIN: Final = 4
 PROBES_MAX: Final = 16
 PROBE_WAIT_S: Final = 1.0
-"""Other connections wait no longer for the probe."""
+"""The longest that other connections wait while one probes whether deltas are of use."""
 UNPROBED_MAX: Final = 64
-"""Pieces that decide instead, while no peer has enough for a probe."""
+"""The number of outlined pieces that decide whether deltas are of use, while no peer has enough
+pieces for a probe."""
 RELATED: Final = 1 / 32
-"""The part of a probe that must be equal or similar."""
+"""The fraction of the probed bytes that must be equal or similar in the base for deltas to be
+used."""
 INDEX_FACTOR: Final = 256
 SIMILAR_MIN: Final = 1 / 500
-"""The part of the base that must be similar before it is named."""
+"""The fraction of the base that must resemble the new content before requests name the base's
+id."""
 MAY_READ_S: Final = 60.0
-"""The trackers are asked again after this time, which also renews the ticket for the base."""
+"""The interval at which the trackers are asked whether this peer may read the base. Asking also
+renews the ticket for the base."""
 RETRY_S: Final = 10.0
 BAD_MAX: Final = 3
 
 
 class DeltaReceiver:
-    """Any thread.
+    """Builds the pieces of one download from an old version, the base, and from received deltas.
 
-    ``previous``: the base; None: it is at the destination of ``store``. ``may_read``: see
-    :class:`~peer.transfer.download.interfaces.TrackerView`. ``sender``: of the seeder that serves
-    the download, if any.
+    ``previous`` is the base, and None means that it is at the destination of ``store``.
+    :class:`~peer.transfer.download.interfaces.TrackerView` describes ``may_read``. ``sender``
+    belongs to the seeder that serves the download, if any. Any thread may use it.
     """
 
     works = False
@@ -84,19 +93,19 @@ class DeltaReceiver:
         self._missing_bytes = sum(self._pieces.bytes_of(a, b - a) for a, b in self._missing)
         self._probes = min(max(self._missing.count // 8, PROBES_MIN), PROBES_MAX)
         self._is_small = self._missing.count <= 2 * PROBES_MIN
-        """A probe would take as long as the outlines of all pieces."""
+        """Whether so few pieces are missing that a probe would take as long as the outlines of
+        all."""
         self._lock = threading.Lock()
-        """For the counts."""
+        """The lock that guards the counters."""
         self._reading = threading.Lock()
-        """Held while the base is listed, indexed or hashed."""
-        self._building = threading.Semaphore(WORKERS)
-        self._buffers: list[bytearray] = []
-        """The unused ones. New memory for each piece would cost a page fault for each page."""
+        """The lock that is held while the base is listed, indexed or hashed."""
+        self._buffers = Buffers(WORKERS)
         self._probe: threading.Event | None = None
         self._probed = False
         self._seen = self._common_bytes = self._similar_bytes = self._saved_bytes = 0
         self._last_shift: int | None = None
-        """From the joined files of the content to the base, in the piece that was planned last."""
+        """The distance from a position in the content's joined files to the same bytes in the base,
+        in the piece that was planned last."""
         self.is_base_hashed = False
         self._published: tuple[bytes, Base] | None = None
         self._named, self._ask_at_s = b"", 0.0
@@ -105,11 +114,12 @@ class DeltaReceiver:
 
     @property
     def bytes_saved(self) -> int:
-        """What did not travel, less what outlines took."""
+        """The number of bytes that deltas kept off the network, minus the bytes of the outlines."""
         return max(self._saved_bytes, 0)
 
     def spent(self, size: int) -> None:
-        """Count bytes that plain pieces would not have taken."""
+        """Subtract ``size`` bytes of overhead, such as an outline, from the bytes that deltas
+        saved."""
         with self._lock:
             self._saved_bytes -= size
 
@@ -131,7 +141,7 @@ class DeltaReceiver:
         return self._is_related or (not self._probed and self._seen < UNPROBED_MAX)
 
     def suits(self, peer: str, run: Run) -> bool:
-        """Whether to ask ``peer`` for the outline of ``run`` rather than for its bytes."""
+        """Return whether to ask ``peer`` for the outline of ``run`` rather than for its bytes."""
         size = self._pieces.bytes_of(run.first, run.count)
         with self._lock:
             is_plain = self._bad[peer] >= BAD_MAX or self._plain.within(run.first, run.end)
@@ -140,8 +150,12 @@ class DeltaReceiver:
 
     @contextmanager
     def probe(self, has: Ranges) -> Iterator[list[int]]:
-        """The pieces to :meth:`plan` as a probe, of those that a peer ``has``. None of them if it
-        has too few, or if another connection probes; that is waited for."""
+        """Yield sample pieces, of those that a peer ``has``, to test whether the base resembles the
+        content.
+
+        The caller passes them to :meth:`plan`. The list is empty if the peer has too few pieces, or
+        if another connection is probing, which this call waits for.
+        """
         offered = self._missing.overlap(has)
         with self._lock:
             other = self._probe
@@ -162,8 +176,8 @@ class DeltaReceiver:
             mine.set()
 
     def _spread(self, offered: Ranges) -> list[int]:
-        """Pieces at equal distances in bytes, so that many small files do not outvote a large
-        one."""
+        """Choose sample pieces at equal distances in bytes, so that many small files do not outvote
+        a large one."""
         sizes = [(a, b, self._pieces.bytes_of(a, b - a)) for a, b in offered]
         step = sum(size for *_, size in sizes) / self._probes
         chosen, ahead = dict[int, None](), step / 2
@@ -190,10 +204,14 @@ class DeltaReceiver:
 
     @cached_property
     def _index(self) -> AnchorIndex:
-        index = AnchorIndex(self._base.read, self._base.size, average_bytes(self._store.manifest))
+        return AnchorIndex(self._base.read, self._base.size, average_bytes(self._store.manifest))
+
+    def _sample(self, index: AnchorIndex) -> None:
+        """Index the samples of the base, unless that is done."""
         samples = min(index.sample_bytes, self._missing_bytes // 4)
-        self._grow(index, 4 * self._missing_bytes if self._is_small else samples)
-        return index
+        with self._reading:
+            budget = 4 * self._missing_bytes if self._is_small else samples
+            self._grow(index, budget - index.bytes_read)
 
     def _grow(self, index: AnchorIndex, budget: int) -> None:
         until = index.bytes_read + budget
@@ -212,6 +230,11 @@ class DeltaReceiver:
         guesses += () if shift is None else (position + shift,)
         indexed = index.bytes_read
         plan = plan_piece(chunks, self._base.read, index, guesses)
+        if plan.unexplained_bytes or self._is_small:
+            self._sample(index)
+            if index.bytes_read > indexed:
+                indexed = index.bytes_read
+                plan = plan_piece(chunks, self._base.read, index, guesses)
         with self._lock:
             self._seen += 1
             self._common_bytes += bytes_of(plan.here) + plan.similar_bytes
@@ -227,15 +250,20 @@ class DeltaReceiver:
         return plan
 
     def in_place(self, span: Span) -> Plan | None:
-        """The plan for a piece whose bytes have changed and stayed where they were in the file of
-        this path, counted from its end: a header may have grown. None: there was no such file."""
+        """Return a plan that patches a piece against the same position in the old file of the same
+        path.
+
+        The position counts from the file's end, because a header may have grown. None means that
+        the base has no such file.
+        """
         entry = self._store.manifest.files[span.file]
         if (extent := self._extents.get(entry.path)) is None:
             return None
         return Plan.whole(span.length, max(extent[1] - entry.size + span.offset, 0))
 
     def base_id(self) -> bytes:
-        """The content id to name in requests; empty: none."""
+        """Return the content id of the base for use in requests, or empty bytes if they should name
+        none."""
         if self._similar_bytes <= SIMILAR_MIN * self._base.size:
             return b""
         with self._reading:
@@ -255,7 +283,8 @@ class DeltaReceiver:
             return self._named
 
     def _hashed(self) -> tuple[bytes, Base] | None:
-        """The content id of the base, and its files as they were hashed."""
+        """Hash the base, and return its content id and the hashed files. Return None if that
+        fails."""
         found = self._previous
         if found is None:
             self.works = True
@@ -280,25 +309,13 @@ class DeltaReceiver:
         return list(self._pieces.spans(run.first, run.count))
 
     def position(self, span: Span) -> int:
-        """Where a piece begins in the joined files of the content."""
+        """Return the offset at which a piece begins in the joined files of the content."""
         return self._pieces.bytes_of(0, span.piece) if span.piece else 0
-
-    @contextmanager
-    def _buffer(self, size: int) -> Iterator[memoryview]:
-        """Memory for one piece. At most :data:`WORKERS` pieces are built at a time."""
-        with self._building:
-            with self._lock:
-                buffer = self._buffers.pop() if self._buffers else bytearray(self.piece_bytes)
-            try:
-                yield memoryview(buffer)[:size]
-            finally:
-                with self._lock:
-                    self._buffers.append(buffer)
 
     def put_from_base(self, span: Span, source: int) -> bool:
         """Store a piece if the base has it at ``source``. Raises :class:`LocalError`."""
         is_new = not self._store.has(span.piece)
-        with self._buffer(span.length) as piece:
+        with self._buffers.lend(span.length) as piece:
             is_whole = self._base.read_into(source, piece) == span.length
             is_right = is_whole and self._store.put([span], piece) == 1
         if is_right and is_new:
@@ -312,10 +329,10 @@ class DeltaReceiver:
                 self._saved_bytes += saved_bytes
 
     def put(self, peer: str, span: Span, plan: Plan, named: bytes, payload: bytes) -> bool:
-        """Put a piece together from the base and the ``payload`` for its lacking parts, and store
-        it. False: that gave another piece. Raises :class:`LocalError`."""
+        """Build a piece from the base and the ``payload`` for its lacking parts, and store it.
+        Return False if the result is not the right piece. Raises :class:`LocalError`."""
         is_new = not self._store.has(span.piece)
-        with self._buffer(span.length) as buffer:
+        with self._buffers.lend(span.length) as buffer:
             piece = self._build(span, plan, payload, buffer)
             is_right = piece is not None and self._store.put([span], piece) == 1
         if not is_right:
@@ -335,10 +352,8 @@ class DeltaReceiver:
         read, size = self._base.read, bytes_of(plan.lacking)
         data: bytes | memoryview | None = payload
         if len(payload) < size and is_xor_patch(payload):
-            filled = 0
-            for _, length, source in plan.lacking:
-                filled += self._base.read_into(source, buffer[filled : filled + length])
-            data = buffer[:filled] if patch_in_place(payload, buffer[:filled]) else None
+            reference = reference_into(plan.lacking, self._base.read_into, buffer)
+            data = reference if patch_in_place(payload, reference) else None
         elif len(payload) < size:
             data = apply_patch(payload, reference_of(plan.lacking, read), size)
         if data is None or len(data) != size:

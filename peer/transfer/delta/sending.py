@@ -27,6 +27,7 @@ from peer.content.pieces import Span
 from peer.files.shared_files import Content
 from peer.tasks import Pool, Scope
 from peer.transfer.delta.base import Base
+from peer.transfer.delta.buffers import Buffers
 from peer.transfer.delta.outline import average_bytes, encode_outline
 from peer.transfer.delta.parts import (
     NOWHERE,
@@ -34,27 +35,32 @@ from peer.transfer.delta.parts import (
     bytes_of,
     encode_parts,
     make_patch,
-    reference_of,
+    reference_into,
 )
 from peer.transfer.delta.xor_patch import apply_xor_patch, is_xor_patch, make_xor_patch
 from tracker_raft.errors import P2PError
 
 CACHE_BYTES_MAX: Final = 16 * 1024 * 1024
 ENTRY_BYTES: Final = 200
-"""Memory of an entry beside its bytes."""
+"""The memory overhead that the cache counts for each entry."""
 WORKERS: Final = min(max(os.cpu_count() or 1, 2), 16)
-"""Pieces that are worked on at a time; each takes a few times its size in memory."""
+"""The most pieces that are outlined or patched at a time. Each takes a few times its size in
+memory."""
 USEFUL: Final = 0.75
-"""The largest patch that is sent, beside its parts."""
+"""The largest patch that is worth sending, as a fraction of the bytes that it replaces."""
 IN_STEP: Final = 1 / 12
-"""A larger XOR patch may be of bytes that are partly out of step, so the other kind is tried."""
+"""The size of an XOR patch, as a fraction of its data, above which a Zstandard patch is tried too.
+Some of the bytes may then have shifted."""
 
 FindBase = Callable[[bytes], Base | None]
 
 
 class DeltaSender:
-    """Of one seeder. ``finders`` look for a base by content id, in this order. ``scope`` owns the
-    threads that prepare; without one nothing is prepared. Any thread."""
+    """Makes and caches the outlines and patches that one seeder sends.
+
+    ``finders`` look for a base by content id, in this order. ``scope`` owns the threads that work
+    ahead, and without it none do. Any thread may use it.
+    """
 
     def __init__(self, *finders: FindBase, scope: Scope | None = None) -> None:
         self.lent: dict[bytes, Base] = {}
@@ -63,19 +69,25 @@ class DeltaSender:
         self._lock = threading.Lock()
         self._cache: OrderedDict[bytes, bytes] = OrderedDict()
         self._cache_bytes = 0
-        self._workers = threading.Semaphore(WORKERS)
-        self._making: WeakValueDictionary[bytes, threading.Semaphore] = WeakValueDictionary()
+        self._buffers = Buffers(WORKERS)
+        self._making: WeakValueDictionary[bytes, threading.Lock] = WeakValueDictionary()
         self._pool = None if scope is None else Pool(scope, "seeder-delta", limit=WORKERS)
         self._ahead = set[bytes]()
-        """The keys that the pool works on, or will."""
+        """The cache keys of the outlines and patches that are queued or being made in the
+        background."""
 
     def outline(self, content: Content, span: Span) -> bytes:
-        """Raises what :meth:`Content.read` raises."""
-        return self._once(_key(content.id, span, b"", ()), partial(_outline, content, span))
+        """Return the encoded outline of a piece: the checksums of its chunks. Raises what
+        :meth:`Content.read` raises."""
+        return self._once(
+            _key(content.id, span, b"", ()), partial(_outline, self._buffers, content, span)
+        )
 
     def prepare_outline(self, content: Content, span: Span) -> None:
-        """Begin what :meth:`outline` will need, if a core is free."""
-        self._prepare(_key(content.id, span, b"", ()), partial(_outline, content, span))
+        """Start making the outline of a piece in the background, if a core is free."""
+        self._prepare(
+            _key(content.id, span, b"", ()), partial(_outline, self._buffers, content, span)
+        )
 
     def prepare_payload(
         self,
@@ -87,10 +99,11 @@ class DeltaSender:
         *,
         xor: bool,
     ) -> None:
-        """Begin what :meth:`payload` will need, if a core is free."""
+        """Start making the patch that :meth:`payload` will need in the background, if a core is
+        free."""
         if any(part.source < NOWHERE for part in parts):
             key = _key(content.id, span, named, parts, xor=xor)
-            self._prepare(key, partial(_patch, content, span, parts, base, xor=xor))
+            self._prepare(key, partial(_patch, self._buffers, content, span, parts, base, xor=xor))
 
     def base(self, content: bytes) -> Base | None:
         for find in self._finders:
@@ -108,16 +121,22 @@ class DeltaSender:
         *,
         xor: bool,
     ) -> list[Span] | list[bytes]:
-        """What to send for ``parts``: a patch against the base ``named``, or their places in the
-        content. ``base``: that one, if it is here. ``xor``: the receiver can apply XOR patches.
-        Raises what :meth:`Content.read` raises."""
+        """Return what to send for ``parts`` of a piece: a patch, or else their spans in the
+        content.
+
+        ``named`` is the content id of the receiver's base, and ``base`` has its files if they are
+        here. ``xor`` says that the receiver can apply XOR patches. Raises what :meth:`Content.read`
+        raises.
+        """
         patch = None
         if named and any(part.source < NOWHERE for part in parts):
             if base is None:
                 patch = self._passed_on(content, span, parts, named, xor=xor)
             else:
                 key = _key(content.id, span, named, parts, xor=xor)
-                patch = self._once(key, partial(_patch, content, span, parts, base, xor=xor))
+                patch = self._once(
+                    key, partial(_patch, self._buffers, content, span, parts, base, xor=xor)
+                )
         if patch:
             return [patch]
         return [span._replace(offset=span.offset + one.offset, length=one.length) for one in parts]
@@ -125,23 +144,25 @@ class DeltaSender:
     def pass_on(
         self, content: bytes, span: Span, parts: Sequence[Part], named: bytes, patch: bytes
     ) -> None:
-        """Keep a patch that has given a verified piece."""
+        """Cache a received patch that produced a verified piece, so that other peers can get it
+        too."""
         self._keep(_key(content, span, named, parts, xor=is_xor_patch(patch)), patch)
 
     def _passed_on(
         self, content: Content, span: Span, parts: Sequence[Part], named: bytes, *, xor: bool
     ) -> bytes | None:
-        """A patch from the cache, of a kind that the receiver can apply."""
+        """Return a cached patch of a kind that the receiver can apply, or None."""
         key = _key(content.id, span, named, parts)
         patch = self._cached(_key(content.id, span, named, parts, xor=True))
         if not patch:
             return self._cached(key)
         if xor or not is_xor_patch(patch):
             return patch
-        return self._once(key, partial(_converted, content, span, parts, patch))
+        return self._once(key, partial(_converted, self._buffers, content, span, parts, patch))
 
     def _prepare(self, key: bytes, make: Callable[[], bytes]) -> None:
-        """An error is dropped: the request meets it again."""
+        """Run ``make`` in the background, and cache its result under ``key``. An error is dropped,
+        because the request meets it again."""
         with self._lock:
             is_known = key in self._cache or key in self._ahead or key in self._making
             if self._pool is None or is_known or len(self._ahead) >= 2 * WORKERS:
@@ -161,11 +182,10 @@ class DeltaSender:
     def _once(self, key: bytes, make: Callable[[], bytes]) -> bytes:
         if (found := self._cached(key)) is None:
             with self._lock:
-                making = self._making.setdefault(key, threading.Semaphore())
+                making = self._making.setdefault(key, threading.Lock())
             with making:  # equal requests wait for the first one
                 if (found := self._cached(key)) is None:
-                    with self._workers:
-                        self._keep(key, found := make())
+                    self._keep(key, found := make())
         return found
 
     def _cached(self, key: bytes) -> bytes | None:
@@ -190,42 +210,49 @@ def _key(
     return hashlib.sha256(asked).digest()
 
 
-def _read(content: Content, span: Span) -> memoryview:
-    piece = memoryview(bytearray(span.length))
+def _outline(buffers: Buffers, content: Content, span: Span) -> bytes:
+    with buffers.lend(span.length) as piece:
+        content.read(span, piece)
+        return encode_outline(piece, average_bytes(content.manifest))
+
+
+def _joined(
+    content: Content, span: Span, parts: Sequence[Part], piece: memoryview
+) -> bytes | memoryview:
+    """Read ``span`` into ``piece``, and return its ``parts``."""
     content.read(span, piece)
-    return piece
-
-
-def _outline(content: Content, span: Span) -> bytes:
-    return encode_outline(_read(content, span), average_bytes(content.manifest))
-
-
-def _joined(content: Content, span: Span, parts: Sequence[Part]) -> bytes | memoryview:
-    piece = _read(content, span)
     if bytes_of(parts) == span.length:
         return piece
     return b"".join(piece[part.offset : part.offset + part.length] for part in parts)
 
 
-def _patch(content: Content, span: Span, parts: Sequence[Part], base: Base, *, xor: bool) -> bytes:
-    """Empty: it is of no use."""
-    reference = reference_of(parts, base.read)
+def _patch(
+    buffers: Buffers, content: Content, span: Span, parts: Sequence[Part], base: Base, *, xor: bool
+) -> bytes:
+    """Make a patch for ``parts`` of a piece against ``base``. Return empty bytes if it is of no
+    use."""
     expected = sum(min(part.length, max(base.size - part.source, 0)) for part in parts)
-    if not 0 < len(reference) == expected:  # else a file of the base has changed
-        return b""
-    data = _joined(content, span, parts)
-    patch = make_xor_patch(data, reference) if xor else None
-    if patch is None or len(patch) > IN_STEP * len(data):
-        other = make_patch(data, reference)
-        patch = other if patch is None else min(patch, other, key=len)
+    with buffers.lend(2 * span.length) as buffer:
+        reference = reference_into(parts, base.read_into, buffer[span.length :])
+        if not 0 < len(reference) == expected:  # else a file of the base has changed
+            return b""
+        data = _joined(content, span, parts, buffer[: span.length])
+        patch = make_xor_patch(data, reference) if xor else None
+        if patch is None or len(patch) > IN_STEP * len(data):
+            other = make_patch(data, reference)
+            patch = other if patch is None else min(patch, other, key=len)
     return _if_useful(patch, parts)
 
 
-def _converted(content: Content, span: Span, parts: Sequence[Part], xor_patch: bytes) -> bytes:
-    """The other kind of patch. It needs no base, because XOR leads back to the reference."""
-    data = _joined(content, span, parts)
-    reference = apply_xor_patch(xor_patch, data)
-    return b"" if reference is None else _if_useful(make_patch(data, reference), parts)
+def _converted(
+    buffers: Buffers, content: Content, span: Span, parts: Sequence[Part], xor_patch: bytes
+) -> bytes:
+    """Convert an XOR patch into a Zstandard patch. That needs no base, because XOR leads back to
+    the old bytes."""
+    with buffers.lend(span.length) as piece:
+        data = _joined(content, span, parts, piece)
+        reference = apply_xor_patch(xor_patch, data)
+        return b"" if reference is None else _if_useful(make_patch(data, reference), parts)
 
 
 def _if_useful(patch: bytes, parts: Sequence[Part]) -> bytes:

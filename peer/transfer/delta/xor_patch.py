@@ -1,7 +1,7 @@
-"""The patch for bytes that stayed in step with their reference. Pure.
+"""Makes and applies XOR patches, which suit bytes that changed without shifting. Pure.
 
-It lists the bytes of their XOR that are not zero, each with its distance from the one before.
-Zstandard sees only that list, so the work for eight unchanged bytes is one comparison.
+A patch lists the non-zero bytes of the XOR of old and new, each with its distance from the one
+before. Zstandard sees only that list, so the work for eight unchanged bytes is one comparison.
 """
 
 from __future__ import annotations
@@ -13,11 +13,13 @@ if TYPE_CHECKING:
     from numpy.typing import NDArray
 
 MARK: Final = b"X"
-"""The first byte of such a patch. No Zstandard frame begins with it."""
+"""The first byte of an XOR patch. No Zstandard frame begins with it."""
 PLANES: Final = 4
-"""The list has so many bytes for each change: three of the gap before it, and the XOR."""
+"""The number of bytes that a patch lists for each change: three for the gap before it, and the
+XOR."""
 SIZE_MAX: Final = 1 << 24
-"""Of the patched bytes, so that every gap fits."""
+"""The most bytes that one XOR patch covers, so that every gap between changes fits in three
+bytes."""
 WORD_BYTES: Final = 8
 
 
@@ -25,8 +27,9 @@ def is_xor_patch(patch: bytes) -> bool:
     return patch.startswith(MARK)
 
 
-def make_xor_patch(data: bytes | memoryview, reference: bytes) -> bytes | None:
-    """None: the two differ in length, or the list would be longer than ``data``."""
+def make_xor_patch(data: bytes | memoryview, reference: bytes | memoryview) -> bytes | None:
+    """Return an XOR patch that turns ``reference`` into ``data``. Return None if the two differ in
+    length, or if the list of changes would be longer than ``data``."""
     if len(data) != len(reference) or len(data) > SIZE_MAX:
         return None
     import numpy as np
@@ -53,10 +56,10 @@ def make_xor_patch(data: bytes | memoryview, reference: bytes) -> bytes | None:
 
 
 def _xor_of_words(
-    data: bytes | memoryview, reference: bytes
+    data: bytes | memoryview, reference: bytes | memoryview
 ) -> tuple[NDArray[np.intp] | None, NDArray[np.uint8]]:
-    """The numbers of the words that differ, and the XOR of those words. If most of them differ, the
-    XOR covers all words, and the numbers are None.
+    """Return the indices of the 8-byte words that differ, and the XOR of those words. If most words
+    differ, the XOR covers all of them, and the indices are None.
 
     Comparing bytes would need an array as large as the piece, at a page fault for each page.
     """
@@ -76,14 +79,17 @@ def _in_whole_words(data: bytes | memoryview) -> bytes | memoryview:
 
 
 def apply_xor_patch(patch: bytes, reference: bytes | memoryview) -> memoryview | None:
-    """The bytes that ``patch`` stands for, or None. Applied to those, it gives the reference again.
-    Whatever it contains, at most five times the size of ``reference`` is allocated."""
+    """Return a patched copy of ``reference``, or None if ``patch`` is invalid.
+
+    Patching the result gives ``reference`` again. Whatever the patch contains, at most five times
+    the size of ``reference`` is allocated.
+    """
     data = memoryview(bytearray(reference))
     return data if patch_in_place(patch, data) else None
 
 
 def patch_in_place(patch: bytes, reference: memoryview) -> bool:
-    """Turn ``reference`` into the bytes that ``patch`` stands for. False: the patch is invalid."""
+    """Apply an XOR patch to ``reference`` in place. Return False if the patch is invalid."""
     import numpy as np
     import zstandard
 

@@ -1,4 +1,4 @@
-"""Reads a file of a download that goes on. Pieces that are read first are fetched first."""
+"""Reads a file while it is being downloaded. Pieces that are read first are fetched first."""
 
 from __future__ import annotations
 
@@ -19,16 +19,16 @@ if TYPE_CHECKING:
     from peer.transfer.download.downloader import Download
 
 AHEAD_PIECES = 8
-"""Preferred to all others when a read has to wait."""
+"""The number of pieces from the read position on that get priority when a read has to wait."""
 AHEAD_BYTES_MAX = 64 * 1024 * 1024
-"""Requested ahead of a reader, in a download on demand."""
+"""The most bytes that an on-demand download requests ahead of a reader."""
 
 _Wait = Callable[[float | None], None]
 
 
 def file_number(manifest: Manifest, path: str) -> int:
-    """The position of the file ``path`` in a content; ``""`` is the file of a content that is one.
-    Raises :class:`NotFound`."""
+    """Return the index of the file ``path`` in a manifest, or raise :class:`NotFound`. In a
+    single-file content, the path is ``""``."""
     if (number := manifest.number_of(path)) is None:
         raise NotFound(f"this version has no file {path!r}: {manifest}")
     return number
@@ -40,10 +40,11 @@ class Demand:
     stall."""
 
     encoded = b""
+    is_reading = False
 
     def __init__(self) -> None:
         self.waiting = 0
-        """Readers. Changed under the lock of the download."""
+        """The number of readers that wait for data. The lock of the download guards it."""
         self._pieces = 0
 
     @property
@@ -61,7 +62,7 @@ class Demand:
 
 
 class ReadAhead:
-    """How many bytes one reader is likely to want. Pure.
+    """Estimates how many bytes one reader will want next. Pure.
 
     It looks ahead by a quarter of what was read in sequence so far. So a scattered read costs
     little more than it needs, and a long one keeps the peers busy.
@@ -71,7 +72,8 @@ class ReadAhead:
         self._start = self._last = self._end = 0
 
     def wanted(self, position: int, count: int) -> int:
-        """The bytes to fetch from ``position`` on, for a read of up to ``count``."""
+        """Return how many bytes to fetch from ``position`` on, for a read of up to ``count``
+        bytes."""
         if not self._last <= position <= self._end:
             self._start = position
         self._last, self._end = position, position + count
@@ -80,7 +82,8 @@ class ReadAhead:
 
 @contextmanager
 def _waiting(download: Download, demand: Demand | None, cancel: Cancel | None) -> Iterator[_Wait]:
-    """Holds the lock of the download, except during the waits."""
+    """Count the caller as a waiting reader, and yield a function that waits for the next arrival.
+    The lock of the download is held, except during those waits."""
     demand, cancel = demand or Demand(), cancel or Cancel()
 
     def wait(seconds: float | None) -> None:
@@ -102,8 +105,8 @@ def arrived_store(
     demand: Demand | None = None,
     cancel: Cancel | None = None,
 ) -> Store:
-    """Wait until ``download`` has its manifest. Arguments and errors as for
-    :class:`ArrivingFile`."""
+    """Wait until ``download`` has its manifest, and return its store. The arguments and errors are
+    those of :class:`ArrivingFile`."""
     if (store := download.store) is not None:
         return store
     with _waiting(download, demand, cancel) as wait:
@@ -118,7 +121,7 @@ def arrived_store(
 
 
 class ArrivingFile:
-    """The file ``path`` of ``download``, which another thread runs. Any thread."""
+    """A file that can be read while another thread downloads it. Any thread may use it."""
 
     def __init__(
         self,
@@ -128,9 +131,12 @@ class ArrivingFile:
         demand: Demand | None = None,
         cancel: Cancel | None = None,
     ) -> None:
-        """Waits for the manifest. ``demand``: the source of the download, if it is one. Raises the
-        error of the download if it ends before that, :class:`Unavailable` at the monotonic time
-        ``until_s``, :class:`LocalError` once ``cancel`` is set, and :class:`NotFound`."""
+        """Wait for the manifest of ``download``, and find the file ``path`` in it.
+
+        ``demand`` is the source of an on-demand download. Raises the error of the download if it
+        ends first, :class:`Unavailable` at the monotonic time ``until_s``, :class:`LocalError` once
+        ``cancel`` is set, and :class:`NotFound`.
+        """
         self._download, self._demand = download, demand
         self._store = arrived_store(download, until_s, demand, cancel)
         manifest = self._store.manifest
@@ -150,7 +156,8 @@ class ArrivingFile:
             raise self.changed() from error
 
     def hash_at(self, position: int) -> bytes:
-        """That of a piece that has arrived."""
+        """Return the hash of the piece at the byte offset ``position``. The piece must have
+        arrived."""
         return self._store.manifest.hash_of(self._file, position // self.piece_bytes)
 
     def changed(self) -> PartialChanged:
@@ -159,7 +166,7 @@ class ArrivingFile:
         )
 
     def request(self, position: int, count: int) -> None:
-        """Have a download on demand fetch these bytes."""
+        """Make an on-demand download fetch ``count`` bytes of this file from ``position`` on."""
         pieces = self._pieces
         first = pieces.first + position // self.piece_bytes
         end = min(pieces.first + -(-(position + count) // self.piece_bytes), pieces.end)
@@ -167,7 +174,7 @@ class ArrivingFile:
             self._download.request(first, end - first)
 
     def take_back(self) -> None:
-        """Have a download on demand fetch no more of this file."""
+        """Make an on-demand download stop fetching this file."""
         with self._download.changed:
             self._download.swarm.take_back(self._pieces.first, self._pieces.count)
 

@@ -5,7 +5,8 @@ time: ``poll`` on the socket and on an ``eventfd``.
 
 One thread does everything, with one buffer. Handing pieces to another thread cost up to one CPU
 second per GiB. ``recv``, SHA-256 and ``pwrite`` release the interpreter lock, so two such threads
-already overlap completely.
+already overlap completely. Pieces of a fast peer are received and written in batches, because the
+Python code around them runs with cold caches and holds that lock.
 
 The download appears here as a :class:`~peer.transfer.download.task.Task`.
 """
@@ -15,14 +16,15 @@ from __future__ import annotations
 import itertools
 import select
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from peer.content.pieces import Run, Span, batches
 from peer.content.ranges import Ranges
 from peer.files.store import Store
-from peer.limits import PEER_PROTOCOL_VERSION, PeerLimits
+from peer.limits import DELTA_BYTES_MAX, PEER_PROTOCOL_VERSION, RUN_BYTES_MAX, PeerLimits
+from peer.support.file_buffer import file_buffer
 from peer.transfer.download.task import Task
 from peer.transfer.protocol import messages
 from peer.transfer.protocol.connection import AddressCheck, Lost, PeerConnection, allow_all
@@ -46,7 +48,7 @@ from peer.transfer.swarm.decisions import (
     RequestRun,
     Wait,
 )
-from peer.transfer.swarm.rates import distance
+from peer.transfer.swarm.rates import BATCH_BYTES_MAX, distance
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Busy, NotFound
 from tracker_raft.protocol.commands import Operation, PeerRecord
@@ -58,21 +60,23 @@ if TYPE_CHECKING:
     from peer.transfer.delta.exchange import DeltaExchange, RunDelta
 
 BUFFER_BYTES_MIN = 256 * 1024
-"""Small pieces are received together, up to this size."""
+"""The smallest batch size for receiving. Small pieces are received together, up to this size."""
 SLICE_BYTES = 32 * 1024
 SLOW_S = 0.25
-"""After a piece that took longer, the next one is received in slices, which count as progress."""
+"""The time above which a piece counts as slow. The next one is then received in slices, each of
+which counts as progress."""
 EARLY_BITMAP_BYTES = 4096
-"""A bitmap up to this size is parsed before the manifest has arrived: some 16,000 ranges at
-most."""
+"""The largest piece bitmap that is parsed before the manifest has arrived. It holds at most some
+16,000 ranges."""
 EARLY_RUNS_MAX = 16_384
-"""The same limit for announcements."""
+"""The most runs of pieces that a peer may announce before the manifest has arrived."""
 MANIFEST_STEP_BYTES = 1024 * 1024
-"""Memory for a manifest is allocated as it arrives, not as announced."""
+"""The step by which a manifest's buffer grows. Memory is allocated as the bytes arrive, not by the
+announced size."""
 REPORT_INTERVAL_S = 0.05
 """Pieces that arrive within this time are reported to the swarm together."""
 BUSY_S = 1.0
-"""Pause for a busy peer that gave no time."""
+"""The pause before asking a busy peer again, if that peer did not say how long to wait."""
 
 
 @dataclass(slots=True)
@@ -81,11 +85,13 @@ class _Pending:
     run: Run
     cancelled: bool = False
     in_crowd: bool = False
-    """The peer may give the request back if it would have to wait."""
+    """Whether the request lets the peer answer "queued" instead of sending, if it would have to
+    wait."""
     is_outline: bool = False
-    """The outline of the run was requested; the request for what is lacking comes next."""
+    """Whether the request is for the run's outline. The request for the lacking parts comes
+    next."""
     delta: RunDelta | None = None
-    """What was requested instead of whole pieces."""
+    """The delta that was requested instead of whole pieces, if any."""
 
 
 class DownloadConnection:
@@ -98,7 +104,8 @@ class DownloadConnection:
         limits: PeerLimits,
         link: PeerConnection | None = None,
     ) -> None:
-        """``link``: a connection that an invited peer has opened."""
+        """Prepare a connection to the peer ``record``. ``link`` is given if that peer was invited
+        and has already connected."""
         self._task = task
         self._record = record
         self._limits = limits
@@ -108,41 +115,46 @@ class DownloadConnection:
         self._pending: deque[_Pending] = deque()
         self._number = 0
         self._buffer = memoryview(bytearray(0))
+        self._batch_bytes = 0
         self._features: frozenset[str] = frozenset()
         self._takes_turns = self._queued = self._has_turn = False
-        """Whether the peer may give back a request that would wait; whether it will say when it can
-        send; whether it has said so."""
+        """The state of taking turns: whether the peer may queue this connection, whether this
+        connection waits in that queue, and whether its turn has come."""
         self._announced_pieces = 0
         self._announced_runs = 0
         self._early_bitmap = b""
         self._tickets: dict[bytes, bytes] = {}
-        """Those that the peer was shown, by content."""
+        """The tickets that were shown to the peer, by content id."""
         self._exchange: DeltaExchange | None = None
-        """Once the manifest has arrived, if there is a base and the peer makes deltas."""
+        """The delta state of this connection. It is set once the manifest has arrived, if there is
+        a base and the peer makes deltas."""
         self.places: set[str] = set()
-        """The addresses dialled for it."""
+        """The addresses that were dialled for this connection."""
         self._waker: syscalls.Waker | None = None
         self._retired = False
         self.dialled_at_s = time.monotonic()
         self.greeted = False
         """Whether the peer sent a valid hello."""
         self.distance = 1
-        """See :func:`~peer.transfer.swarm.rates.distance`."""
+        """The factor by which a long round trip multiplies the requests in flight. See
+        :func:`~peer.transfer.swarm.rates.distance`."""
         self.asked = False
         """Whether any content was requested."""
         self.bytes_verified = 0
         self.wrong_pieces = 0
         self.rested = False
-        """Whether it ended because the peer had nothing to give."""
+        """Whether the connection ended because the peer had nothing to give."""
         self.missed_work = False
-        """Whether pieces were wanted after it last asked what to do."""
+        """Whether more pieces became wanted after this connection last asked the swarm what to
+        do."""
         self.bytes_payload = 0
-        """Received bytes of manifest and pieces, right or wrong: the peer is alive."""
+        """The bytes of manifest and pieces received so far, right or wrong. They show that the peer
+        is alive."""
         self._is_slow = True
 
     @property
     def address(self) -> str:
-        """The address that it was created for."""
+        """The address that the peer had when this connection was created."""
         return self._record.address
 
     @property
@@ -257,29 +269,32 @@ class DownloadConnection:
         return bool(self._record.zone) and self._record.zone == self._task.own.zone
 
     def retire(self) -> None:
-        """End after the outstanding requests. Under the lock of the download."""
+        """Make the connection end after its outstanding requests. The caller holds the download's
+        lock."""
         self._retired = True
         if self in self._task.waiting:
             self.wake()
 
     def abort(self) -> None:
-        """Make the thread end. Any thread."""
+        """Break the connection, so that its thread ends. Any thread may call it."""
         link = self._link
         if link is not None:
             link.abort()
 
     @property
     def is_open(self) -> bool:
-        """Whether it was ever connected."""
+        """Whether the connection was ever established."""
         return self._link is not None
 
     def wake(self) -> None:
-        """Make it ask for a new decision. Under the lock of the download."""
+        """Wake the idle connection, so that it asks the swarm what to do. The caller holds the
+        download's lock."""
         if self._waker is not None:
             self._waker.wake()
 
     def close(self) -> None:
-        """After :meth:`transfer`, when no other thread wakes it any more."""
+        """Close the socket. Call this after :meth:`transfer`, when no other thread wakes the
+        connection."""
         if self._link is not None:
             self._link.close()
         if self._waker is not None:
@@ -289,7 +304,7 @@ class DownloadConnection:
     # -- asking -----------------------------------------------------------------------------------
 
     def _ask_ahead(self, depth: int) -> Decision | None:
-        """Send requests until ``depth`` are outstanding; return the decision that ended it, if
+        """Send requests until ``depth`` are outstanding, and return the swarm's last decision, if
         any."""
         asked: list[_Pending] = []
         cancelled: list[int] = []
@@ -303,8 +318,9 @@ class DownloadConnection:
                 cancelled = self._cancel_unneeded(in_crowd=queue)
             if self._is_base_new:
                 return None  # the manifest has arrived a moment ago
+            self._batch_bytes = swarm.batch_bytes(self.peer, now_s)
             while len(self._pending) < depth:
-                decision = swarm.next(self.peer, now_s)
+                decision = swarm.next(self.peer, now_s, long_bytes_max=self._long_bytes_max)
                 if not isinstance(decision, RequestRun):
                     break
                 self._number += 1
@@ -334,8 +350,16 @@ class DownloadConnection:
             self._send(data)
         return decision
 
+    @property
+    def _long_bytes_max(self) -> int:
+        """The size of the longest run that the peer serves, or 0 if it offers no long runs."""
+        if "long" not in self._features:
+            return 0
+        return RUN_BYTES_MAX if self._exchange is None else DELTA_BYTES_MAX
+
     def _request(self, pending: _Pending, queue: bool) -> bytes:
-        """The frames that ask for it. All but an outline use up a turn."""
+        """Encode the frames of a pending request. Every request but that for an outline uses up
+        this connection's turn at the peer."""
         content, run, delta = self._task.content, pending.run, pending.delta
         if pending.is_outline:
             return messages.encode_request(
@@ -350,8 +374,12 @@ class DownloadConnection:
         return ticket + messages.encode_request(pending.number, request)
 
     def _cancel_unneeded(self, *, in_crowd: bool) -> list[int]:
-        """Mark the requests that other peers have served, and those from before a crowd formed:
-        they would hold their pieces for many turns. The oldest one is already in transit."""
+        """Mark the unneeded requests as cancelled, and return their numbers.
+
+        A request is unneeded if other peers have served it. So is one from before a crowd formed,
+        which would hold its pieces for many turns. The oldest request is already in transit, and
+        stays.
+        """
         numbers = []
         for pending in itertools.islice(self._pending, 1, None):
             if pending.cancelled:
@@ -426,7 +454,7 @@ class DownloadConnection:
                 return
             if type(announced) is not int or announced != expected:
                 raise BadRequest(f"announced {announced!a:.40} bytes for run {run} of {expected}")
-            self._receive_pieces(store, run, spans)
+            self._report_together(run, self._receive_pieces(store, spans))
         except messages.Answered as error:
             if not isinstance(error.error, Busy):
                 raise messages.Answered(error.error, f"announced pieces {run} and ") from error
@@ -439,15 +467,15 @@ class DownloadConnection:
                 self._end_run(run)
 
     def _wait_for_turn(self, run: Run) -> None:
-        """The peer sends to others now: until it is our turn, others may have what it was asked
-        for."""
+        """Record that the peer has queued this connection, and offer ``run`` to the other
+        connections."""
         self._queued = True
         with self._task.changed:
             self._task.swarm.queued(self.peer, run)
             self._offer(run)
 
     def _take_turn(self, message: messages.Result) -> bool:
-        """Whether the frame says that the peer can send now."""
+        """Handle a frame that says that the peer can send now. Return False for any other frame."""
         turn = messages.parse_turn(message, self._task.content)
         if turn is None:
             return False
@@ -458,44 +486,51 @@ class DownloadConnection:
             self._task.swarm.turn(self.peer, turn.start)
         return True
 
-    def _receive_pieces(self, store: Store, run: Run, spans: list[Span]) -> None:
-        if not self._buffer:
-            size = max(store.manifest.piece_bytes, BUFFER_BYTES_MIN)
-            self._buffer = memoryview(bytearray(size))
-        first, right, right_bytes = run.first, 0, 0
+    def _receive_pieces(self, store: Store, spans: list[Span]) -> Iterator[tuple[int, int]]:
+        """Receive, verify and write pieces. Yield the number of pieces and of bytes in each
+        batch."""
+        if not self._buffer:  # only the part that is used takes memory
+            self._buffer = file_buffer(max(store.manifest.piece_bytes, BATCH_BYTES_MAX))
+        bytes_max = max(store.manifest.piece_bytes, BUFFER_BYTES_MIN, self._batch_bytes)
+        for batch, size in batches(spans, bytes_max):
+            self._receive_payload(self._buffer[:size])
+            written = store.put(batch, self._buffer[:size])
+            if written < len(batch):
+                self.wrong_pieces += 1
+                yield written, sum(span.length for span in batch[:written])
+                raise BadRequest(f"sent wrong bytes for piece {batch[written].piece}")
+            yield written, size
+
+    def _report_together(self, run: Run, written: Iterator[tuple[int, int]]) -> None:
+        """Report the pieces of a run while they are ``written``, in few events: one event costs as
+        much for many pieces as for one. Each item has a number of pieces, and their bytes."""
+        first, count, size = run.first, 0, 0
         report_at_s = time.monotonic() + REPORT_INTERVAL_S
         try:
-            for batch, size in batches(spans, len(self._buffer)):
-                self._receive_payload(self._buffer[:size])
-                written = store.put(batch, self._buffer[:size])
+            for more, more_bytes in written:
                 self._task.wake_readers()
-                right += written
-                if written < len(batch):
-                    right_bytes += sum(span.length for span in batch[:written])
-                    self.wrong_pieces += 1
-                    raise BadRequest(f"sent wrong bytes for piece {batch[written].piece}")
-                right_bytes += size
-                if (now_s := time.monotonic()) >= report_at_s:
+                count, size = count + more, size + more_bytes
+                if count and (now_s := time.monotonic()) >= report_at_s:
                     report_at_s = now_s + REPORT_INTERVAL_S
-                    self._report(run, first, right, right_bytes)
-                    first, right, right_bytes = first + right, 0, 0
+                    self._report(run, first, count, size)
+                    first, count, size = first + count, 0, 0
         finally:
-            if right:
-                self._report(run, first, right, right_bytes)
+            if count:
+                self._report(run, first, count, size)
 
     def _receive_payload(self, view: memoryview) -> None:
-        """A piece from a slow peer may take longer than the stall timeout."""
+        """Fill ``view`` from the connection, and count progress on the way. A whole piece from a
+        slow peer may take longer than the stall timeout."""
         began_s, step = time.monotonic(), SLICE_BYTES if self._is_slow else len(view)
         for start in range(0, len(view), step or 1):
             part = view[start : start + step]
             self._task.down.wait(len(part), self._task.pause)
-            self._receive(part)
-            self.bytes_payload += len(part)
+            for size in self._connected().receive_parts(part):
+                self.bytes_payload += size
         self._is_slow = time.monotonic() - began_s > SLOW_S
 
     def _report(self, run: Run, first: int, count: int, size: int) -> None:
-        """Report pieces of a run that are on disk. Fast ones are reported together: one event costs
-        as much as many."""
+        """Report pieces of a run that are on disk."""
         self.bytes_verified += size
         with self._task.changed:
             swarm = self._task.swarm
@@ -505,7 +540,7 @@ class DownloadConnection:
         self._task.gained(first, count)
 
     def _end_run(self, run: Run) -> None:
-        """End a request; its missing pieces are free again."""
+        """End the request for ``run``, and let other connections request its missing pieces."""
         with self._task.changed:
             free_before = self._task.swarm.free_count
             self._task.swarm.ended(self.peer, run)
@@ -553,7 +588,7 @@ class DownloadConnection:
                 raise busy  # so that the probe does not count
 
     def _take_probe(self, exchange: DeltaExchange, delta: RunDelta) -> None:
-        """Keep the piece if the base has all of it."""
+        """Store a probed piece if the old version has all of its bytes."""
         for piece, size in exchange.put(delta, [0]) if delta.is_all_here else ():
             self.bytes_payload += size
             self.bytes_verified += size
@@ -563,7 +598,8 @@ class DownloadConnection:
             self._task.gained(piece, 1)
 
     def _take_outline(self, pending: _Pending, result: messages.Result) -> bool:
-        """Request what the base lacks of a run. False: nothing is left to request."""
+        """Read the outline of a run, and request what the base lacks. Return whether a request was
+        sent."""
         assert self._exchange is not None
         delta = self._exchange.outlined(pending.run, result)
         if pending.cancelled:
@@ -581,18 +617,23 @@ class DownloadConnection:
         return True
 
     def _end_from_base(self, pending: _Pending, stored: int) -> None:
-        """The first pieces of a run came from the base without a request. The others are free
-        again."""
+        """End a run whose first ``stored`` pieces were copied from the base without a request. Its
+        other pieces can be requested again."""
         self._report(pending.run, pending.run.first, stored, 0)
         self._pending.remove(pending)
         self._end_run(pending.run)
 
     def _receive_deltas(self, run: Run, delta: RunDelta, sizes: Sequence[int]) -> None:
-        """A piece that comes out wrong is free again, with those after it."""
-        assert self._exchange is not None
-        for piece, size in self._exchange.put(delta, sizes):
-            self.bytes_payload += size
-            self._report(run, piece, 1, size)
+        """Rebuild and report the pieces of a run. One that comes out wrong is free again, with
+        those after it."""
+
+        def written() -> Iterator[tuple[int, int]]:
+            assert self._exchange is not None
+            for _, size in self._exchange.put(delta, sizes):
+                self.bytes_payload += size
+                yield 1, size
+
+        self._report_together(run, written())
 
     def _receive_bytes(self, size: int) -> bytes:
         self._task.down.wait(size, self._task.pause)
@@ -609,7 +650,8 @@ class DownloadConnection:
         return messages.parse_reply(self._number, self._frame())
 
     def _new_ticket(self, content: bytes) -> bytes:
-        """The frame that shows the ticket for a content; empty if the peer has seen it."""
+        """Return the frame that shows the ticket for a content, or empty bytes if the peer has seen
+        it."""
         tls = self._task.tls
         ticket = b"" if tls is None else tls.tickets.of(content)
         if not ticket or ticket == self._tickets.get(content):
@@ -622,8 +664,8 @@ class DownloadConnection:
         return self._task.content in self._tickets
 
     def ask_for_new_ticket(self, error: Exception) -> bool:
-        """If ``error`` may mean that the peer did not accept the ticket, get another one. Returns
-        whether it may."""
+        """Return whether ``error`` may mean that the peer rejected the ticket. If so, ask for a new
+        ticket."""
         tls = self._task.tls
         answered = error.error if isinstance(error, messages.Answered) else None
         if tls is None or not isinstance(answered, NotFound):
@@ -640,14 +682,14 @@ class DownloadConnection:
         self._connected().send(data)
 
     def _frame(self) -> messages.Result:
-        """The next frame that is no announcement."""
+        """Receive the next reply frame, and process any announcements that come before it."""
         while self._take_announcement(message := self._connected().receive_frame()):
             pass
         return message
 
     def _take_announcement(self, message: messages.Result) -> bool:
-        """Process an announcement of pieces or of a turn; False for any other frame. Each piece is
-        announced once, so a flood of them is a protocol violation."""
+        """Process an announcement of pieces or of a turn. Return False for any other frame. Each
+        piece is announced once, so a flood of announcements is a protocol violation."""
         if self._take_turn(message):
             return True
         runs = messages.parse_new_pieces(message, self._task.content)

@@ -1,5 +1,5 @@
-"""One download: finds peers, supervises connections, and ends with a complete file or a clear
-error.
+"""Runs one download: it finds peers, supervises the connections, and ends with a complete file or a
+clear error.
 
 There are three kinds of threads: that of the caller, which starts connections, checks time limits
 and reports progress; those of its scope, which talk to the trackers
@@ -75,14 +75,15 @@ if TYPE_CHECKING:
     from peer.transfer.delta.receiving import DeltaReceiver
 
 TICK_S = 0.1
-"""Interval of time checks and progress reports."""
+"""The interval at which a download checks its time limits and reports progress."""
 SLOW_TICK_S = 0.5
-"""In a crowd the interval grows with the time of a piece, up to this."""
+"""The longest interval between a download's checks. Among many peers, the interval grows with the
+time that a piece takes."""
 TURN_S_MAX = 1.0
-"""Longer turns count as this much silence of the peers: the process was stopped or the machine
-suspended, and did not listen."""
+"""The most that one pass of the supervising loop adds to the peers' time of silence. A longer pass
+means that the process was stopped or the machine suspended, and did not listen."""
 STALL_S = 1.0
-"""A longer silence of all peers is a stall."""
+"""The time for which all peers must be silent before the download counts as stalled."""
 TROUBLES_SHOWN_MAX = 5
 LISTEN = "with --insecure, peers behind a router could connect to this machine"
 NO_PEER = (
@@ -96,7 +97,7 @@ class NoSource(Unavailable):
 
     code = "no_source"
     timed_out = False
-    """The stall timeout ended the fetch, so a longer one may help."""
+    """Whether the stall timeout ended the fetch, so that a longer one may help."""
 
 
 class Cancelled(P2PError):
@@ -107,45 +108,51 @@ class Cancelled(P2PError):
 
 @dataclass(frozen=True, slots=True)
 class DownloadOptions:
-    """What the caller of a download asks for."""
+    """The options that the caller of a download can set."""
 
     include: Sequence[str] = ()
-    """Patterns of the files of a directory (:mod:`peer.content.file_filter`)."""
+    """The patterns that select which files of a directory to fetch
+    (:mod:`peer.content.file_filter`)."""
     update: bool = False
-    """Replace what is at the destination."""
+    """Whether to replace what is at the destination."""
     durable: bool = False
-    """Sync to disk before the final name is given."""
+    """Whether to sync the files to disk before they get their final name."""
     sequential: bool = False
-    """Fetch the pieces in order."""
+    """Whether to fetch the pieces in order."""
     until_s: float | None = None
-    """Monotonic time at which the download fails."""
+    """The deadline of the download, on the monotonic clock."""
     only_manifest: bool = False
-    """End as soon as the manifest has arrived (:meth:`Download.list`)."""
+    """Whether to end as soon as the manifest has arrived (:meth:`Download.list`)."""
     on_manifest: Callable[[Manifest], object] | None = None
-    """Called once, before anything is written. A :class:`P2PError` from it ends the download."""
+    """A callback that gets the manifest once, before anything is written. A :class:`P2PError` from
+    it ends the download."""
     local: LocalPieces | None = None
-    """What need not be fetched."""
+    """The source of pieces that are already on this machine, and need not be fetched."""
     free: FreeBytes | None = None
-    """Replaces what the file system reports as free."""
+    """A function that reports the free disk space, in place of the file system."""
     previous: Scanned | None = None
     """An old version, as the base of deltas. With ``update``, the default is the destination."""
     verify: bool = False
-    """Hash all files again before the final name is given, not only those in doubt."""
+    """Whether to hash all files again before they get their final name, not only those in doubt."""
     silent_s: float = 0.0
-    """The fetch has made no progress for this long already (:mod:`time_limits`)."""
+    """The time that the fetch had spent without progress before this download
+    (:mod:`time_limits`)."""
     needs_pieces: Callable[[Manifest], bool] | None = None
-    """Called after ``on_manifest``. If it returns False, the download ends and writes nothing."""
+    """A callback that decides from the manifest whether to fetch any piece. It runs after
+    ``on_manifest``. If it returns False, the download ends and writes nothing."""
     written: WrittenVersions | None = None
-    """The record of a follower. With it, ``update`` replaces only the follower's own files."""
+    """The record of the versions that a follower wrote to the destination. With it, ``update``
+    replaces only the follower's own files."""
     confirm: Callable[[], object] = lambda: None
-    """Called just before the final name is given. A :class:`P2PError` from it prevents that."""
+    """A callback that runs just before the files get their final name. A :class:`P2PError` from it
+    prevents the rename."""
 
 
 DEFAULTS = DownloadOptions()
 
 
 class Download:
-    """One download; :meth:`run` is called once."""
+    """The download of one content from other peers. Call :meth:`run` once."""
 
     ended = False
     """Whether :meth:`run` has returned, or raised :attr:`error`."""
@@ -176,18 +183,22 @@ class Download:
         source: PieceSource | None = None,
         cancel: Cancel | None = None,
     ) -> None:
-        """``own``: this peer, with the address where ``service`` is reached, or an empty one.
-        ``tls``: its identity; it then uses only peers of its cluster. ``neighbours``: other fetches
-        of the content on this machine; None: use the network at once. ``source``: brings pieces
-        that no peer has. ``progress`` is called in the thread of :meth:`run`, about ten times a
-        second. ``cancel``: acts as :meth:`cancel`."""
+        """Prepare the download of ``content`` to ``destination``.
+
+        ``own`` describes this peer, with the address of ``service`` or an empty one. ``tls`` is its
+        identity, with which it uses only peers of its cluster. ``neighbours`` are the other fetches
+        of the content on this machine, and None means that the network is used at once. ``source``
+        brings pieces that no peer has. ``progress`` is called in the thread of :meth:`run`, about
+        ten times a second. Setting ``cancel`` acts as :meth:`cancel`.
+        """
         limits, chance = limits or PeerLimits(), random_source or random.Random()
         self.content, self.own, self.tls = content, own, tls
         self._scope, self._cancel = Scope(), cancel or Cancel()
         lock = threading.RLock()
         self.changed = threading.Condition(lock)
         self.arrived = threading.Condition(lock)
-        """Notified when the manifest or a piece has arrived, and when the download has ended."""
+        """A condition that is notified when the manifest or a piece arrives, and when the download
+        ends."""
         self.store: Store | None = None
         self.swarm = Swarm(chance, sequential=options.sequential, tuning=limits.tuning)
         self.down, self.waiting = Throttle(limits.down_bytes_s), set[IdleConnection]()
@@ -217,13 +228,13 @@ class Download:
 
     @property
     def stopped(self) -> bool:
-        """Whether it takes no more pieces: it has all of them, or has failed."""
+        """Whether the download takes no more pieces, because it has all of them or has failed."""
         return self._scope.cancel.is_set()
 
     @property
     def silent_s(self) -> float:
         """The time since a peer sent a byte, or this machine worked on the files; infinite until
-        then. Any thread."""
+        then. Any thread may read it."""
         return 0.0 if self.stopped else time.monotonic() - self._active_at_s
 
     @property
@@ -233,8 +244,9 @@ class Download:
         return (self.own.address, self.own.zone) if self.own.address else ("", "")
 
     def run(self) -> Fetched:
-        """Download. Afterwards the destination is complete, or an error is raised and it does not
-        exist. If the options need no piece, nothing is written and the result has no bytes.
+        """Download the content. Afterwards the destination is complete, or an error is raised and
+        it does not exist. If the options need no piece, nothing is written and the result has no
+        bytes.
 
         Raises :class:`NoSource`, :class:`LocalError` (this machine), :class:`BadRequest` (invalid
         content), :class:`Cancelled`.
@@ -263,7 +275,7 @@ class Download:
             self.describe(bytearray(known))
         try:
             try:
-                with suppress(Closing):  # it has failed already, and the next line says why
+                with suppress(Closing):  # the download has failed, and _supervise raises why
                     self._search.start()
                 self._supervise(RateMeter(started_s))
             finally:
@@ -307,14 +319,15 @@ class Download:
         )
 
     def list(self) -> Manifest:
-        """The manifest, for a download with ``only_manifest``. Raises what :meth:`run` raises."""
+        """Run a download with ``only_manifest``, and return the manifest. Raises what :meth:`run`
+        raises."""
         self.run()
         if self._manifest_alone is None:
             raise AssertionError("only a download with only_manifest can be listed")
         return self._manifest_alone
 
     def cancel(self) -> None:
-        """Make :meth:`run` raise :class:`Cancelled` soon. Any thread."""
+        """Make :meth:`run` raise :class:`Cancelled` soon. Any thread may call it."""
         kept = self.store.what_is_kept() if self.store else ""
         self.fail(Cancelled(f"cancelled; {self._destination} was not created{kept}"))
 
@@ -327,13 +340,14 @@ class Download:
             self.wake()
 
     def request(self, first: int, count: int) -> None:
-        """Fetch these pieces, which the source has withheld. Any thread."""
+        """Start fetching pieces that an on-demand download has held back so far. Any thread may
+        call it."""
         with self.changed:
             self._peers.end_rests()
             self.learned(first, count)
 
     def counts(self) -> DownloadCounts:
-        """What it did so far, for metrics. Any thread."""
+        """Return the download's counters so far, for metrics. Any thread may call it."""
         with self.changed:
             return replace(
                 self._connections.counts(),
@@ -343,8 +357,8 @@ class Download:
             )
 
     def snapshot(self) -> dict[str, Any]:
-        """The present state: bytes, the rate and state of each peer, banned peers with reasons,
-        missing pieces. Any thread."""
+        """Return the download's present state: its bytes, the rate and state of each peer, the
+        banned peers with reasons, and the missing pieces. Any thread may call it."""
         with self.changed:
             moment = self._moment()
             return {
@@ -359,8 +373,7 @@ class Download:
                 "pieces_doubled": self.swarm.pieces_doubled,
             }
 
-    # -- what connections need (peer.transfer.download.task.Task)
-    # ---------------------------------------------------
+    # -- what connections need (peer.transfer.download.task.Task) ----------------------------------
 
     def wake(self) -> None:
         self.changed.notify_all()
@@ -438,7 +451,7 @@ class Download:
         copies = Copies(self, store, self._scope) if self._source is None else None
         # Before any connection gains a piece, which this call would forget.
         self._service.add(store, store.served, self._knows)
-        with self.changed:  # both at once: another peer may be sending the manifest now
+        with self.changed:  # update store and swarm together: a second manifest may be arriving
             self.store, self.deltas, self._checking = store, deltas, False
             self.swarm.described(manifest.pieces, store.wanted)
             for start, end in () if self._source is None else self._source.unknown():
@@ -447,7 +460,7 @@ class Download:
                 self.swarm.verified(start, end - start)
             self.arrived.notify_all()
             self.wake()
-            with suppress(Closing, Busy):  # the download works without both
+            with suppress(Closing, Busy):  # the download also works without these two tasks
                 if copies is not None and copies.start(here):
                     self._copies = copies
                 # An agent syncs what arrives in its store.
@@ -475,21 +488,25 @@ class Download:
         return DeltaReceiver(store, previous, self._may_read, sender, self._scope.cancel)
 
     def learned(self, first: int, count: int) -> None:
-        """The hashes of these pieces are known now: peers may be asked for them. Any thread."""
+        """Allow these pieces to be requested from peers, now that their hashes are known. Any
+        thread may call it."""
         with self.changed:
             if self.store is not None:
                 self.swarm.release(first, count)
                 self.wake()
 
     def unavailable(self) -> Ranges:
-        """The pieces that are missing here and at all connected peers, and have a known hash. Any
-        thread."""
+        """Return the pieces that are missing here and at all connected peers, and have a known
+        hash. Any thread may call it."""
         with self.changed:
             return self.swarm.unavailable()
 
     def bring(self, span: Span, data: memoryview, digest: bytes | None = None) -> None:
-        """Take a piece from elsewhere. Its hash is known. ``digest``: the SHA-256 of ``data``, if
-        the caller has just computed it. Any thread. Raises :class:`LocalError`."""
+        """Verify and store a piece that did not come from a peer. Its hash must be known.
+
+        ``digest`` is the SHA-256 of ``data``, if the caller has just computed it. Raises
+        :class:`LocalError`. Any thread may call it.
+        """
         assert self.store is not None  # whoever brings a piece knows the manifest
         if self.store.put([span], data, digest):
             with self.changed:
@@ -499,20 +516,22 @@ class Download:
             self.gained(span.piece, 1)
 
     def _learn(self, record: PeerRecord, is_local: bool) -> None:
-        """Another peer that fetches the content has connected; ``is_local``: from this machine."""
+        """Add a peer that connected here for the same content to the known peers. ``is_local`` says
+        that it is on this machine."""
         with self.changed:
             self._peers.learn_from_peer(record, named_locally=is_local)
             self.changed.notify_all()
 
     def _knows(self, peer: str) -> Ranges:
-        """The pieces of another peer, which need not be announced to it."""
+        """Return the pieces that ``peer`` has, which need not be announced to it."""
         with self.changed:
             return self.swarm.has_of(peer)
 
     # -- the caller's thread ----------------------------------------------------------------------
 
     def _supervise(self, meter: RateMeter) -> None:
-        """Return when every needed piece is verified. Raises the error that ended the download."""
+        """Start connections, report progress and check time limits until every needed piece is
+        verified. Raises the error that ended the download."""
         alive_at_s = self._reported_at_s = turned_at_s = time.monotonic()
         alive_at_s -= self._options.silent_s
         payload_bytes = 0
@@ -537,7 +556,7 @@ class Download:
             if turned_at_s - alive_at_s > STALL_S:
                 self._stalled_s += now_s - turned_at_s
                 if self._copies is not None and moment.peers and self.unavailable():
-                    self._copies.request(0, self.pieces_max)  # the peers may have only those
+                    self._copies.request(0, self.pieces_max)  # peers may have only the duplicates
             turned_at_s = now_s
             if done or now_s - self._reported_at_s >= TICK_S:
                 self._reported_at_s = now_s
@@ -559,7 +578,8 @@ class Download:
                 raise error
 
     def _tick_s(self) -> float:
-        """Every tick looks at all known peers, which is wasted while few pieces arrive."""
+        """Return the pause until the supervising loop's next pass. Every pass looks at all known
+        peers, which is wasted while few pieces arrive."""
         if not self.swarm.in_crowd:
             return TICK_S
         return max(TICK_S, min(self.swarm.piece_s, SLOW_TICK_S))
@@ -572,7 +592,8 @@ class Download:
             )
 
     def _verifying(self) -> None:
-        """Keep reporting while the complete partial is hashed, and let that be stopped."""
+        """Report progress while the downloaded files are hashed again, and raise if the download
+        must stop."""
         if (now_s := time.monotonic()) - self._reported_at_s < TICK_S:
             return
         self._reported_at_s = now_s
@@ -584,8 +605,8 @@ class Download:
         self._check_deadline(now_s)
 
     def _works(self) -> bool:
-        """Whether this machine is hashing or reserving space, or reads elsewhere, so silence is no
-        fault of the peers."""
+        """Return whether this machine is hashing or reserving space, or reads elsewhere, so silence
+        is no fault of the peers."""
         return (self._source is not None and self._source.works) or self._works_here()
 
     def _works_here(self) -> bool:
@@ -596,7 +617,7 @@ class Download:
         return self._checking or (self.store is not None and self.store.reserving)
 
     def _is_hopeless(self, now_s: float) -> bool:
-        """Whether all peers were given up, and the trackers have named no other since."""
+        """Return whether all peers were given up, and the trackers have named no other since."""
         if not self._peers.hopeless or self._works():
             self._hopeless_since_s = None
             return False
@@ -613,6 +634,7 @@ class Download:
             rate_bytes_s=0.0,
             phase="hashing" if self._checking else "fetching",
             silent_s=None if math.isinf(silent_s := self.silent_s) else silent_s,
+            reads_origin=self._source is not None and self._source.is_reading,
         )
 
     def _report(self, moment: Progress, rate_bytes_s: float) -> None:
@@ -625,13 +647,13 @@ class Download:
             self._scope.cancel.set()  # before the caller's thread runs: connections would ask again
             self.wake()
 
-    # -- for people -------------------------------------------------------------------------------
+    # -- error messages ----------------------------------------------------------------------------
 
     def _what_is_missing(self, silent_s: float) -> str:
         with self.changed:
             kept = self.store.what_is_kept() if self.store else ""
             if self.store is None:
-                missing = "all pieces are missing"
+                missing = "the list of files has not arrived"
             else:
                 pieces, ranges = self.store.manifest.pieces, self.swarm.missing()
                 missing = f"{ranges.count} of {pieces.count} pieces are missing (numbers {ranges})"

@@ -1,4 +1,4 @@
-"""What a download needs of the trackers and of the seeder."""
+"""The interfaces through which a download uses the trackers and the seeder."""
 
 from __future__ import annotations
 
@@ -15,22 +15,23 @@ from tracker_raft.protocol.commands import PeerRecord
 from tracker_raft.support.structs import dataclass
 
 FindPeers = Callable[[], Iterable[PeerRecord]]
-"""Asks the trackers for peers. May raise :class:`~tracker_raft.errors.P2PError`; it is called
-again."""
+"""A function that asks the trackers for peers. If it raises :class:`~tracker_raft.errors.P2PError`,
+it is called again later."""
 
 
 @dataclass(frozen=True, slots=True)
 class TrackerView:
-    """What the trackers know of a content."""
+    """A download's access to what the trackers know about its content."""
 
     find_peers: FindPeers
     manifest_bytes: int | None = None
-    """Size of the manifest; None: not known."""
+    """The size of the manifest, or None if it is not known."""
     are_local: Callable[[], bool] = lambda: True
-    """Whether they are on this machine (:mod:`peer.transfer.swarm.reach`). May take a while."""
+    """A function that returns whether the trackers are on this machine
+    (:mod:`peer.transfer.swarm.reach`). It may take a while."""
     may_read: Callable[[bytes], bool] = lambda content: False
-    """Whether another content has a name that this peer may read; if so, it has a ticket for it.
-    May raise :class:`~tracker_raft.errors.P2PError`."""
+    """A function that returns whether this peer may read another content, and if so obtains a
+    ticket for it. It may raise :class:`~tracker_raft.errors.P2PError`."""
 
 
 class PieceSource(Protocol):
@@ -39,17 +40,22 @@ class PieceSource(Protocol):
 
     @property
     def works(self) -> bool:
-        """Whether it still tries, so that silence of the peers is no failure."""
+        """Whether the source is still trying to get pieces, so that silence of the peers is no
+        failure."""
+
+    @property
+    def is_reading(self) -> bool:
+        """Whether this machine reads at the origin now."""
 
     @property
     def encoded(self) -> bytes:
-        """The manifest, if it is known; empty: peers are asked for it."""
+        """The encoded manifest if the source knows it. If this is empty, peers are asked for it."""
 
     def opened(self, manifest: Manifest) -> Manifest:
-        """The manifest to use in place of the one that has arrived."""
+        """Return the manifest to use in place of the one that has arrived."""
 
     def unknown(self) -> Iterable[tuple[int, int]]:
-        """The pieces whose hashes are not known yet, as (first, end)."""
+        """Return the pieces whose hashes are not known yet, as (first, end)."""
 
     def check(self, store: Store) -> None:
         """Raise :class:`~tracker_raft.errors.P2PError` if the complete content must not get its

@@ -6,6 +6,7 @@ import hashlib
 from collections.abc import Iterator
 
 from peer.files.store import Store
+from peer.support.file_buffer import file_buffer
 from peer.transfer.origin.draft import digest_bytes, matches_digest
 from peer.transfer.origin.files import OriginError
 from tracker_raft.client import OriginState
@@ -24,7 +25,7 @@ def check_expected(store: Store, state: OriginState) -> None:
 
 
 def damaged_file(store: Store) -> str | None:
-    """The path of the first file that differs from the hash that the origin lists for it."""
+    """Return the path of the first file that differs from the hash that the origin lists for it."""
     for number, entry in enumerate(store.manifest.files):
         run = store.manifest.pieces.pieces_of(number)
         if (
@@ -37,8 +38,12 @@ def damaged_file(store: Store) -> str | None:
 
 
 def new_hashes(length: int, size: int) -> list[hashlib._Hash]:
-    """What a listed digest of ``length`` bytes may be, for a file of ``size`` bytes: the id of its
-    git blob, or its plain hash. With the size, either pins the bytes. The usual one is first."""
+    """Return a new hash object for each kind of digest that has ``length`` bytes, the usual kind
+    first.
+
+    A listed digest may be the git blob id or the plain hash of a file of ``size`` bytes. With the
+    size, either identifies the bytes.
+    """
     head = b"blob %d\0" % size
     if length == 20:
         return [hashlib.sha1(head), hashlib.sha1()]
@@ -46,13 +51,14 @@ def new_hashes(length: int, size: int) -> list[hashlib._Hash]:
 
 
 def digests_of(store: Store, file: int, length: int = 32) -> Iterator[bytes]:
-    """The :func:`new_hashes` of a complete file. Each one reads it."""
+    """Yield each kind of digest of a complete file (see :func:`new_hashes`). Each one reads the
+    file."""
     for digest in new_hashes(length, store.manifest.files[file].size):
         yield _hashed(store, file, digest)
 
 
 def _hashed(store: Store, file: int, digest: hashlib._Hash) -> bytes:
-    piece = memoryview(bytearray(store.manifest.piece_bytes))
+    piece = file_buffer(store.manifest.piece_bytes)
     run = store.manifest.pieces.pieces_of(file)
     for span in store.manifest.pieces.spans(run.first, run.count) if run.count else ():
         store.read(span, piece[: span.length])

@@ -1,68 +1,109 @@
-"""Keeps the claim of one reader while it lives, however slowly its bytes arrive.
+"""Keeps the claim of one reader while its bytes arrive, however long a piece takes.
 
 A lease ends within seconds, so that a dead peer holds up little. A loop renews it until the
-reader is *stalled*: no byte for :data:`STALL_S`, not counting pauses that a rate limit demands.
+reader is *stalled*: it lags :data:`STALL_S` behind its share of the least rate, not counting pauses
+that a rate limit demands.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from typing import Final
 
 from peer.tasks import Scope, interrupted_by
 from peer.trackers import Trackers
-from peer.transfer.origin.files import Pause
+from peer.transfer.origin.files import LEAST_BYTES_S, Pause
 from tracker_raft.client import OriginState, PartClaim
 from tracker_raft.errors import P2PError
+from tracker_raft.support.net.least_rate import Lag
 
 STALL_S: Final = 60.0
 LISTING_S: Final = 600.0
-"""More time for a listing, which shows no progress."""
+"""The extra time that a reader gets to list an origin's files, because listing shows no
+progress."""
 RENEWALS: Final = 4
-"""In the time of a lease, also without a new piece."""
+"""The number of times that a claim is renewed in one lease period, even without a new piece."""
 
 
 class ClaimHolder:
-    """For one reading thread, until :meth:`close`. ``pause`` waits, and raises to end the read."""
+    """Renews one reading thread's claims on parts of an origin, until :meth:`close`.
 
-    def __init__(self, trackers: Trackers, peer: str, state: OriginState, pause: Pause) -> None:
-        self.pause = pause
+    ``pause`` waits, and raises to end the read. ``sharing`` returns how many readers share the link
+    to the origin.
+    """
+
+    def __init__(
+        self,
+        trackers: Trackers,
+        peer: str,
+        state: OriginState,
+        pause: Pause,
+        sharing: Callable[[], int] = lambda: 1,
+    ) -> None:
+        self.pause, self._sharing = pause, sharing
         self._scope, self._is_renewing = Scope(), False
         self._trackers, self._peer, self._state = trackers, peer, state
         self._claim: PartClaim | None = None
         self._others: list[PartClaim] = []
-        """Held only to keep other peers from reading."""
+        """The claims that are held only to keep other peers from reading."""
         self.ahead: list[PartClaim] = []
-        """Those that the reader takes next. It changes the list, and releases what is left."""
+        """The claims on the parts that the reader takes next. The reader changes this list, and
+        releases what is left."""
         self._renewed_at_s = 0.0
-        self._stalls_at_s = self._scope.now_s() + STALL_S
+        self.alive()
+
+    @property
+    def has_claim(self) -> bool:
+        """Whether the reader has been granted a part. Any thread may read it."""
+        return self._claim is not None
+
+    @property
+    def lag_s(self) -> float:
+        """The time without progress; negative during a pause. Any thread may read it."""
+        return self._scope.now_s() - self._counted_s + self._lag.seconds
 
     @property
     def stalled_s(self) -> float:
-        """Since when the reader counts as stalled; negative: it does not. Any thread."""
-        return self._scope.now_s() - self._stalls_at_s
+        """The time for which the reader has counted as stalled, which is negative if it is not. Any
+        thread may read it."""
+        return self.lag_s - STALL_S - self._more_s
 
     def hold(self, claim: PartClaim) -> None:
-        """Keep this claim, which was just granted or renewed, in place of the last one."""
-        self._claim, self._renewed_at_s = claim, self._scope.now_s()
+        """Keep this claim, which was just granted, in place of the last one."""
+        self.renewed(claim)
         self.alive()
         self._start(claim)
 
+    def renewed(self, claim: PartClaim) -> None:
+        """Record that the reader has renewed its claim itself. That does not count as progress."""
+        self._claim, self._renewed_at_s = claim, self._scope.now_s()
+
     def alive(self, more_s: float = 0) -> None:
-        """The reader has made progress, and may need ``more_s`` longer for the next step."""
-        self._stalls_at_s = self._scope.now_s() + STALL_S + more_s
+        """Record that the reader has made progress, and allow ``more_s`` extra for its next
+        step."""
+        self._counted_s, self._more_s = self._scope.now_s(), more_s
+        """The time up to which the reader's lag is counted, and the extra time for its current
+        step."""
+        self._lag = Lag(LEAST_BYTES_S)
+
+    def got(self, size: int) -> None:
+        """Count ``size`` bytes from the origin as progress of the reader."""
+        now_s = self._scope.now_s()
+        before_s, self._counted_s = self._counted_s, now_s
+        self._lag.add(now_s - before_s, size * self._sharing())
 
     def rest(self, seconds: float) -> None:
-        """Pause without becoming stalled."""
-        self._stalls_at_s += seconds
+        """Pause the reader, without counting that time towards a stall."""
+        self._counted_s += seconds
         self.pause(seconds)
 
     def hold_fleet(self, seconds: float) -> None:
         """Pause as the origin asks, and claim all free parts meanwhile, so that no other peer
         begins to read either. If this one dies, the leases end as always."""
         name, draft = self._state.name, self._state.draft
-        self._stalls_at_s += seconds
+        self._counted_s += seconds
         try:
             with suppress(P2PError), interrupted_by(None):  # no claim is granted unseen
                 while draft and (claim := self._trackers.claim_part(name, self._peer, draft=draft)):
@@ -76,12 +117,13 @@ class ClaimHolder:
                 self.release(self._others.pop())
 
     def release(self, claim: PartClaim) -> None:
-        """Give a part back without a reason. If that fails, its lease ends."""
+        """Give a claimed part back to the trackers, without reporting an error. If that fails, its
+        lease expires."""
         with suppress(P2PError), interrupted_by(None):
             self._trackers.release_part(self._state.name, self._peer, claim)
 
     def close(self) -> None:
-        """Stop renewing. Idempotent."""
+        """Stop renewing. It is idempotent."""
         self._scope.close()
 
     def _start(self, claim: PartClaim) -> None:
@@ -94,7 +136,7 @@ class ClaimHolder:
         claims = [*self._others, *self.ahead]
         if self._claim is not None and now_s - self._renewed_at_s >= every_s:
             claims.insert(0, self._claim)
-        for claim in claims if now_s < self._stalls_at_s else ():
+        for claim in claims if self.stalled_s < 0 else ():
             with suppress(P2PError):  # the reader's next report tells it if the claim is over
                 self._trackers.report_part(self._state.name, self._peer, claim)
         return every_s

@@ -22,11 +22,12 @@ import urllib3
 from urllib3.connection import HTTPConnection, HTTPSConnection
 
 from peer.transfer.origin.files import OriginError
+from tracker_raft.support.net.paced_http import ProxySocket
 
 IDLE_MAX: Final = 16
-"""Connections to one server that are kept open."""
+"""The most idle connections to one server that are kept open."""
 PROXY_PORT: Final = 1080
-"""Of a proxy that names none, as in curl."""
+"""The default port of a proxy, as in curl."""
 _BUNDLES: Final = ("CURL_CA_BUNDLE", "REQUESTS_CA_BUNDLE", "SSL_CERT_FILE")
 
 
@@ -35,9 +36,11 @@ class NotPublic(Exception):
 
 
 def new_pools(proxy: str, *, guarded: bool) -> urllib3.PoolManager:
-    """``proxy``: from :func:`proxy_for`. Raises :class:`OriginError` for unusable settings."""
+    """Create HTTP connection pools that go through ``proxy``, if :func:`proxy_for` gave one.
+    Otherwise ``guarded`` limits them to public addresses. Raises :class:`OriginError` for unusable
+    settings."""
     bundles = tuple((name, os.environ[name]) for name in _BUNDLES if os.environ.get(name))
-    tls = _tls(bundles, os.environ.get("SSL_CERT_DIR"))
+    tls = _tls(bundles, os.environ.get("SSL_CERT_DIR"), proxy.lower().startswith("https://"))
     options: dict[str, Any] = {"maxsize": IDLE_MAX, "ssl_context": tls}
     if proxy:
         return _through(proxy, options)
@@ -48,7 +51,7 @@ def new_pools(proxy: str, *, guarded: bool) -> urllib3.PoolManager:
 
 
 def proxy_for(url: str, environment: Mapping[str, str] | None = None) -> str:
-    """The proxy for a URL; empty: none."""
+    """Return the proxy that the environment sets for a URL, or "" if there is none."""
     variables = os.environ if environment is None else environment
 
     def setting(name: str) -> str:
@@ -65,7 +68,8 @@ def proxy_for(url: str, environment: Mapping[str, str] | None = None) -> str:
 
 
 def _is_exempt(host: str, port: int | None, entry: str) -> bool:
-    """``entry``: ``*``, a domain with all below it, an address or a network."""
+    """Return whether an entry of ``no_proxy`` matches the host. ``entry`` is ``*``, a domain with
+    all below it, an address or a network."""
     if entry == "*":
         return True
     entry = entry.removesuffix(f":{port}") if entry.count(":") == 1 else entry
@@ -78,7 +82,8 @@ def _is_exempt(host: str, port: int | None, entry: str) -> bool:
 
 
 def _through(proxy: str, options: dict[str, Any]) -> urllib3.PoolManager:
-    """No error repeats the setting, which may have a password."""
+    """Create connection pools that go through ``proxy``. No error repeats that setting, which may
+    have a password."""
     try:
         parts = urlsplit(proxy if "://" in proxy else f"http://{proxy}")
         server = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"
@@ -102,13 +107,18 @@ def _through(proxy: str, options: dict[str, Any]) -> urllib3.PoolManager:
         ) from None
 
 
-@functools.lru_cache(maxsize=1)  # loading the authorities takes some 30 ms
-def _tls(bundles: tuple[tuple[str, str], ...], directory: str | None) -> ssl.SSLContext:
-    """Trusts the authorities of the system, in ``SSL_CERT_DIR`` and in the ``bundles``."""
+@functools.lru_cache(maxsize=2)  # loading the authorities takes some 30 ms
+def _tls(
+    bundles: tuple[tuple[str, str], ...], directory: str | None, nested: bool
+) -> ssl.SSLContext:
+    """Return a TLS context that trusts the authorities of the system, of ``SSL_CERT_DIR`` and of
+    the ``bundles``. ``nested`` says that it is for a proxy that itself uses TLS."""
     tls = ssl.create_default_context()
     # Python 3.13 refuses what a plain 'openssl req -x509' makes. curl accepts it, and also an
     # intermediate authority as the anchor.
     tls.verify_flags = tls.verify_flags & ~ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN
+    if nested:
+        tls.sslsocket_class = ProxySocket
     loaded = {ssl.get_default_verify_paths().cafile}
     for name, path in bundles:
         try:
@@ -139,7 +149,7 @@ class _Guarded(HTTPConnection):
 
 
 class _GuardedTls(_Guarded, HTTPSConnection):
-    """The same, before the handshake."""
+    """An HTTPS connection that refuses non-public addresses before the handshake."""
 
 
 class _GuardedPool(urllib3.HTTPConnectionPool):
@@ -151,7 +161,7 @@ class _GuardedTlsPool(urllib3.HTTPSConnectionPool):
 
 
 def _require_public(address: str | int) -> None:
-    """Raises :class:`NotPublic`."""
+    """Raise :class:`NotPublic` unless ``address`` is a public IP address."""
     number = ipaddress.ip_address(str(address).partition("%")[0])
     number = getattr(number, "ipv4_mapped", None) or number
     if not number.is_global:

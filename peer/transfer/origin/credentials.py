@@ -12,6 +12,8 @@ from contextlib import suppress
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
+from peer.transfer.origin.files import TIMEOUT_S
+from peer.transfer.origin.patience import in_thread
 from peer.transfer.origin.session import is_same_server
 
 _LOGIN = re.compile(r"^(https?://)([^/]*)@")
@@ -20,8 +22,11 @@ _log = logging.getLogger(__name__)
 
 
 def own_credentials(url: str) -> dict[str, str]:
-    """Those in the netrc file for the host, else the token for the Hugging Face Hub if it is that.
-    An entry with the login ``Bearer`` has a token as its password."""
+    """Return the headers that authenticate this user at ``url``.
+
+    They come from the host's netrc entry, or else from the user's token if the host is the Hugging
+    Face Hub. An entry with the login ``Bearer`` has a token as its password.
+    """
     found = _from_netrc(_host_of(url))
     if found is None:
         return hub_credentials() if is_same_server(hub_endpoint(), url) else {}
@@ -58,12 +63,13 @@ def _from_netrc(host: str) -> tuple[str, str | None, str | None] | None:
 
 
 def hub_endpoint() -> str:
-    """The address of the Hugging Face Hub. Without a password, because errors show it to all."""
+    """Return the address of the Hugging Face Hub. It has no password, because errors show it to
+    all."""
     return _LOGIN.sub(r"\1", os.environ.get("HF_ENDPOINT") or "https://huggingface.co").rstrip("/")
 
 
 def hub_credentials() -> dict[str, str]:
-    """The token of this user for the Hugging Face Hub, from where its own tools take it."""
+    """Return the token of this user for the Hugging Face Hub, from where its own tools take it."""
     if login := _LOGIN.match(os.environ.get("HF_ENDPOINT", "")):
         return _basic(unquote(login[2]))
     if os.environ.get("HF_HUB_DISABLE_IMPLICIT_TOKEN", "").upper() in ("1", "ON", "YES", "TRUE"):
@@ -74,7 +80,8 @@ def hub_credentials() -> dict[str, str]:
 
 def _of_login() -> str:
     with suppress(ImportError, AttributeError, OSError):  # it renews tokens that expire
-        return str(importlib.import_module("huggingface_hub").get_token() or "")
+        get_token = importlib.import_module("huggingface_hub").get_token
+        return str(in_thread(TIMEOUT_S, get_token) or "")
     home = (
         os.environ.get("HF_HOME") or f"{os.environ.get('XDG_CACHE_HOME', '~/.cache')}/huggingface"
     )

@@ -29,13 +29,21 @@ from peer.files.scan import Scanned
 from peer.files.store import Store
 from peer.progress import Fetched
 from peer.tasks import Cancel, Scope, interrupted_by
-from peer.tasks.foreign import cancelled_after
+from peer.tasks.foreign import call_aside, cancelled_after
+from peer.tasks.scope import Closing
 from peer.trackers import Trackers
 from peer.transfer.download import time_limits
 from peer.transfer.download.downloader import TICK_S, Download
 from peer.transfer.origin.claims import LISTING_S, ClaimHolder
 from peer.transfer.origin.draft import draft_of, part_pieces_for
-from peer.transfer.origin.files import Origin, OriginChanged, OriginError, describe_all, reason_of
+from peer.transfer.origin.files import (
+    Origin,
+    OriginChanged,
+    OriginError,
+    OriginFile,
+    describe_all,
+    reason_of,
+)
 from peer.transfer.origin.given import GivenOrigin
 from peer.transfer.origin.opening import open_origin
 from peer.transfer.origin.work import FinalManifest, OriginWork
@@ -48,7 +56,7 @@ from tracker_raft.support.system import real_time as time
 
 ATTEMPTS_MAX: Final = 3
 DESCRIBED_POLL_S: Final = 0.1
-"""While another peer describes the origin."""
+"""The interval at which the trackers are polled while another peer lists the origin's files."""
 
 
 class DownloadStarter(Protocol):
@@ -59,29 +67,32 @@ class DownloadStarter(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Read:
-    """What was fetched."""
+    """The result of fetching a name from its origin."""
 
     fetched: Fetched
     draft: bytes
     """The encoded draft, under whose id others may still fetch."""
     manifest: Manifest
-    """That of the content."""
+    """The final manifest of the content, with all piece hashes."""
     encoded: bytes
     store: Store
     meta: Mapping[str, str] = NO_META
-    """The metadata of its binding."""
+    """The metadata that was given when the name was bound to its origin."""
 
     def scanned(self) -> Scanned:
-        """The content where it was written, to be served. Raises
+        """Return the content where it was written, to be served. Raises
         :class:`~tracker_raft.errors.LocalError`."""
         return Scanned(self.manifest, self.store.scanned().sources, self.encoded)
 
 
 class BoundFetch:
-    """One fetch of ``name``. ``allowed``: what this machine may read
-    (:mod:`peer.transfer.origin.opening`). ``until_s``: the monotonic time at which it stops.
-    ``timeout_s``: the longest time without progress; None: only the origin's own limits apply.
-    ``given`` replaces the description and the URL at the trackers."""
+    """One fetch of a name that is bound to an origin and not yet published.
+
+    ``allowed`` lists what this machine may read (:mod:`peer.transfer.origin.opening`). ``until_s``
+    is the deadline on the monotonic clock. ``timeout_s`` is the longest time without progress, and
+    with None only the origin's own limits apply. ``given`` replaces the description and the URL at
+    the trackers.
+    """
 
     def __init__(
         self,
@@ -104,7 +115,8 @@ class BoundFetch:
         self._timeout_s = max(timeout_s or math.inf, time_limits.TRACKERS_MIN_S)
 
     def run(self) -> Read | None:
-        """None: the name is published by now, or not bound; look it up again.
+        """Fetch the files, and return the result. None means that the name is published by now, or
+        is not bound, so the caller should look it up again.
 
         Raises :class:`OriginError`, and what :meth:`Download.run` raises.
         """
@@ -158,7 +170,8 @@ class BoundFetch:
     # -- the description --------------------------------------------------------------------------
 
     def _described(self) -> tuple[OriginState, bytes]:
-        """The state once somebody has described the origin; and the draft, if it was this peer.
+        """Wait until some peer has listed the origin's files. Return the origin's state, and the
+        encoded draft if this peer made it.
 
         Raises :class:`NotFound` and :class:`OriginError`.
         """
@@ -179,22 +192,29 @@ class BoundFetch:
     def _describe(self, state: OriginState, claim: PartClaim, stop: Cancel) -> bytes:
         wait = partial(self._wait, stop)
         holder = ClaimHolder(self._trackers, self._peer, state, wait)
+
+        def listed() -> tuple[Sequence[OriginFile], bool]:
+            with closing(open_origin(state.url, self._allowed)) as origin:
+                return describe_all(
+                    origin, wait, holder.hold_fleet, state.sha256
+                ), origin.has_ranges
+
         try:
-            with (
-                closing(holder),
-                closing(open_origin(state.url, self._allowed)) as origin,
-                interrupted_by(stop),
-            ):
+            with closing(holder), Scope(cancel=stop) as scope:
                 holder.hold(claim)
                 holder.alive(LISTING_S)
-                files = describe_all(origin, wait, holder.hold_fleet, state.sha256)
+                try:  # nothing wakes a handshake, or the call of a cloud's package
+                    files, has_ranges = call_aside(scope, "origin-list", listed)
+                except Closing:
+                    wait(0)  # raises why
+                    raise
                 manifest = draft_of(files)
                 if state.sha256 and manifest.kind is not Kind.FILE:
                     raise OriginError(
                         f"{state.url} has {len(manifest.files)} files, but --sha256 is the hash "
                         f"of one file. Remove the name, and publish it again without --sha256"
                     )
-                in_parts = origin.has_ranges and all(file.is_pinned for file in files)
+                in_parts = has_ranges and all(file.is_pinned for file in files)
         except P2PError as error:
             reason = "" if stop.is_set() else reason_of(error)
             with suppress(P2PError), interrupted_by(None):
@@ -216,7 +236,7 @@ class BoundFetch:
         return encoded
 
     def _wait(self, stop: Cancel, seconds: float) -> None:
-        """Raises :class:`OriginError` if ``stop`` is set."""
+        """Wait for ``seconds``. If ``stop`` is set, raise an :class:`OriginError` that says why."""
         if not stop.wait(seconds):
             return
         unlisted = f"before the origin of {self._name} had listed its files"
@@ -228,9 +248,9 @@ class BoundFetch:
 
     def _silence(self) -> OriginError:
         return OriginError(
-            f"the origin of {self._name} sent nothing for {self._timeout_s:g} s, and neither did a "
-            f"peer. Check the origin, or raise --timeout (stall_timeout_s), which limits the time "
-            f"without progress"
+            f"the origin of {self._name} sent nothing for {self._timeout_s:g} s, or only a "
+            f"trickle, and no peer helped. Check the origin, or raise --timeout (stall_timeout_s), "
+            f"which limits the time without progress"
         )
 
     def _stopped(self) -> bool:

@@ -1,4 +1,4 @@
-"""What every kind of origin offers, and reading with retries."""
+"""Defines the interface and the errors of all kinds of origins, and reads them with retries."""
 
 from __future__ import annotations
 
@@ -12,19 +12,25 @@ from typing import TYPE_CHECKING, Protocol
 from tracker_raft.errors import LocalError, P2PError, Unavailable
 from tracker_raft.protocol.origins import REASON_BYTES_MAX
 from tracker_raft.support.backoff import backoff_s
+from tracker_raft.support.net.least_rate import PROGRESS_BYTES
 from tracker_raft.support.structs import dataclass
 
 if TYPE_CHECKING:
     from peer.transfer.origin.address import KeptAddress
 
 CHUNK_BYTES = 256 * 1024
-"""Read at a time."""
+"""The number of bytes that one read from an origin asks for."""
+TIMEOUT_S = 30.0
+"""A connection is given up when it is silent for this long, or lags so far behind the least rate
+(:mod:`tracker_raft.support.net.least_rate`)."""
+LEAST_BYTES_S = PROGRESS_BYTES / TIMEOUT_S
 ATTEMPTS_MAX = 8
-"""Interruptions in a row without a byte between them, after which a reader gives up."""
+"""The number of interruptions after which a reader gives up, if they brought less than
+``PROGRESS_BYTES`` in all."""
 TELL_AFTER = 3
-"""Failures to describe an origin."""
+"""The number of failed attempts to list an origin after which a warning is logged."""
 TELL_WAIT_S = 5.0
-"""A pause of this length that an origin asks for is logged."""
+"""The shortest pause that is logged when an origin asks for it."""
 PAUSE_MIN_S, PAUSE_MAX_S = 0.25, 30.0
 """Back-off between attempts, doubled each time, with jitter."""
 WAIT_MAX_S = 3600.0
@@ -32,7 +38,7 @@ WAIT_MAX_S = 3600.0
 
 CORRECT_URL = "To correct the URL, remove the name ('p2p-cluster rm') and publish it again"
 PUSH_INSTEAD = "Download the files and push them instead"
-"""The cure for an origin that cannot be read as it is."""
+"""The advice in the error for an origin that cannot be read as it is."""
 WITH_ACCESS = "A machine with access can read it for the others (docs/origins.md)"
 
 _QUERY = re.compile(r"(?<=[^\s?])\?[^\s'\"<>]+")
@@ -47,7 +53,7 @@ class OriginError(LocalError):
 
 
 class OriginChanged(OriginError):
-    """The files are not those that were described."""
+    """The files at the origin have changed since they were listed."""
 
     code = "origin_changed"
 
@@ -58,7 +64,7 @@ class OriginRefused(OriginError):
     def __init__(self, message: str, status: int = 0, headers: Mapping[str, str] | None = None):
         super().__init__(message)
         self.status, self.headers = status, headers or {}
-        """Of the HTTP reply, if there was one."""
+        """The status and the headers of the HTTP reply, if there was one."""
 
 
 class Interrupted(Unavailable):
@@ -67,44 +73,53 @@ class Interrupted(Unavailable):
     code = "interrupted"
 
 
+class TooSlow(Interrupted):
+    """A connection was given up, because it was silent or only trickled."""
+
+
 @dataclass(frozen=True, slots=True)
 class OriginFile:
     """One file at an origin."""
 
     path: str
-    """Below the URL; empty: the URL itself is the file."""
+    """The file's path below the origin's URL. It is empty if the URL itself is the file."""
     size: int
     version: str
-    """Changes with the bytes: an ETag, or a time of modification. Empty: the origin gives none."""
+    """A value that changes with the file's bytes, such as an ETag or a time of modification. It is
+    empty if the origin gives none."""
     executable: bool = False
     sha256: bytes = b""
-    """What the publisher or the origin says the file has; empty: not known. Every peer checks it,
-    so it takes the place of the version."""
+    """The file's SHA-256 according to the publisher or the origin, or empty if unknown. Every peer
+    checks it, so it takes the place of the version."""
     place: str = ""
-    """Where this machine reads exactly this version, such as a URL with a commit. Only the kind of
-    origin that has described the file knows what it means."""
+    """The location from which this machine reads exactly this version, such as a URL with a commit.
+    Only the kind of origin that has described the file can interpret it."""
     git_blob: bytes = b""
-    """The id that git gives its bytes; empty: not known. Checked if there is no SHA-256."""
+    """The file's git blob id, or empty if unknown. It is checked if there is no SHA-256."""
     address: KeptAddress | None = field(default=None, compare=False, repr=False)
-    """Shared by its readers, if its URL names bytes that never change."""
+    """The remembered redirect target that the file's readers share, if its URL names bytes that
+    never change."""
 
     @property
     def is_pinned(self) -> bool:
-        """Whether bytes of separate requests can be known to belong together."""
+        """Whether a change of the file would be noticed, so that bytes of separate requests can be
+        combined."""
         return bool(self.version or self.sha256 or not self.size)
 
 
 class Origin(Protocol):
-    """The files at one URL. One thread uses an object."""
+    """The interface for listing and reading the files at one URL. Only one thread uses each
+    object."""
 
     has_ranges: bool
     """Whether reading can begin in the middle of a file. Valid after :meth:`describe`."""
 
     def describe(self) -> Sequence[OriginFile]:
-        """All files. Raises :class:`OriginError` or :class:`Interrupted`."""
+        """List all files of the origin. Raises :class:`OriginError` or :class:`Interrupted`."""
 
     def read(self, file: OriginFile, start: int, end: int) -> Iterator[bytes]:
-        """The bytes from ``start`` to ``end``, in chunks; fewer if it breaks off.
+        """Yield the bytes of ``file`` from ``start`` to ``end`` in chunks, or fewer if the read
+        breaks off.
 
         Raises :class:`OriginChanged`, :class:`OriginError`, :class:`Interrupted`.
         """
@@ -113,52 +128,67 @@ class Origin(Protocol):
 
 
 def reason_of(error: P2PError) -> str:
-    """Why an origin cannot be read, for all who see its name."""
+    """Return the text of ``error``, shortened and without URL queries, for all who can see the
+    name."""
     text = without_queries(error.message)
     return text.encode()[:REASON_BYTES_MAX].decode(errors="ignore")
 
 
 def without_queries(text: str) -> str:
-    """The text of an error without the queries of URLs: libraries repeat signed ones."""
+    """Return the text of an error without the queries of URLs: libraries repeat signed ones."""
     return _QUERY.sub("?...", text)
 
 
 Pause = Callable[[float], object]
-"""Waits for that many seconds, or less."""
+"""A function that waits for up to the given number of seconds."""
+OnSlow = Callable[[TooSlow], object]
+"""A callback that runs when a slow connection is about to be replaced."""
 
 
 def read_all(
-    origin: Origin, file: OriginFile, start: int, end: int, pause: Pause, asked: Pause | None = None
+    origin: Origin,
+    file: OriginFile,
+    start: int,
+    end: int,
+    pause: Pause,
+    asked: Pause | None = None,
+    on_slow: OnSlow | None = None,
 ) -> Iterator[bytes]:
-    """:meth:`Origin.read` of a pinned file, continued after interruptions. Raises
-    :class:`OriginError` after :data:`ATTEMPTS_MAX` of them without a byte."""
-    failures = 0
+    """Yield a byte range of a pinned file, and resume after interruptions.
+
+    Raises :class:`OriginError` after :data:`ATTEMPTS_MAX` interruptions without progress. The bytes
+    of several attempts add up, so a link that is too slow for each of its connections still gets
+    through.
+    """
+    failures, progress_at = 0, start + PROGRESS_BYTES
     while start < end:
         trouble = Interrupted("the connection ended early")
         try:
             for chunk in origin.read(file, start, end):
                 start += len(chunk)
-                failures = 0
+                if start >= progress_at:
+                    failures, progress_at = 0, start + PROGRESS_BYTES
                 yield chunk
         except Interrupted as error:
             trouble = error
         if start < end:
             failures += 1
-            back_off(failures, trouble, pause, asked)
+            back_off(failures, trouble, pause, asked, on_slow)
 
 
 def describe_all(
     origin: Origin, pause: Pause, asked: Pause | None = None, sha256: bytes = b""
 ) -> Sequence[OriginFile]:
-    """:meth:`Origin.describe`, repeated after interruptions. ``sha256``: what the publisher expects
-    of a single file. Raises :class:`OriginError`."""
+    """List the files of ``origin``, and retry after interruptions. ``sha256`` is the hash that the
+    publisher expects of a single file. Raises :class:`OriginError`."""
     failures = 0
     while True:
         try:
             files = origin.describe()
         except Interrupted as error:
             failures += 1
-            if failures == TELL_AFTER:  # nothing else shows yet that somebody waits for the origin
+            # Nothing else shows yet that somebody waits for the origin.
+            if failures == (1 if isinstance(error, TooSlow) else TELL_AFTER):
                 _log.warning("%s; trying again", error)
             back_off(failures, error, pause, asked)
         else:
@@ -166,7 +196,13 @@ def describe_all(
             return [replace(files[0], sha256=sha256)] if sha256 and is_one else files
 
 
-def back_off(failures: int, trouble: Interrupted, pause: Pause, asked: Pause | None = None) -> None:
+def back_off(
+    failures: int,
+    trouble: Interrupted,
+    pause: Pause,
+    asked: Pause | None = None,
+    on_slow: OnSlow | None = None,
+) -> None:
     """Pause before the next attempt: by ``asked`` if the origin has set the time, else by
     ``pause``. Raises :class:`OriginError` if there is no next attempt."""
     asked_s = trouble.retry_after_s or 0
@@ -180,6 +216,8 @@ def back_off(failures: int, trouble: Interrupted, pause: Pause, asked: Pause | N
             f"{trouble}; given up after {failures} attempts. Check the origin, and fetch again to "
             f"resume"
         ) from trouble
+    if on_slow is not None and isinstance(trouble, TooSlow):
+        on_slow(trouble)
     own_s = backoff_s(failures - 1, PAUSE_MIN_S, PAUSE_MAX_S) * random.uniform(0.5, 1)
     if asked_s >= TELL_WAIT_S:
         _log.warning("%s; waiting %.0f s, as it asks", trouble, asked_s)
@@ -187,7 +225,7 @@ def back_off(failures: int, trouble: Interrupted, pause: Pause, asked: Pause | N
 
 
 def without_markers(url: str, files: Sequence[OriginFile]) -> list[OriginFile]:
-    """The objects below a prefix without the empty ones that stand for folders: ``a/``,
+    """Return the objects below a prefix without the empty ones that stand for folders: ``a/``,
     ``a_$folder$``, and ``a`` beside ``a/b``. Raises :class:`OriginRefused` if none is left."""
     folders = {file.path[: at.start()] for file in files for at in re.finditer("/", file.path)}
 

@@ -1,4 +1,4 @@
-"""Files behind all other URLs (``gs://``, ``abfs://``...), by ``fsspec``.
+"""Reads origins of all other kinds, such as ``gs://`` and ``abfs://``, through ``fsspec``.
 
 Each kind needs its own package, such as ``gcsfs``, which also finds the credentials of this user.
 Their reads do not say which version they return, so it is looked up again after each one.
@@ -9,38 +9,47 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from functools import partial
+from inspect import iscoroutinefunction
 from typing import Any, Final
 
 from peer.transfer.origin.files import (
     CORRECT_URL,
     PUSH_INSTEAD,
+    TIMEOUT_S,
     WITH_ACCESS,
     Interrupted,
     OriginChanged,
     OriginError,
     OriginFile,
     OriginRefused,
+    TooSlow,
     without_markers,
     without_queries,
 )
+from peer.transfer.origin.patience import GROWTH, Overdue, Patience, in_loop, in_thread
 from peer.transfer.origin.session import retry_after_s
 from peer.transfer.origin.urls import decoded_url, in_either_spelling
 from tracker_raft.config import MIB
+from tracker_raft.support.net.least_rate import PROGRESS_BYTES
 from tracker_raft.support.system import real_time as time
 
 STEP_BYTES_MIN: Final = MIB // 4
 STEP_BYTES_MAX: Final = 8 * MIB
-"""Read by one request, which shows no progress until it is complete."""
+"""The most bytes that one request reads. A request shows no progress until it is complete."""
 STEP_S: Final = 5.0
 """Requests are sized to take this long at most."""
+SHRINK: Final = 8
+"""The factor by which a request that timed out is made smaller, down to ``PROGRESS_BYTES``."""
 _VERSIONS: Final = (
     *("ETag", "etag", "generation", "md5Hash", "checksum", "xet_hash", "sha", "hex"),
     *("LastModified", "last_modified", "mtime", "updated", "modify", "modificationTime"),
 )
-"""What file systems call the version of a file, the best first."""
+"""The keys under which file systems report the version of a file, the best first."""
 _WRONG_KIND: Final = (IsADirectoryError, NotADirectoryError)
 _DENIED: Final = re.compile("Credential|Authenticat")
-"""In the class of an error without a status."""
+"""The pattern in an exception's class name that means denied access, for errors without a
+status."""
 _AZURE: Final = ("az://", "abfs://", "abfss://")
 _GOOGLE: Final = ("gs://", "gcs://")
 _BARE_ACCOUNT: Final = re.compile(r"^(?:az|abfss?)://[^/@]+@[^/.]+(?=/|$)")
@@ -51,7 +60,7 @@ _PACKAGES: Final = {"s3": "s3fs", "s3a": "s3fs", "gs": "gcsfs", "gcs": "gcsfs"} 
 
 
 class FsspecOrigin:
-    """A file, or everything below a directory or prefix."""
+    """An origin that fsspec reads: a file, or everything below a directory or prefix."""
 
     has_ranges = True
 
@@ -60,6 +69,9 @@ class FsspecOrigin:
         self._url = _BARE_ACCOUNT.sub(r"\g<0>.dfs.core.windows.net", url)
         self._files = file_system(decoded_url(self._url))
         self._step_bytes = 4 * STEP_BYTES_MIN
+        self._patience = Patience()
+        self._is_blocked = False
+        """Whether an abandoned call still uses the connection of the file system."""
 
     def describe(self) -> Sequence[OriginFile]:
         return in_either_spelling(self._url, self._list)
@@ -92,16 +104,20 @@ class FsspecOrigin:
         return without_markers(self._url, below) if below or alone is None else [alone]
 
     def _below(self, top: str) -> Iterator[tuple[str, Mapping[str, Any]]]:
-        """Only gcsfs is asked to ``find``, which takes it one request. For most others that skips
-        directories which cannot be listed."""
-        if self._url.startswith(_AZURE):
-            from fsspec.asyn import sync
+        """Yield the path and the details of every file below ``top``.
 
-            rows = sync(self._files.loop, _blobs_below, self._files, top)
+        Only gcsfs is asked to ``find``, which takes it one request. In most others, ``find`` skips
+        directories that cannot be listed.
+        """
+        if self._url.startswith(_AZURE):
+            files = self._files
+            rows = self._patience.call(
+                lambda limit_s: in_loop(limit_s, files, _blobs_below, files, top)
+            )
         elif self._url.startswith(_GOOGLE):
-            rows = self._files.find(top, detail=True).values()
+            rows = self._ask("find", top, detail=True).values()
         else:
-            rows = self._files.ls(f"{top}/", detail=True)
+            rows = self._ask("ls", f"{top}/", detail=True)
         for info in rows:
             if (place := info["name"]) == top or (place == f"{top}/" and info["type"] != "file"):
                 continue
@@ -126,7 +142,7 @@ class FsspecOrigin:
                 chunk = self._step(file, start, size)
             fitting = int(len(chunk) * STEP_S / max(time.monotonic() - begun_s, 0.001))
             if size == self._step_bytes:
-                self._step_bytes = min(max(fitting, STEP_BYTES_MIN), STEP_BYTES_MAX)
+                self._step_bytes = min(max(fitting, min(size, STEP_BYTES_MIN)), STEP_BYTES_MAX)
             start += len(chunk)
             yield chunk
 
@@ -134,6 +150,9 @@ class FsspecOrigin:
         name, problem, chunk = file.path or self._url, None, b""
         try:
             chunk = self._cat(file.place, start, size)
+        except Overdue:
+            self._step_bytes = max(size // SHRINK, PROGRESS_BYTES)
+            raise
         except Exception as error:  # noqa: BLE001  # raised below, unless a change explains it
             problem = error
         try:  # after the bytes were read: they may be those of a newer version
@@ -158,27 +177,48 @@ class FsspecOrigin:
         files, options = self._files, {}
         if not files.async_impl and type(files).cat_file is fsspec.AbstractFileSystem.cat_file:
             options["cache_type"] = "none"  # it opens a file, which would read megabytes ahead
-        return bytes(files.cat_file(place, start=start, end=start + size, **options))
+        end = start + size
+        return bytes(self._call(TIMEOUT_S, "cat_file", place, start=start, end=end, **options))
+
+    def _ask(self, method: str, place: str, **options: Any) -> Any:
+        """Call a file system method whose answer has an unknown size, with a time limit that grows
+        after each time-out."""
+        return self._patience.call(lambda limit_s: self._call(limit_s, method, place, **options))
+
+    def _call(self, limit_s: float, method: str, place: str, **options: Any) -> Any:
+        """Call a method of the file system with a time limit. Raises :class:`Overdue`, and what the
+        method raises."""
+        if self._is_blocked:
+            self._files, self._is_blocked = file_system(decoded_url(self._url)), False
+        files = self._files
+        if files.async_impl and iscoroutinefunction(own := getattr(files, f"_{method}", None)):
+            return in_loop(limit_s, files, own, place, **options)
+        try:
+            return in_thread(limit_s, partial(getattr(files, method), place, **options))
+        except (Overdue, Interrupted):
+            files.clear_instance_cache()
+            self._is_blocked = True
+            raise
 
     def close(self) -> None:
-        """fsspec keeps its connections for the next one."""
+        """Do nothing, because fsspec keeps its connections for the next origin."""
 
     def _info(self, place: str) -> Mapping[str, Any]:
         self._files.invalidate_cache()  # some keep listings whatever use_listings_cache says
-        found: Mapping[str, Any] = self._files.info(place)
+        found: Mapping[str, Any] = self._ask("info", place)
         return found
 
     def _file(self, path: str, place: str, info: Mapping[str, Any]) -> OriginFile:
         version = next((str(info[key]) for key in _VERSIONS if info.get(key)), "")
         if not version:
             with suppress(NotImplementedError):
-                version = str(self._files.modified(place) or "")
+                version = str(self._ask("modified", place) or "")
         return OriginFile(path, int(info["size"]), version.strip('"'), place=place)
 
 
 async def _blobs_below(files: Any, top: str) -> list[dict[str, Any]]:
-    """By Azure's own client. adlfs lists the marker ``a/`` as the file ``a``, and nothing below a
-    prefix that is the name of a blob too."""
+    """List the blobs below ``top`` with Azure's own client. adlfs lists the marker ``a/`` as the
+    file ``a``, and nothing below a prefix that is the name of a blob too."""
     container, _, key = top.partition("/")
     rows = []
     async with files.service_client.get_container_client(container=container) as client:
@@ -191,12 +231,17 @@ async def _blobs_below(files: Any, top: str) -> list[dict[str, Any]]:
 
 
 def file_system(url: str) -> Any:
-    """That of fsspec for a URL. Raises :class:`OriginError`."""
+    """Return the fsspec file system for a URL. Raises :class:`OriginError`."""
     package = _PACKAGES.get(url.partition(":")[0], "")
     try:
         import fsspec
 
-        return fsspec.core.url_to_fs(url, use_listings_cache=False)[0]
+        opened = partial(fsspec.core.url_to_fs, url, use_listings_cache=False)
+        # A cloud's package may ask for a token here. Others stay in this thread, because fsspec
+        # keeps one for each thread, and two readers cannot share its connection.
+        return (in_thread(GROWTH * TIMEOUT_S, opened) if package else opened())[0]
+    except Interrupted:
+        raise
     except ImportError as error:
         hint = (
             f"pip install fsspec {package}".strip() if package or error.name == "fsspec" else error
@@ -211,7 +256,7 @@ def file_system(url: str) -> Any:
 
 @contextmanager
 def failures(url: str, files: Any) -> Iterator[None]:
-    """Raise the errors of a file system as this package says them."""
+    """Translate the errors of a file system into :class:`OriginError` or :class:`Interrupted`."""
     try:
         yield
     except (OriginError, Interrupted):
@@ -224,7 +269,8 @@ def failures(url: str, files: Any) -> Iterator[None]:
 
 
 def _error_of(url: str, error: Exception) -> OriginError | Interrupted:
-    """Each file system raises its own errors, so all that are not known to last are retried."""
+    """Classify a file system's error as permanent or worth a retry. Each file system raises its own
+    errors, so unknown ones are retried."""
     text = f"{url}: {without_queries(str(error)) or type(error).__name__}"
     status, headers = _reply_of(error)
     if isinstance(error, FileNotFoundError):
@@ -241,11 +287,13 @@ def _error_of(url: str, error: Exception) -> OriginError | Interrupted:
         return OriginRefused(text, status)
     if isinstance(error, _WRONG_KIND) or status == 404:
         return OriginRefused(f"{text.rstrip('.')}. {CORRECT_URL}", status)
+    if isinstance(error, TimeoutError):
+        return TooSlow(text)
     return Interrupted(text, retry_after_s=retry_after_s(headers))
 
 
 def _reply_of(error: Exception) -> tuple[int, Mapping[str, str]]:
-    """The HTTP status and headers behind an error, as far as its library keeps them."""
+    """Return the HTTP status and headers behind an error, as far as its library keeps them."""
     for one in (error, error.__cause__):
         reply = getattr(one, "response", None)
         if isinstance(reply, dict):  # botocore

@@ -15,6 +15,7 @@ from peer.transfer.origin.claims import RENEWALS, ClaimHolder
 from peer.transfer.origin.draft import Draft
 from peer.transfer.origin.files import (
     Interrupted,
+    OnSlow,
     Origin,
     OriginChanged,
     OriginFile,
@@ -30,14 +31,14 @@ REPORT_S: Final = 0.25
 """Pieces that were read within this time are reported together."""
 REPORT_PIECES_MAX: Final = 64
 REPORT_SHARE: Final = 4
-"""Reports take up to one part in so many of a reader's time, also with slow trackers."""
+"""A reader spends at most 1 / ``REPORT_SHARE`` of its time on reports, even with slow trackers."""
 
 
 class PieceStream:
-    """Reads pieces of several files. Pieces that follow each other come from one request.
+    """Reads pieces of an origin's files. Pieces that follow each other come from one request.
 
-    ``to_end``: a request is for the rest of the file, because the next one would begin at its
-    start again.
+    With ``to_end``, each request is for the rest of the file, because the origin would begin the
+    next reply at the file's start again.
     """
 
     def __init__(
@@ -48,32 +49,39 @@ class PieceStream:
         holder: ClaimHolder,
         *,
         to_end: bool,
+        on_slow: OnSlow | None = None,
     ) -> None:
         self._origin, self._files, self._draft = origin, files, draft
-        self._holder, self._to_end = holder, to_end
+        self._to_end = to_end
+        self._between = holder.pause, holder.hold_fleet, on_slow
+        """The callbacks that run between two attempts to read: the arguments for
+        :func:`back_off`."""
         self._place: tuple[int, int] | None = None
-        """The file and offset of the next byte."""
+        """The file number and the offset of the next byte that the running request delivers."""
         self._end = 0
-        """Where the running request ends."""
+        """The offset in the file at which the running request ends."""
         self._chunks: Iterator[bytes] = iter(())
         self._rest = b""
 
     def piece(self, span: Span, end: int, moved: Callable[[int], None]) -> memoryview:
-        """The bytes of ``span``. ``end``: the end of the last piece of its file that is wanted.
-        ``moved`` gets the size of each chunk. Raises what :func:`read_all` raises."""
+        """Read the piece ``span`` from the origin. ``end`` is the offset at which the last wanted
+        piece of its file ends. ``moved`` gets the size of each chunk. Raises what :func:`read_all`
+        raises."""
         file = self._files[self._draft.files[span.file].path]
         if not file.is_pinned:
             return self._unpinned(file, span, moved)
         if self._place != (span.file, span.offset) or span.offset >= self._end:
             self.close()
             self._end = file.size if self._to_end else end
-            pauses = self._holder.pause, self._holder.hold_fleet
-            self._chunks = read_all(self._origin, file, span.offset, self._end, *pauses)
+            self._chunks = read_all(self._origin, file, span.offset, self._end, *self._between)
         return self._next(span.file, span.offset, span.length, moved)
 
     def _unpinned(self, file: OriginFile, span: Span, moved: Callable[[int], None]) -> memoryview:
-        """Without a version, only the bytes of one reply belong together. So each request begins
-        at the start of the file, and must repeat the pieces that were read before."""
+        """Read a piece of a file that has no version or hash.
+
+        Only the bytes of one reply are then known to belong together. So each request begins at the
+        start of the file, and must repeat the pieces that were read before.
+        """
         size, failures = self._draft.piece_bytes, 0
         while True:
             if self._place is None or self._place[0] != span.file or self._place[1] > span.offset:
@@ -91,7 +99,7 @@ class PieceStream:
             except Interrupted as trouble:
                 self.close()
                 failures += 1
-                back_off(failures, trouble, self._holder.pause, self._holder.hold_fleet)
+                back_off(failures, trouble, *self._between)
 
     def _next(self, file: int, at: int, length: int, moved: Callable[[int], None]) -> memoryview:
         data = bytearray(self._rest)
@@ -106,14 +114,15 @@ class PieceStream:
         return memoryview(data)[:length]
 
     def close(self) -> None:
-        """End the request."""
+        """End the running request to the origin."""
         chunks, self._chunks, self._rest, self._place = self._chunks, iter(()), b"", None
         if hasattr(chunks, "close"):
             chunks.close()
 
 
 class PartReader:
-    """Reads parts for one thread. ``learn`` stores the hash of a piece."""
+    """Reads the parts of an origin that one thread has claimed. ``learn`` stores the hash of a
+    piece."""
 
     def __init__(
         self,
@@ -137,8 +146,8 @@ class PartReader:
         self._unreported = b""
 
     def read(self, claim: PartClaim, cancel: Cancel, *, lost: bool = False) -> None:
-        """Read a part, or less once ``cancel`` is set. ``lost``: also the pieces that others have
-        reported and no connected peer has any more.
+        """Read a claimed part, or less once ``cancel`` is set. With ``lost``, also read the pieces
+        that others have reported and that no connected peer has any more.
 
         Raises :class:`~tracker_raft.errors.Conflict` or :class:`~tracker_raft.errors.NotFound` if
         the claim is over, :class:`~peer.transfer.origin.files.OriginError`, and
@@ -193,14 +202,16 @@ class PartReader:
             self._report()
 
     def _moved(self, size: int) -> None:
-        """A chunk has arrived."""
+        """Count a chunk that has arrived, apply the rate limit, and report to the trackers if that
+        is due."""
         self.bytes_read += size
         if self._claim.bytes_s != self._rate:
             self._rate = self._claim.bytes_s
             self._throttle = Throttle(self._rate or None)
-        self._holder.alive()
+        self._holder.got(size)
         self._throttle.wait(size, self._holder.rest)
-        if time.monotonic() - self._reported_at_s >= self._claim.lease_s / RENEWALS:
+        is_due = time.monotonic() - self._reported_at_s >= self._claim.lease_s / RENEWALS
+        if is_due and (self._unreported or self._holder.stalled_s < 0):
             self._report()
 
     def _report(self) -> None:
@@ -209,8 +220,10 @@ class PartReader:
             self._claim = self._trackers.report_part(
                 self._state.name, self._peer, self._claim, self._unreported
             )
+        if self._unreported:
+            self._holder.alive()
         self._unreported = b""
-        self._holder.hold(self._claim)
+        self._holder.renewed(self._claim)
         self._reported_at_s = time.monotonic()
         took_s = self._reported_at_s - begun_s
         self._pause_s = max(REPORT_S, (REPORT_SHARE - 1) * took_s)

@@ -1,4 +1,4 @@
-"""Objects behind ``s3://``, by the client of ``s3fs``, which finds endpoint and credentials.
+"""Reads ``s3://`` URLs with the client of ``s3fs``, which finds the endpoint and the credentials.
 
 The calls are those of S3 itself. The file system above them hides the ETag of a read, returns a
 range only when it is complete, and needs rights outside a prefix.
@@ -7,26 +7,33 @@ range only when it is complete, and needs rights outside a prefix.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from typing import Any, Final
 
 from peer.transfer.origin.files import (
     CHUNK_BYTES,
     PUSH_INSTEAD,
+    TIMEOUT_S,
     OriginChanged,
     OriginError,
     OriginFile,
     OriginRefused,
+    TooSlow,
     without_markers,
 )
 from peer.transfer.origin.others import failures, file_system
+from peer.transfer.origin.patience import Overdue, Patience, in_loop
 from peer.transfer.origin.replies import contradiction, up_to
 from peer.transfer.origin.urls import in_either_spelling
+from tracker_raft.support.net.least_rate import PROGRESS_BYTES, Lag, too_slow
+from tracker_raft.support.system import real_time as time
 
 _VERSION: Final = "?versionId="
 
 
 class S3Origin:
-    """An object, or all below a prefix. A URL that ends with a slash is always a prefix."""
+    """An origin that is an S3 object, or all objects below a prefix. A URL that ends with a slash
+    is always a prefix."""
 
     has_ranges = True
 
@@ -35,6 +42,7 @@ class S3Origin:
         self._version = {"VersionId": version} if version else {}
         self._bucket = url.partition("://")[2].partition("/")[0]
         self._files = file_system(f"s3://{self._bucket}")
+        self._patience = Patience()
 
     def describe(self) -> Sequence[OriginFile]:
         return in_either_spelling(self._url, self._list)
@@ -79,8 +87,6 @@ class S3Origin:
             more = {"ContinuationToken": page["NextContinuationToken"]}
 
     def read(self, file: OriginFile, start: int, end: int) -> Iterator[bytes]:
-        from fsspec.asyn import sync
-
         name = file.path or self._url
         try:
             wanted = f"bytes={start}-{end - 1}"
@@ -106,21 +112,31 @@ class S3Origin:
                 )
             if (length := reply.get("ContentLength", end - start)) != end - start:
                 raise contradiction(name, f"it sends {length} bytes as the range {sent!r}")
-            chunks = iter(lambda: sync(self._files.loop, body.read, CHUNK_BYTES), b"")
             with failures(self._url, self._files):
-                yield from up_to(name, chunks, length)
+                yield from up_to(name, self._chunks(body), length)
         finally:
-            sync(self._files.loop, _close, body)
+            self._files.loop.call_soon_threadsafe(body.close)  # a finished connection stays open
+
+    def _chunks(self, body: Any) -> Iterator[bytes]:
+        """Yield the body of an S3 reply in chunks. Raises :class:`Interrupted` if it only
+        trickles."""
+        lag = Lag(PROGRESS_BYTES / TIMEOUT_S)
+        with suppress(Overdue):
+            while (left_s := TIMEOUT_S - lag.seconds) > 0:
+                begun_s = time.monotonic()
+                if not (chunk := in_loop(left_s, self._files, body.read, CHUNK_BYTES)):
+                    return
+                lag.add(time.monotonic() - begun_s, len(chunk))
+                yield chunk
+        raise TooSlow(f"{self._url}: {too_slow(TIMEOUT_S)}")
 
     def close(self) -> None:
-        """fsspec keeps its connections for the next one."""
+        """Do nothing, because fsspec keeps its connections for the next origin."""
 
     def _call(self, method: str, **arguments: str) -> Any:
         files = self._files
-        with failures(self._url, files):
-            return files.call_s3(method, Bucket=self._bucket, **files.req_kw, **arguments)
-
-
-async def _close(body: Any) -> None:
-    """In the thread of its loop. The connection of a body that was read to its end stays open."""
-    body.close()
+        given = {"Bucket": self._bucket, **files.req_kw, **arguments}
+        with failures(self._url, files):  # the call also asks for credentials
+            return self._patience.call(
+                lambda limit_s: in_loop(limit_s, files, files._call_s3, method, **given)
+            )

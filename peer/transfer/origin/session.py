@@ -24,20 +24,21 @@ from peer.transfer.origin.connections import NotPublic, new_pools, proxy_for
 from peer.transfer.origin.files import (
     CHUNK_BYTES,
     CORRECT_URL,
+    TIMEOUT_S,
     WITH_ACCESS,
     Interrupted,
     OriginError,
     OriginRefused,
+    TooSlow,
     without_queries,
 )
 from peer.transfer.origin.waking import make_wakeable, reading
+from tracker_raft.support.net.paced_http import Trickle, make_paced
 from tracker_raft.support.system import real_time as time
 from tracker_raft.versions import SOFTWARE
 
-TIMEOUT_S: Final = 30.0
-"""Without a byte."""
 QUICK_S: Final = 0.25
-"""If a whole chunk has arrived within this time, the next one is read at once."""
+"""If a whole chunk arrives within this time, the next one is read in a single call."""
 REDIRECTS_MAX: Final = 10
 DRAIN_BYTES_MAX: Final = 16 * 1024
 """An unread rest of a reply up to this size is read, to keep the connection."""
@@ -51,14 +52,14 @@ class NotAllowed(OriginError):
 
 
 class Session:
-    """Pooled connections, until :meth:`close`. Any thread. ``guarded``: to public addresses only,
-    also after a redirect."""
+    """An HTTP client with pooled connections, until :meth:`close`. With ``guarded``, it connects to
+    public addresses only, even after a redirect. Any thread may use it."""
 
     def __init__(self, *, guarded: bool) -> None:
         self._guarded = guarded
         self._lock = threading.Lock()
         self._pools: dict[str, urllib3.PoolManager] = {}
-        """By proxy."""
+        """The connection pools, by the proxy that they go through."""
 
     @contextmanager
     def request(
@@ -71,13 +72,16 @@ class Session:
         body: bytes | None = None,
         accept: Container[int] = (),
     ) -> Iterator[Reply]:
-        """The reply after all redirects, with their end as its ``url`` and its body unread
-        (:func:`chunks_of`).
+        """Send a request, follow its redirects, and yield the reply with its body unread
+        (:func:`chunks_of`). The reply's ``url`` is the final one.
 
-        ``credentials``: headers that follow a redirect only while it stays on the same server.
-        ``accept``: statuses to return besides 200, 203 and 206; such a redirect is not followed.
-        Raises :class:`Interrupted` if a later attempt may work, else :class:`OriginError`, for a
-        status :class:`OriginRefused`. No error has credentials or the target of a redirect.
+        ``credentials`` are headers that follow a redirect only while it stays on the same server.
+        ``accept`` has statuses to return besides 200, 203 and 206, and such a redirect is not
+        followed.
+
+        Raises :class:`Interrupted` if a later attempt may work, and otherwise :class:`OriginError`,
+        or :class:`OriginRefused` for a status. No error has credentials or the target of a
+        redirect.
         """
         plain = {"User-Agent": f"p2p-cluster/{SOFTWARE}", "Accept-Encoding": "identity"}
         plain.update(headers or {})
@@ -114,7 +118,8 @@ class Session:
         proxy = proxy_for(url)
         with self._lock:
             if proxy not in self._pools:
-                self._pools[proxy] = make_wakeable(new_pools(proxy, guarded=self._guarded))
+                new = new_pools(proxy, guarded=self._guarded)
+                self._pools[proxy] = make_wakeable(make_paced(new))
             pools = self._pools[proxy]
         return pools.urlopen(
             method,
@@ -130,7 +135,8 @@ class Session:
 
 
 def chunks_of(url: str, reply: Reply) -> Iterator[bytes]:
-    """The body as it arrives. Raises :class:`Interrupted`.
+    """Yield the body of a reply as it arrives. Raises :class:`Interrupted` if it breaks off or
+    trickles.
 
     TLS delivers 16 KiB at a time, and each chunk passes many functions. So while a body arrives
     quickly, it comes in whole chunks. None crosses a multiple of :data:`CHUNK_BYTES`, so no
@@ -150,8 +156,8 @@ def chunks_of(url: str, reply: Reply) -> Iterator[bytes]:
 
 
 def is_same_server(url: str, other: str) -> bool:
-    """Whether credentials for ``url`` may go to ``other``: the same scheme, host and port, or the
-    same host with the usual step from HTTP to HTTPS."""
+    """Return whether credentials for ``url`` may go to ``other``: the same scheme, host and port,
+    or the same host with the usual step from HTTP to HTTPS."""
     try:
         one, two = urllib3.util.parse_url(url), urllib3.util.parse_url(other)  # as it connects
     except ValueError:
@@ -161,7 +167,7 @@ def is_same_server(url: str, other: str) -> bool:
 
 
 def retry_after_s(headers: Mapping[str, str]) -> float | None:
-    """The pause that a refusal asks for; None: it does not say. Times are compared with the date
+    """Return the pause that a refusal's headers ask for, or None. Times are compared with the date
     of the reply, not with the clock of this machine."""
     text = headers.get("Retry-After", "").strip()
     if re.fullmatch(r"[0-9]+(\.[0-9]+)?", text):
@@ -217,7 +223,8 @@ def _refusal(url: str, reply: Reply) -> OriginRefused | Interrupted:
 
 @contextmanager
 def _failures(url: str) -> Iterator[None]:
-    """Raise the errors of a connection as this package says them."""
+    """Translate the errors of an HTTP connection into :class:`OriginError` or
+    :class:`Interrupted`."""
     try:
         yield
     except NotPublic:
@@ -243,4 +250,5 @@ def _failures(url: str) -> Iterator[None]:
                 f"{text}; the proxy denies it. Check the user and password in https_proxy, or "
                 f"list the host in no_proxy"
             ) from None
-        raise Interrupted(text) from None
+        is_slow = isinstance(cause, Trickle | TimeoutError | urllib3.exceptions.ReadTimeoutError)
+        raise (TooSlow if is_slow else Interrupted)(text) from None

@@ -1,4 +1,4 @@
-"""The part of one download in reading its origin: learns what others read, and reads itself.
+"""Does one download's share of reading an origin, and learns what other peers have read.
 
 A loop asks the trackers which pieces were read, and starts tasks that claim parts and read
 them. The download exchanges pieces with its peers meanwhile, as always.
@@ -24,7 +24,7 @@ from peer.tasks.foreign import call_aside
 from peer.trackers import Trackers
 from peer.transfer.origin.address import KeptAddress
 from peer.transfer.origin.checking import check_expected, damaged_file, digests_of
-from peer.transfer.origin.claims import LISTING_S, STALL_S, ClaimHolder
+from peer.transfer.origin.claims import LISTING_S, ClaimHolder
 from peer.transfer.origin.draft import PART_BYTES_MIN, Draft, draft_of
 from peer.transfer.origin.files import (
     Interrupted,
@@ -32,6 +32,7 @@ from peer.transfer.origin.files import (
     OriginChanged,
     OriginError,
     OriginFile,
+    TooSlow,
     describe_all,
     reason_of,
 )
@@ -51,38 +52,46 @@ from tracker_raft.errors import (
 from tracker_raft.protocol.commands import Level
 
 AHEAD_MAX: Final = 15
-"""Parts that a reader claims beyond the next one, to save requests."""
+"""The most parts that a reader claims beyond the next one, to save requests."""
 POLL_S: Final = 0.2
-"""Between two questions for new hashes."""
+"""The interval at which the trackers are asked for the hashes of newly read pieces."""
 SOON_S: Final = 0.005
-"""The first such pause for a mirror's file, which may be small. Later ones grow with its age."""
+"""The first pause between polls of the trackers for a mirror's file, which may be small. Later
+pauses grow with the age of the fetch."""
 DESCRIBE_S: Final = 2.0
-"""A peer that gets the draft from nobody for this long makes it itself."""
+"""The time that a peer waits for another to send the draft, before it lists the origin itself."""
 LOST_S: Final = 6.0
 """Pieces that no connected peer has for this long are read again."""
 LOST_ALONE_S: Final = 1.0
-"""The same if the trackers know no other peer. One that has just read something is not announced
-yet."""
+"""The time after which missing pieces are read again if the trackers know no other peer. It allows
+for a peer that has just read something and is not announced yet."""
 ALONE_S: Final = 5.0
 """A peer that cannot read the origin waits this long for one that can."""
 IN_COMPANY: Final = 6
-"""It waits this many times longer if other peers have pieces: one of them may read slowly."""
+"""The factor by which a peer that cannot read the origin waits longer if other peers have pieces.
+One of them may read slowly."""
 GIVE_UP_S: Final = 240.0
 """A fetch fails if all its readers have been stalled for this long, and no other peer reads."""
 RESET_S: Final = 10.0
 """The longest wait for the claim that is needed to tell the trackers of a change."""
 JOIN_S: Final = 10.0
-"""For the last reports of the readers. One that nothing wakes is abandoned after this time."""
+"""The longest wait, on closing, for the readers' last reports. A reader that cannot be woken is
+then abandoned."""
 
 _log = logging.getLogger(__name__)
 
 FinalManifest = Callable[[], Manifest]
-"""That of the published name. Raises :class:`~tracker_raft.errors.P2PError`."""
+"""A function that returns the manifest of the name once it is published. It raises
+:class:`~tracker_raft.errors.P2PError`."""
 
 
 class OriginWork:
-    """From :meth:`start` to :meth:`close`. It is the
-    :class:`~peer.transfer.download.interfaces.PieceSource` of the download."""
+    """Reads parts of an origin for one download, and learns the hashes of those that other peers
+    read.
+
+    It runs from :meth:`start` to :meth:`close`, as the download's
+    :class:`~peer.transfer.download.interfaces.PieceSource`.
+    """
 
     def __init__(
         self,
@@ -94,11 +103,12 @@ class OriginWork:
         encoded: bytes = b"",
         given: GivenOrigin | None = None,
     ) -> None:
-        """``encoded``: the draft, if this peer has made it."""
+        """Prepare to read the origin of ``state``. ``encoded`` is the draft, if this peer has made
+        it."""
         self.draft: Draft | None = None
-        """Once the download has its manifest."""
+        """The manifest with the hashes known so far, or None until the download has it."""
         self.bytes_read = 0
-        """At the origin, without broken requests."""
+        """The number of bytes that this peer has read at the origin, without broken requests."""
         self._trackers, self._peer, self._state = trackers, peer, state
         self._open_origin, self._final, self.encoded = open_origin, final, encoded
         self._given = given
@@ -107,21 +117,24 @@ class OriginWork:
         self._seen, self._known = 0, state.known
         self._addresses: list[KeptAddress] = []
         self._last_reader: ClaimHolder | None = None
-        """The one that stays if requests are counted."""
+        """The only reader that continues if the origin counts each request against a limit."""
         self._readers: set[ClaimHolder] = set()
         self._reading: list[Future[None]] = []
-        self._is_describing = False
+        self._peers = 1
+        self._is_describing = self._was_slow = False
         self._missing: dict[int, float] = {}
-        """Since when no peer had all known pieces of a part."""
+        """The time since which some known pieces of a part have been at no connected peer, by part
+        number."""
         self._lost: list[int] = []
-        """Those of them to read again."""
+        """The numbers of the parts to read again, because no peer has had their pieces for too
+        long."""
         self._files: Mapping[str, OriginFile] | None = None
         self._trouble: OriginError | None = None
         self._alive_at_s = self._asked_at_s = self._began_s = self._scope.now_s()
         self._download: PieceTaker
 
     def start(self, download: PieceTaker) -> None:
-        """``download``: that of the draft, which is about to run."""
+        """Start polling the trackers and reading parts for ``download``, which is about to run."""
         self._download = download
         self._scope.every("origin-follow", self._step, first_s=self._pause_s())
 
@@ -146,9 +159,14 @@ class OriginWork:
         return self._scope.now_s() - self._alive_at_s < patience_s
 
     @property
+    def is_reading(self) -> bool:
+        return any(one.has_claim for one in [*self._readers])
+
+    @property
     def silent_s(self) -> float:
-        """The time since a reader of this peer or another one made progress. Any thread."""
-        own = (one.stalled_s + STALL_S for one in [*self._readers])
+        """The time since a reader of this peer or another one made progress. Any thread may read
+        it."""
+        own = (one.lag_s for one in [*self._readers])
         return min([self._scope.now_s() - self._alive_at_s, *own])
 
     def opened(self, manifest: Manifest) -> Manifest:
@@ -197,7 +215,8 @@ class OriginWork:
         return None
 
     def _follow(self) -> bool:
-        """Take what is new; False: there will be nothing more."""
+        """Ask the trackers for newly read pieces, and start readers if needed. Return False once
+        the name is published, after which nothing more will come."""
         try:
             update = self._ask()
         except NotFound:
@@ -211,7 +230,7 @@ class OriginWork:
         others_read = not update.is_free and update.origin.known < update.origin.pieces
         if update.origin.known > self._known or (others_read and not self._readers):
             self._alive_at_s = now_s
-        self._known = update.origin.known
+        self._known, self._peers = update.origin.known, update.peers
         if self.draft is None or self._download.store is None:
             if others_read and not update.peers:  # they will send it, or wait for a rate limit
                 self._asked_at_s = now_s
@@ -229,7 +248,8 @@ class OriginWork:
         return True
 
     def _give_up_alone(self, trouble: OriginError, update: OriginUpdate, now_s: float) -> None:
-        """Raise why this peer cannot read, unless others go on.
+        """Raise ``trouble``, the reason why this peer cannot read the origin, unless other peers
+        make progress.
 
         That includes a peer that sees newer files than the draft has: the others may still reach
         the old ones, as with a commit, and else they notice the change themselves.
@@ -245,8 +265,9 @@ class OriginWork:
         return update.peers <= (store is not None and bool(store.verified))
 
     def _reset(self, why: OriginError, *, only_complete: bool = False) -> None:
-        """Have the trackers forget what was read. ``only_complete``: not if another peer has done
-        that already, which the id of the draft does not show."""
+        """Make the trackers forget what was read, so that all peers begin anew. With
+        ``only_complete``, do nothing if another peer has done so already, which the id of the draft
+        does not show."""
         name, draft, until_s = self._state.name, self._state.draft, self._scope.now_s() + RESET_S
         with suppress(P2PError):
             while self._scope.now_s() < until_s:
@@ -267,14 +288,16 @@ class OriginWork:
         self._seen = update.revision
 
     def _learn_all(self, final: Manifest) -> None:
-        """The name is published, and the trackers have forgotten the hashes."""
+        """Take all piece hashes from the published manifest, because the trackers have forgotten
+        them."""
         draft = self.draft
         if draft is None or _shape(final) != _shape(draft):
             raise OriginChanged(f"{self._state.name} was published with other content")
         self._learn(draft, 0, b"".join(entry.hashes for entry in final.files))
 
     def _learn(self, draft: Draft, first: int, hashes: bytes) -> None:
-        """Raises :class:`OriginChanged` if a known hash was another one."""
+        """Add piece hashes to the draft, and let the download request those pieces. Raises
+        :class:`OriginChanged` if one differs from a known hash."""
         try:
             with self._lock:
                 new = draft.learn(first, hashes)
@@ -285,7 +308,7 @@ class OriginWork:
                 self._download.learned(run.first, run.count)
 
     def _describe(self) -> None:
-        """Make the draft that no peer sends."""
+        """List the origin and give the download its draft manifest, because no peer sends one."""
         self._is_describing = True
         try:
             with closing(self._holder()) as holder:
@@ -298,15 +321,19 @@ class OriginWork:
             self._is_describing, self._alive_at_s = False, self._scope.now_s()
 
     def _holder(self) -> ClaimHolder:
-        return ClaimHolder(self._trackers, self._peer, self._state, self._pause)
+        return ClaimHolder(self._trackers, self._peer, self._state, self._pause, self._sharing)
+
+    def _sharing(self) -> int:
+        """Estimate how many readers, over all peers, share the link to the origin."""
+        return max(min(len(self._readers) * max(self._peers, 1), self._state.readers), 1)
 
     def _pause(self, seconds: float) -> None:
         if self._scope.cancel.wait(seconds):
             raise Interrupted("this peer stops reading")
 
     def _list(self, holder: ClaimHolder) -> bytes:
-        """The encoded draft of what is there now. Raises :class:`OriginChanged` if it is another
-        one, and :class:`OriginError`."""
+        """List the origin's files, and return their encoded draft. Raises :class:`OriginChanged` if
+        it differs from the draft at the trackers, and :class:`OriginError`."""
         holder.alive(LISTING_S)
         with closing(self._open_origin()) as origin:
             files = describe_all(origin, holder.pause, holder.hold_fleet, self._state.sha256)
@@ -327,8 +354,8 @@ class OriginWork:
         stalled_s = min((one.stalled_s for one in [*self._readers]), default=0)
         if min(stalled_s, now_s - self._alive_at_s) > GIVE_UP_S:
             raise OriginError(
-                f"{self._state.url} has sent nothing for over {GIVE_UP_S:.0f} s; fetch again to "
-                f"resume"
+                f"{self._state.url} has sent nothing, or only a trickle, for over {GIVE_UP_S:.0f} "
+                f"s; fetch again to resume"
             )
         if not (update.is_free or self._lost):
             return
@@ -348,9 +375,11 @@ class OriginWork:
             self._reading = [new, *(one for one in self._reading if not one.done())]
 
     def _is_counted(self) -> bool:
-        """Whether each request for a part counts against a limit of the origin. Then this peer has
-        one reader, which claims several parts for each request. Not with a limited rate, of which
-        each claim gets a share."""
+        """Return whether each request for a part counts against a limit of the origin.
+
+        This peer then has one reader, which claims several parts for each request. It is false
+        under a limited rate, of which each claim gets a share.
+        """
         return not self._state.bytes_s and any(one.is_direct for one in self._addresses)
 
     def _find_lost(self, update: OriginUpdate, now_s: float) -> None:
@@ -364,8 +393,11 @@ class OriginWork:
 
     @interrupted_by(None)  # no claim is granted unseen
     def _claim(self) -> tuple[PartClaim | None, bool]:
-        """A part that nobody has any more, else the next one; and whether known pieces of it are
-        lost. None: there is none now, or this peer stops."""
+        """Claim a part whose pieces no peer has any more, or else the next unread part.
+
+        Return the claim, and whether known pieces of the part are lost. The claim is None if no
+        part is free now, or if this peer stops.
+        """
         if self._scope.cancel.is_set():
             return None, False
         name, draft = self._state.name, self._state.draft
@@ -384,7 +416,8 @@ class OriginWork:
 
     @interrupted_by(None)
     def _claim_next(self, holder: ClaimHolder) -> tuple[PartClaim | None, bool]:
-        """As :meth:`_claim`, for a reader that has finished a part."""
+        """Claim the next part for a reader that has finished one, and more in advance if the origin
+        counts requests. The result is that of :meth:`_claim`."""
         if self._scope.cancel.is_set():
             return None, False
         if holder.ahead:
@@ -406,7 +439,7 @@ class OriginWork:
         return claim, lost
 
     def _read(self, holder: ClaimHolder) -> None:
-        """Read parts until there is none."""
+        """Claim and read parts of the origin until none is free."""
         try:
             self._find_files(holder)
             claim, lost = self._claim()
@@ -427,9 +460,11 @@ class OriginWork:
             self._readers.remove(holder)
 
     def _find_files(self, holder: ClaimHolder) -> None:
-        """Make sure that the origin has the files of the draft. Not during a claim: a peer that
-        cannot reach the origin would hold up a part. Raises :class:`OriginError`, which the
-        trackers then know, unless it is a change."""
+        """Check once that the origin has the files of the draft.
+
+        Call it before claiming, or a peer that cannot reach the origin would hold up a part. Raises
+        :class:`OriginError`, and reports that to the trackers unless it is a change.
+        """
         with self._listing:  # once, for all readers
             if self._trouble is not None:
                 raise self._trouble
@@ -444,7 +479,7 @@ class OriginWork:
                 raise
 
     def _read_from(self, first: PartClaim, holder: ClaimHolder, *, lost: bool) -> None:
-        """Read this part, and then others."""
+        """Read the part ``first``, and then claim and read further parts."""
         draft, files = self.draft, self._files
         assert draft is not None and files is not None  # no reader starts before
 
@@ -456,7 +491,9 @@ class OriginWork:
         try:
             with closing(self._open_origin()) as origin:
                 to_end = self._state.in_order
-                stream = PieceStream(origin, files, draft, holder, to_end=to_end)
+                stream = PieceStream(
+                    origin, files, draft, holder, to_end=to_end, on_slow=self._warn
+                )
                 parts = self._trackers, self._peer, self._state, draft, stream, self._download
                 reader = PartReader(*parts, learn, holder)
                 try:
@@ -477,6 +514,13 @@ class OriginWork:
                 self._give_back(claim, error)
             raise
 
+    def _warn(self, trouble: TooSlow) -> None:
+        """Log a warning for the first slow connection of this fetch."""
+        with self._lock:
+            was_slow, self._was_slow = self._was_slow, True
+        if not was_slow:
+            _log.warning("%s; the origin is slow, asking again on a new connection", trouble)
+
     def _give_back(self, claim: PartClaim, error: LocalError) -> None:
         changed = isinstance(error, OriginChanged)
         with suppress(P2PError), interrupted_by(None):
@@ -486,5 +530,6 @@ class OriginWork:
 
 
 def _shape(manifest: Manifest) -> tuple[int, list[tuple[str, int]]]:
-    """What a content has in common with its draft."""
+    """Return the piece size and the files' paths and sizes, which a content shares with its
+    draft."""
     return manifest.piece_bytes, [(entry.path, entry.size) for entry in manifest.files]

@@ -29,6 +29,7 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from peer.limits import HELLO_TIMEOUT_S
+from peer.support.file_buffer import file_buffer
 from peer.transfer.protocol import records
 from peer.transfer.protocol.records import RECORD_BYTES
 from tracker_raft.identity.principal import Principal
@@ -39,12 +40,12 @@ from tracker_raft.support.system import syscalls
 
 T = TypeVar("T")
 
-FILE_BYTES = 256 * 1024
-"""Read from a file and encrypted with one call."""
-WAKE_BYTES = 256 * 1024
+FILE_BYTES = 2 * 1024 * 1024
+"""The number of bytes that one call reads from a file and encrypts."""
+WAKE_BYTES = 1024 * 1024
 """A thread that waits for a piece sleeps until this much has arrived, not just one record."""
 UNSENT_BYTES = 16 * 1024
-"""With less than this in its socket, a run has as good as left."""
+"""The number of unsent bytes in a socket below which a run of pieces counts as sent."""
 _TIMEVAL = struct.Struct("@ll")
 
 
@@ -76,10 +77,10 @@ class Channel:
     """
 
     def __init__(self, connection: socket.socket, principal: Principal | None = None) -> None:
-        """``connection``: connected and blocking; this object owns it. ``principal``: who is at the
-        other end, if that is known."""
+        """Take ownership of a connected, blocking socket. ``principal`` identifies the other end,
+        if known."""
         self.connection = connection
-        """The TCP connection. With TLS, nothing may be sent or received there."""
+        """The TCP socket. With TLS, nothing may be sent or received on it directly."""
         self.principal = principal
 
     def set_timeouts(self, receive_s: float, send_s: float) -> None:
@@ -89,28 +90,30 @@ class Channel:
     # -- receiving --------------------------------------------------------------------------------
 
     def receive(self, size: int, *, wait: bool = True) -> bytes:
-        """Up to ``size`` bytes, as soon as there are any; empty: the other side has closed the
-        connection. ``wait``: else only what is here already."""
+        """Receive up to ``size`` bytes, as soon as there are any. An empty result means that the
+        other side has closed the connection. Without ``wait``, take only what has arrived
+        already."""
         return self.connection.recv(size, 0 if wait else socket.MSG_DONTWAIT)
 
     def receive_into(self, view: memoryview) -> int:
-        """Fill ``view``. Returns less if the time limit is reached or the connection was closed,
-        and 0 if nothing came before that."""
+        """Receive until ``view`` is full, and return the number of bytes. It is smaller, or 0, if
+        the time limit is reached or the connection is closed first."""
         return self.connection.recv_into(view, 0, socket.MSG_WAITALL)
 
     def peek(self) -> bytes:
-        """Wait for the first byte in the clear, and leave it there; empty: as :meth:`receive`."""
+        """Wait for the first raw byte, and return it without consuming it. An empty result means
+        that the other side has closed the connection."""
         return self.connection.recv(1, socket.MSG_PEEK)
 
     @property
     def pending(self) -> bool:
-        """Whether there is data that a poll does not report."""
+        """Whether received data waits in a buffer, where a poll of the socket does not see it."""
         return False
 
     # -- sending ----------------------------------------------------------------------------------
 
     def send(self, data: bytes | memoryview, *, more: bool = False) -> None:
-        """Send all of ``data``. ``more``: further data follows at once."""
+        """Send all of ``data``. ``more`` says that further data follows at once."""
         self.connection.sendall(data, syscalls.more_follows() if more else 0)
 
     def send_now(self, data: bytes) -> int:
@@ -139,11 +142,12 @@ class Channel:
         return stays_here(self.connection)
 
     def fileno(self) -> int:
-        """For polling."""
+        """Return the socket's file descriptor, for polling."""
         return self.connection.fileno()
 
     def moved(self) -> Channel:
-        """The same connection for another owner. This object is closed."""
+        """Move the connection into a new channel for another owner, and return that. This one is
+        closed."""
         return type(self)(self._taken(), self.principal)
 
     def _taken(self) -> socket.socket:
@@ -162,7 +166,8 @@ class Channel:
             received += len(more)
 
     def abort(self) -> None:
-        """Make every call fail, now and later. Any thread."""
+        """Shut the connection down, so that every running or later call fails. Any thread may call
+        it."""
         with contextlib.suppress(OSError):
             self.connection.shutdown(socket.SHUT_RDWR)
 
@@ -220,7 +225,8 @@ class CooperativeChannel(Channel):
 
 
 def in_the_clear(connection: socket.socket, principal: Principal | None = None) -> Channel:
-    """The channel that suits the sockets of this program."""
+    """Wrap a socket in an unencrypted channel, of the kind for gevent if that has patched the
+    sockets."""
     kind = CooperativeChannel if cooperative.is_patched() else Channel
     return kind(connection, principal)
 
@@ -235,12 +241,12 @@ class TlsChannel(Channel):
         secure.setblocking(False)
         self._secure = secure
         self._lock = threading.Lock()
-        """Held during every call into OpenSSL."""
+        """The lock that is held during every call into OpenSSL."""
         self._receive_s = self._send_s = HELLO_TIMEOUT_S
         self._buffer = memoryview(b"")
 
     def set_timeouts(self, receive_s: float, send_s: float) -> None:
-        """The second limit is that of each record."""
+        """Limit the time of each call that receives, and the time to send each TLS record."""
         self._receive_s, self._send_s = receive_s, send_s
 
     def receive(self, size: int, *, wait: bool = True) -> bytes:
@@ -282,7 +288,7 @@ class TlsChannel(Channel):
             self.connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, 1)
 
     def _wait(self, event: int, until_s: float) -> bool:
-        """Whether the socket became ready in time."""
+        """Wait for a poll event on the socket, and return whether it came before ``until_s``."""
         if (left_s := until_s - time.monotonic()) <= 0:
             return False
         poll = select.poll()
@@ -313,7 +319,7 @@ class TlsChannel(Channel):
 
     def send_file(self, fd: int, offset: int, size: int) -> int:
         if not self._buffer:
-            self._buffer = memoryview(bytearray(FILE_BYTES))
+            self._buffer = file_buffer(FILE_BYTES)
         got = syscalls.read_into(fd, self._buffer[:size], offset)
         if got:
             self.send(self._buffer[:got])
@@ -337,5 +343,6 @@ class TlsChannel(Channel):
 
     @property
     def _is_closed(self) -> bool:
-        """Also if it has moved: then the other object uses OpenSSL."""
+        """Whether this channel is closed, or has moved its connection to another one, which now
+        uses OpenSSL."""
         return self.connection.fileno() < 0

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import socket
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from peer.limits import FRAME_BYTES_MAX, HELLO_TIMEOUT_S
 from peer.transfer.protocol.channel import Channel, in_the_clear
@@ -15,6 +15,7 @@ from tracker_raft.errors import Forbidden, Unavailable
 from tracker_raft.identity.principal import Principal
 from tracker_raft.protocol import wire
 from tracker_raft.support.net import blocking_tls, dialling
+from tracker_raft.support.net.least_rate import Lag
 from tracker_raft.support.net.same_machine import stays_here
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system import syscalls
@@ -37,7 +38,7 @@ class NotDialled(Unavailable):
 
 
 AddressCheck = Callable[[str, int], str]
-"""Returns why a numeric address and port must not be dialled; empty: it may be."""
+"""A function that returns why an IP address and port must not be dialled, or "" if they may be."""
 
 
 def allow_all(host: str, port: int) -> str:
@@ -62,7 +63,8 @@ def tune(endpoint: socket.socket, host: str) -> None:
 
 
 def is_this_machine(host: str) -> bool:
-    """Whether a host name or address belongs to this machine. Resolves the name; sends nothing."""
+    """Return whether a host name or address belongs to this machine. Resolves the name; sends
+    nothing."""
     if is_loopback(host):
         return True
     try:
@@ -87,11 +89,11 @@ class PeerConnection:
     def __init__(
         self, channel: Channel, *, progress_timeout_s: float, progress_bytes_min: int
     ) -> None:
-        """``channel`` now belongs to this object."""
+        """Take ownership of ``channel``, and set its time limits."""
         channel.set_timeouts(progress_timeout_s, progress_timeout_s)
         self._channel = channel
         self._timeout_s = progress_timeout_s
-        self._bytes_min = progress_bytes_min
+        self._least_bytes_s = max(progress_bytes_min, 1) / progress_timeout_s
         self._header = memoryview(bytearray(wire.HEADER_BYTES))
 
     @classmethod
@@ -104,7 +106,8 @@ class PeerConnection:
         progress_bytes_min: int,
         allowed: AddressCheck = allow_all,
     ) -> PeerConnection:
-        """Raises :class:`NotDialled` if ``allowed`` refuses all addresses of the name."""
+        """Connect to the peer at ``address``. Raises :class:`NotDialled` if ``allowed`` refuses all
+        addresses of its name."""
         return cls(
             in_the_clear(_connect(address, connect_timeout_s, allowed)),
             progress_timeout_s=progress_timeout_s,
@@ -112,7 +115,8 @@ class PeerConnection:
         )
 
     def identify(self, tls: PeerTls) -> Principal:
-        """Who is at the other end of a new connection. Raises :class:`Lost`."""
+        """Do the TLS handshake on a new connection, and return the other side's identity. Raises
+        :class:`Lost`."""
         try:
             self._channel = tls.open(self._channel, HELLO_TIMEOUT_S)
         except TimeoutError:
@@ -134,16 +138,22 @@ class PeerConnection:
             raise _broken(error) from error
 
     def receive_frame(self, frame_bytes_max: int = FRAME_BYTES_MAX) -> wire.Message:
-        """The next frame. Also raises what :mod:`tracker_raft.protocol.wire` raises for a malformed
-        one."""
+        """Receive and decode the next frame. A malformed one raises what
+        :mod:`tracker_raft.protocol.wire` raises."""
         self.receive_into(self._header)
         body = memoryview(bytearray(wire.frame_length(self._header, frame_bytes_max)))
         self.receive_into(body)
         return wire.decode_body(body, wire.VALUES_MAX)
 
     def receive_into(self, view: memoryview) -> None:
-        """Fill ``view``."""
-        filled, size = 0, len(view)
+        """Receive exactly as many bytes as fill ``view``."""
+        for _ in self.receive_parts(view):
+            pass
+
+    def receive_parts(self, view: memoryview) -> Iterator[int]:
+        """Fill ``view``, and yield the number of new bytes at least once in each time-out."""
+        filled, size, lag = 0, len(view), Lag(self._least_bytes_s)
+        begun_s = time.monotonic()
         while filled < size:
             started_s = time.monotonic()
             try:
@@ -155,15 +165,17 @@ class PeerConnection:
             if got == 0:
                 raise Lost("closed the connection")
             filled += got
+            yield got
             # A short read means a time-out or a signal; only the first is a stall.
-            if filled < size and got < self._bytes_min:
-                waited_s = time.monotonic() - started_s
-                if waited_s >= self._timeout_s * 0.9:
-                    raise Lost(f"sent {got} bytes in {waited_s:.1f} s")
+            if filled < size:
+                now_s = time.monotonic()
+                lag.add(now_s - started_s, got)
+                if lag.seconds >= self._timeout_s * 0.9:
+                    raise Lost(f"sent {filled} bytes in {now_s - begun_s:.1f} s")
 
     @property
     def principal(self) -> Principal | None:
-        """Who is at the other end; None: no identity was asked for."""
+        """The identity of the other side, or None if none was asked for."""
         return self._channel.principal
 
     @property
@@ -177,15 +189,16 @@ class PeerConnection:
 
     @property
     def pending(self) -> bool:
-        """Whether there is data that polling does not report."""
+        """Whether received data waits in a buffer, where a poll of the socket does not see it."""
         return self._channel.pending
 
     def fileno(self) -> int:
-        """For polling."""
+        """Return the socket's file descriptor, for polling."""
         return self._channel.fileno()
 
     def abort(self) -> None:
-        """Make every call fail, now and later. Any thread."""
+        """Shut the connection down, so that every running or later call fails. Any thread may call
+        it."""
         self._channel.abort()
 
     def close(self) -> None:
@@ -201,7 +214,7 @@ def _broken(error: OSError) -> Lost:
 
 
 def _connect(address: Address, timeout_s: float, allowed: AddressCheck) -> socket.socket:
-    """A tuned, connected, blocking socket. Tries every address of the name.
+    """Return a tuned, connected, blocking socket. Tries every address of the name.
 
     ``allowed`` checks the resolved address that is then dialled, so a name cannot resolve to
     another address between the check and the connection.
@@ -220,4 +233,4 @@ def _connect(address: Address, timeout_s: float, allowed: AddressCheck) -> socke
         )
     except OSError as error:
         text = error.strerror or str(error)
-        raise Lost(f"cannot connect to {address}: {text}") from error
+        raise Lost(f"cannot be reached at {address}: {text}") from error

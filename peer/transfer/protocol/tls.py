@@ -13,6 +13,7 @@ from __future__ import annotations
 from peer.transfer.protocol.channel import Channel, TlsChannel, in_the_clear
 from tracker_raft.errors import BadRequest, Forbidden
 from tracker_raft.identity.credentials import Credentials, Trust
+from tracker_raft.identity.principal import Principal
 from tracker_raft.identity.tickets import Tickets
 from tracker_raft.settings import PieceEncryption
 from tracker_raft.support.net import blocking_tls
@@ -24,10 +25,11 @@ EVERYBODY = Trust.CLIENTS, Trust.TRACKERS
 
 
 class PeerTls:
-    """The identity of one peer. Thread-safe.
+    """The identity with which one peer does its TLS handshakes. It is thread-safe.
 
-    ``pieces``: whether connections stay encrypted. ``tickets``: what its client of the trackers
-    learns; None: it exchanges pieces only with peers of its own key.
+    ``pieces`` says whether connections stay encrypted. ``tickets`` holds the tickets that the
+    peer's tracker client receives. With None, the peer exchanges pieces only with peers of its own
+    key.
     """
 
     def __init__(
@@ -36,14 +38,16 @@ class PeerTls:
         pieces: PieceEncryption = PieceEncryption.AUTO,
         tickets: Tickets | None = None,
     ) -> None:
-        """Raises as :meth:`Credentials.client`."""
+        """Check that ``credentials`` can be used for TLS. Raises what :meth:`Credentials.client`
+        raises."""
         self._credentials = credentials
         self._pieces = pieces
         self.tickets = tickets or Tickets(credentials.principal)
         credentials.client(*EVERYBODY)
 
     def _offers(self, channel: Channel, *, accepted: bool) -> tuple[str, ...]:
-        """The accepting side takes the first one that the other offers too."""
+        """Return the ALPN protocols to offer, which say whether the connection may continue
+        unencrypted. The accepting side takes the first one that the other offers too."""
         if self._pieces is PieceEncryption.TLS:
             return offers(False)
         if self._pieces is PieceEncryption.CLEAR:
@@ -53,13 +57,13 @@ class PeerTls:
         return offers(channel.stays_here and (not accepted or _is_by_this_user(channel)))
 
     def open(self, channel: Channel, timeout_s: float, *, accepted: bool = False) -> Channel:
-        """Learn who is at the other end of a new connection:
-        :attr:`~peer.transfer.protocol.channel.Channel.principal` of the result, which replaces
-        ``channel``.
+        """Do the TLS handshake on a new connection, and return the channel that replaces
+        ``channel``. Its :attr:`~peer.transfer.protocol.channel.Channel.principal` identifies the
+        other side.
 
-        ``accepted``: the other side opened it. Any thread may abort ``channel`` meanwhile. After an
-        error the caller closes it. Raises :class:`Forbidden` if one side does not accept the other,
-        and :class:`OSError`.
+        ``accepted`` says that the other side opened the connection. Any thread may abort
+        ``channel`` meanwhile. After an error the caller closes it. Raises :class:`Forbidden` if one
+        side does not accept the other, and :class:`OSError`.
         """
         until_s = time.monotonic() + timeout_s
         # Asked for each connection: the authorities may have changed.
@@ -69,7 +73,7 @@ class PeerTls:
         try:
             # TLS works on a duplicate, so `connection` stays valid for other threads.
             secure, principal = blocking_tls.handshake(
-                connection.dup(), context, timeout_s, server_side=accepted
+                connection.dup(), context, timeout_s, Principal.of, server_side=accepted
             )
             if not ends_tls(secure):
                 return TlsChannel(connection, secure, principal)
@@ -89,6 +93,6 @@ class PeerTls:
 
 
 def _is_by_this_user(channel: Channel) -> bool:
-    """Whether a process of this user opened an accepted connection on this machine."""
+    """Return whether a process of this user opened an accepted connection on this machine."""
     with LocalUsers() as users:
         return users.is_own(channel.connection)

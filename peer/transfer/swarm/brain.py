@@ -1,8 +1,13 @@
-"""The state and the decisions of a download. Pure; the file to read first.
+"""Decides which pieces a download requests from which peer. Pure.
 
-It knows no socket, thread, clock or file. Its shell (:mod:`peer.transfer.download.downloader`)
-calls it under one lock: it reports events with their time, and asks what a connection with room
-should do next.
+It knows no socket, thread, clock or file. The download
+(:mod:`peer.transfer.download.downloader`) calls it under one lock, to report events with their time
+and to ask what a connection should do next.
+
+A *run* is a row of consecutive pieces in one request. A piece is *free* if it is wanted and no
+request covers it. A download is in a *crowd* if it can request from other peers what one peer
+cannot send now. A *crowded* peer has other downloads waiting in its queue, and a *fetcher* is a
+peer that was itself downloading when it connected.
 
 Names such as ``ahead_s`` are fields of :class:`~peer.limits.Tuning`.
 
@@ -42,6 +47,8 @@ Rules, each tested under its name (``tests/unit/peer/transfer/swarm/test_brain.p
   those that another fetcher has and delivers at :data:`SPARING_PART` of its rate, unless a reader
   waits.
 * **runs by rate and time**: a run is what the peer delivers in ``run_s``.
+* **long runs from a fast peer**: outside a crowd, a peer that has proved fast gets runs beyond
+  ``run_bytes_target``, unless a reader waits.
 * **wrong bytes ban a peer**: it gets no further request in this download, and the reason is kept.
 * **false announcements**: announcing a piece that does not exist is a protocol violation.
 * **a refusal ends a source**: a peer that answers a request with an error gets no further requests,
@@ -77,27 +84,30 @@ from peer.transfer.swarm.decisions import (
     Wait,
 )
 from peer.transfer.swarm.picker import PickerPeer, Priorities, pick
-from peer.transfer.swarm.rates import PieceTime, run_bytes
+from peer.transfer.swarm.rates import PieceTime, batch_bytes, long_run_bytes, run_bytes
 from peer.transfer.swarm.requests import OutstandingRequest, PeerState, missing_pieces
 from peer.transfer.swarm.stealing import StealContext, duplicate, steal
 from tracker_raft.errors import BadRequest
 
 PREFERENCES_MAX = 8
 SPARING_PART = 0.5
-"""A download prefers a fetcher that delivers at this part of the publisher's rate, because two
-such fetchers together deliver as much as the publisher would."""
+"""The fraction of the publisher's rate at which another fetching peer is preferred to the
+publisher. Two such peers together deliver as much as the publisher would."""
 DELIVERING_MAX = 4
-"""As many as a seeder sends to at a time (:mod:`peer.transfer.upload.send_queue`)."""
+"""The most peers with a send queue that a download receives from at a time. It equals the number
+that a seeder sends to at a time (:mod:`peer.transfer.upload.send_queue`)."""
 DELIVERING_S = 0.2
-"""A peer that has sent no piece for this long does not count: it is slow."""
+"""The time without a piece after which a peer is slow, and no longer counts as delivering."""
 DELIVERING_PIECES = 1.0
-"""It has at least this many usual times of a piece."""
+"""The silence, in units of the usual time per piece, after which a peer no longer counts as
+delivering. It applies if it is longer than :data:`DELIVERING_S`."""
 MUCH_FASTER = 4
-"""Nor does one for a peer that is as many times as fast."""
+"""A peer that is over this many times as fast as a delivering peer need not wait for that one."""
 
 
 class Swarm:
-    """The state of one download. All chance comes from ``random_source``."""
+    """The state of one download, which decides what to request from each peer. All randomness comes
+    from ``random_source``."""
 
     def __init__(
         self,
@@ -123,13 +133,14 @@ class Swarm:
         self._given_up: dict[str, str] = {}
         self._banned: dict[str, str] = {}
         self.bytes_verified = 0
-        """Of wanted pieces."""
+        """The total size of the wanted pieces that are verified."""
         self.pieces_stolen = 0
-        """Taken over from slow peers."""
+        """The number of pieces that idle peers have taken over from slow ones."""
         self.pieces_doubled = 0
-        """Requested from a second peer in the endgame."""
+        """The number of pieces that were requested from a second peer near the end of the
+        download."""
 
-    # -- facts ------------------------------------------------------------------------------------
+    # -- events that the download reports ----------------------------------------------------------
 
     def connected(
         self,
@@ -139,7 +150,8 @@ class Swarm:
         start_at: int | None = None,
         distance: int = 1,
     ) -> None:
-        """``peer`` accepts requests. ``has``: its pieces, None for all.
+        """Record that ``peer`` is connected and accepts requests. ``has`` is its pieces, or None
+        for all.
 
         A second connection can only add to its pieces.
         """
@@ -155,8 +167,8 @@ class Swarm:
             self._count_in(state.has)
 
     def announced(self, peer: str, first: int, count: int) -> None:
-        """``peer`` has these pieces as well. Raises :class:`BadRequest` if they do not exist. Peers
-        with two connections announce everything twice."""
+        """Record that ``peer`` has gained these pieces. Raises :class:`BadRequest` if they do not
+        exist. A peer with two connections announces everything twice."""
         state = self._peers.get(peer)
         if state is None:
             return
@@ -173,7 +185,8 @@ class Swarm:
             self._count_in(None)
 
     def described(self, pieces: PieceMap, wanted: Ranges | None = None) -> None:
-        """The manifest has arrived and is valid. Called once. ``wanted``: None for all pieces."""
+        """Record that a valid manifest has arrived. Call it once. ``wanted`` is the pieces to
+        fetch, or None for all."""
         self._pieces = pieces
         self._manifest_asked.clear()
         self._wanted = Ranges((0, pieces.count)) if wanted is None else wanted.copy()
@@ -184,32 +197,35 @@ class Swarm:
             self._count_in(state.has)
 
     def withhold(self, first: int, end: int) -> None:
-        """Do not request these pieces before :meth:`release`. Directly after :meth:`described`."""
+        """Hold back requests for these pieces until :meth:`release`. Call it directly after
+        :meth:`described`."""
         self._withheld.add(first, end)
         self._free.remove(first, end)
 
     def release(self, first: int, count: int) -> None:
-        """The hashes of these pieces are known now."""
+        """Allow withheld pieces to be requested, as when their hashes have become known."""
         for start, end in self._withheld.within(first, first + count):
             self._withheld.remove(start, end)
             for missing in self._verified.gaps(start, end):
                 self._free.add(*missing)
 
     def take_back(self, first: int, count: int) -> None:
-        """Undo :meth:`release`, for the pieces that are not requested yet."""
+        """Withhold released pieces again, except those that are already requested."""
         for start, end in list(self._free.within(first, first + count)):
             self.withhold(start, end)
 
     def unavailable(self) -> Ranges:
-        """The pieces that could be requested, but no connected peer has them."""
+        """Return the pieces that could be requested, but that no connected peer has."""
         return self._free.overlap(self._availability.nowhere())
 
     def manifest_ended(self, peer: str) -> None:
-        """``peer`` did not deliver the manifest."""
+        """Record that the request to ``peer`` for the manifest has ended, so that another peer can
+        be asked."""
         self._manifest_asked.pop(peer, None)
 
     def lost(self, peer: str) -> None:
-        """The last connection to ``peer`` has ended. It may connect again."""
+        """Record that the last connection to ``peer`` has ended, and free its requests. It may
+        connect again."""
         self.manifest_ended(peer)
         state = self._peers.pop(peer, None)
         if state is not None:
@@ -218,7 +234,7 @@ class Swarm:
                 self._free_again(request)
 
     def verified(self, first: int, count: int) -> None:
-        """These pieces are verified and on disk."""
+        """Record that these pieces are verified and on disk."""
         self._free.remove(first, first + count)
         self._started.remove(first, first + count)
         for start, end in self._wanted.within(first, first + count):
@@ -228,7 +244,8 @@ class Swarm:
                 self.bytes_verified += sum(self._pieces.bytes_of(a, b - a) for a, b in new)
 
     def arrived(self, peer: str, run: Run, first: int, count: int, now_s: float) -> None:
-        """``peer`` delivered these pieces of a requested run; they are verified."""
+        """Record that ``peer`` has delivered these verified pieces of a requested run, and update
+        its rate."""
         self.verified(first, count)
         state = self._peers.get(peer)
         if state is None or self._pieces is None:
@@ -242,7 +259,8 @@ class Swarm:
             state.is_crowded = state.is_crowded and request.in_turn
 
     def ended(self, peer: str, run: Run) -> None:
-        """A request has ended, complete or not. Its unverified pieces are free again."""
+        """Record that a request has ended, complete or not. Its unverified pieces can be requested
+        again."""
         state = self._peers.get(peer)
         request = state.request_for(run) if state is not None else None
         if state is None or request is None:
@@ -253,36 +271,39 @@ class Swarm:
         self._free_again(request)
 
     def busy(self, peer: str, until_s: float) -> None:
-        """``peer`` accepts no requests before ``until_s``."""
+        """Record that ``peer`` accepts no requests before ``until_s``."""
         if (state := self._peers.get(peer)) is not None:
             state.busy_until_s = max(state.busy_until_s, until_s)
 
     def widened(self, peer: str, added: int) -> None:
-        """``peer`` has ``added`` connections beyond the usual two."""
+        """Record that ``peer`` has ``added`` connections beyond the usual two."""
         if (state := self._peers.get(peer)) is not None:
             state.added = added
 
     def queued(self, peer: str, run: Run) -> None:
-        """``peer`` sends to others now, and will say when it can send to this one. Until then the
-        pieces of the request are free."""
+        """Record that ``peer`` sends to others now, and will say when it can send to this download.
+        The pieces of ``run`` can be requested elsewhere meanwhile."""
         self.ended(peer, run)
         if (state := self._peers.get(peer)) is not None:
             state.queued = state.takes_turns = state.is_crowded = True
 
     def turn(self, peer: str, start_at: int | None = None) -> None:
-        """``peer`` can send now, and proposes a piece that it has sent to few others."""
+        """Record that ``peer`` can send now. ``start_at`` proposes a piece that it has sent to few
+        others."""
         if (state := self._peers.get(peer)) is not None:
             state.queued, state.has_turn = False, True
             if start_at is not None:
                 state.start_at, state.go_on_at = start_at, None
 
     def left_queue(self, peer: str) -> None:
-        """The connection that waited for a turn at ``peer`` has ended: no turn will come."""
+        """Record that the connection that waited in the queue of ``peer`` has ended, so no turn
+        will come."""
         if (state := self._peers.get(peer)) is not None:
             state.queued = False
 
     def proposed(self, peer: str, start_at: int | None) -> None:
-        """``peer`` has sent this piece to nobody, and proposes it for the next request."""
+        """Record that ``peer`` proposes the piece ``start_at``, which it has sent to nobody, for
+        the next request."""
         if start_at is not None and (state := self._peers.get(peer)) is not None:
             if state.go_on_at is None and state.start_at is not None and not state.takes_turns:
                 kept = DEFAULT_TUNING.requests_in_flight_crowd
@@ -291,31 +312,37 @@ class Swarm:
             state.start_at, state.go_on_at = start_at, None
 
     def ban(self, peer: str, reason: str) -> None:
-        """``peer`` sent wrong bytes or broke the protocol. ``reason`` continues a sentence that
-        begins with its name."""
+        """Ban ``peer`` for sending wrong bytes or breaking the protocol. ``reason`` continues a
+        sentence that begins with its name."""
         self._banned.setdefault(peer, reason)
         self.lost(peer)
 
     def refused(self, peer: str, reason: str) -> None:
-        """``peer`` does not serve what it announced. ``reason`` as in :meth:`ban`."""
+        """Give up ``peer``, because it does not serve what it announced. ``reason`` continues a
+        sentence that begins with its name."""
         self._given_up.setdefault(peer, reason)
         self.lost(peer)
 
     def forgive(self, peer: str) -> None:
-        """The trackers report ``peer`` at another address: what happened at the old one no longer
-        counts."""
+        """Forget that ``peer`` was banned or given up, because the trackers report it at a new
+        address."""
         self._banned.pop(peer, None)
         self._given_up.pop(peer, None)
 
     def prefer(self, first: int, count: int) -> None:
-        """A reader waits for these pieces: fetch them before all others, the latest call first."""
+        """Fetch these pieces before all others, because a reader waits for them. The latest call
+        comes first."""
         run = Run(first, count)
         self._preferred = [run, *(old for old in self._preferred if old != run)][:PREFERENCES_MAX]
 
     # -- decisions --------------------------------------------------------------------------------
 
-    def next(self, peer: str, now_s: float) -> Decision:
-        """What a connection to ``peer`` with room for one more request should do now."""
+    def next(self, peer: str, now_s: float, *, long_bytes_max: int = 0) -> Decision:
+        """Decide what a connection to ``peer`` with room for one more request should do now.
+
+        ``long_bytes_max`` is the size of the longest run that this connection can request. With 0,
+        runs keep their usual size.
+        """
         if self.done:
             return Done()
         if (reason := self.useless(peer)) is not None:
@@ -331,9 +358,9 @@ class Swarm:
             return self._rest_or_wait(state, now_s)
         if not self._has_room(state, now_s, self._pieces) or self._is_spared(state, now_s):
             return self._look_again()
-        request = self._pick(state, now_s, self._pieces) or self._steal_or_duplicate(
-            peer, now_s, self._pieces
-        )
+        request = self._pick(
+            state, now_s, self._pieces, long_bytes_max
+        ) or self._steal_or_duplicate(peer, now_s, self._pieces)
         if request is None:
             return self._rest_or_wait(state, now_s)
         request.in_turn, state.has_turn = state.has_turn, False
@@ -342,21 +369,29 @@ class Swarm:
         state.idle_since_s = None
         return RequestRun(request.run)
 
+    def batch_bytes(self, peer: str, now_s: float) -> int:
+        """Return how many bytes from ``peer`` to verify and write together. A reader gets each
+        piece at once."""
+        state = self._peers.get(peer)
+        if state is None or self._preferred or self._sequential:
+            return 0
+        return batch_bytes(state.connection_rate(now_s) or 0.0, state.bytes)
+
     def useless(self, peer: str) -> str | None:
-        """Why ``peer`` gets no further requests, or None."""
+        """Return why ``peer`` gets no further requests, or None."""
         return self._banned.get(peer) or self._given_up.get(peer)
 
     def could_send(self, peer: str, run: Run) -> bool:
-        """Whether ``peer`` has a piece of ``run``, and this download is not in its queue."""
+        """Return whether ``peer`` has a piece of ``run``, and this download is not in its queue."""
         state = self._peers.get(peer)
         return state is not None and not state.queued and state.has_some(run)
 
     def busy_peers(self, now_s: float) -> list[str]:
-        """Connected peers that accept no requests now."""
+        """Return the connected peers that accept no requests now."""
         return [peer for peer, state in self._peers.items() if now_s < state.busy_until_s]
 
     def unneeded(self, peer: str, run: Run) -> bool:
-        """Whether a requested run is no longer needed from ``peer``."""
+        """Return whether a requested run is no longer needed from ``peer``."""
         state = self._peers.get(peer)
         request = state.request_for(run) if state is not None else None
         if request is None or request.got:
@@ -365,8 +400,12 @@ class Swarm:
 
     @property
     def in_crowd(self) -> bool:
-        """Whether there are enough peers to request from others what one cannot send now, or
-        another one fetches as well. Not so with a far seeder: it needs many requests ahead."""
+        """Whether the download is in a crowd: it can request from other peers what one cannot send
+        now.
+
+        That holds with many peers. It also holds if another peer fetches too, unless a seeder is
+        far away and so needs many requests ahead.
+        """
         peers = self._peers.values()
         if len(peers) >= int(self.tuning.many_peers):
             return True
@@ -400,7 +439,7 @@ class Swarm:
                 partial = sum(1 for one in self._peers.values() if one.outstanding and one.has)
                 if partial >= self.tuning.many_peers - 1:
                     flight_max = min(flight_max, self.tuning.requests_in_flight_spared)
-        if state.takes_turns:  # more than one would choose the next piece too early
+        if state.takes_turns:  # a second request would choose its piece too early
             return not state.outstanding and self._may_take_turn(state, now_s)
         rate = state.rate.bytes_s(now_s)
         times = 1 if rate is None or self.in_crowd else state.distance
@@ -413,7 +452,8 @@ class Swarm:
         return state.bytes_ahead(pieces) < times * rate * float(self.tuning.ahead_s)
 
     def _is_spared(self, asked: PeerState, now_s: float) -> bool:
-        """Whether all free pieces can be had from other fetchers that are fast enough."""
+        """Return whether to spare the seeder ``asked``, because other fetching peers have all free
+        pieces and are fast enough."""
         are_many = len(self._peers) >= DEFAULT_TUNING.many_peers
         if asked.is_fetcher or not asked.sends_first_copies or are_many:
             return False
@@ -427,7 +467,8 @@ class Swarm:
         return not left
 
     def _may_take_turn(self, asked: PeerState, now_s: float) -> bool:
-        """Whether fewer than :data:`DELIVERING_MAX` other crowded peers deliver now."""
+        """Return whether ``asked`` may get a request now. If it has a queue, fewer than
+        :data:`DELIVERING_MAX` other such peers may be delivering."""
         known = asked.rate.bytes_s(now_s)
         if known is None or not asked.is_crowded or self._preferred:
             return True
@@ -439,11 +480,14 @@ class Swarm:
         )
         return delivering < DELIVERING_MAX
 
-    def _pick(self, state: PeerState, now_s: float, pieces: PieceMap) -> OutstandingRequest | None:
-        rate = state.rate.bytes_s(now_s)
-        if rate is not None and state.added:
-            rate /= 2 + state.added
+    def _pick(
+        self, state: PeerState, now_s: float, pieces: PieceMap, long_bytes_max: int
+    ) -> OutstandingRequest | None:
+        rate = state.connection_rate(now_s)
         bytes_max = run_bytes(rate, self.tuning)
+        if rate and self.tuning.lengthens_runs and not self._needs_short_runs:
+            left = self._free.count * pieces.piece_bytes
+            bytes_max = max(bytes_max, min(long_run_bytes(rate, state.bytes, left), long_bytes_max))
         pieces_max = self.tuning.run_pieces_max
         asked = PickerPeer(
             state.has, state.go_on_at, state.start_at, bytes_max, pieces_max, self.in_crowd
@@ -460,10 +504,16 @@ class Swarm:
             state.start_at, state.go_on_at = state.proposals.pop(), None
         return OutstandingRequest(run, run.end)
 
+    @property
+    def _needs_short_runs(self) -> bool:
+        """Whether other peers or a reader may soon change which pieces should come next."""
+        return self.in_crowd or bool(self._preferred) or self._sequential
+
     def _steal_or_duplicate(
         self, peer: str, now_s: float, pieces: PieceMap
     ) -> OutstandingRequest | None:
-        """The two exceptions: take over pieces of another peer, or request them twice."""
+        """Return a request that takes over pieces from a slow peer, or else one that asks for a
+        late piece a second time. Return None if neither is worth it."""
         around = StealContext(
             self._peers, peer, self._verified, pieces, now_s, self.tuning, self._piece_time.usual_s
         )
@@ -494,39 +544,41 @@ class Swarm:
     def _look_again(self) -> Wait:
         return Wait(max(LOOK_AGAIN_S, LOOK_AGAIN_PIECES * self._piece_time.usual_s))
 
-    # -- for people and for others ----------------------------------------------------------------
+    # -- queries -----------------------------------------------------------------------------------
 
     @property
     def banned(self) -> Mapping[str, str]:
-        """Banned peers with the reasons."""
+        """The reason for each banned peer, by its name."""
         return MappingProxyType(self._banned)
 
     @property
     def given_up(self) -> Mapping[str, str]:
-        """Peers that refused, with the reasons."""
+        """The reason for each peer that was given up because it refused to serve, by its name."""
         return MappingProxyType(self._given_up)
 
     @property
     def free_count(self) -> int:
-        """Pieces without an outstanding request."""
+        """The number of missing pieces that can be requested, and have no outstanding request."""
         return self._free.count
 
     @property
     def bytes_left(self) -> int:
-        """Of the missing pieces; too many where the last pieces of files are short."""
+        """The total size of the missing pieces. It is too high where the last pieces of files are
+        short."""
         piece_bytes = self._pieces.piece_bytes if self._pieces else 0
         return (self._wanted.count - self._verified.count) * piece_bytes
 
     def missing(self) -> Ranges:
-        """The wanted pieces that are not verified; empty until the manifest has arrived."""
+        """Return the wanted pieces that are not verified; empty until the manifest has arrived."""
         return self._wanted.minus(self._verified)
 
     def availability(self, piece: int) -> int:
-        """How many connected peers have ``piece``."""
+        """Return how many connected peers have ``piece``."""
         return self._availability.of(piece)
 
     def has_of(self, peer: str) -> Ranges:
-        """The known pieces of ``peer``; none if it is not connected."""
+        """Return the pieces that ``peer`` is known to have. The set is empty if it is not
+        connected."""
         state = self._peers.get(peer)
         if state is None:
             return Ranges()
@@ -535,14 +587,16 @@ class Swarm:
         return state.has.copy()
 
     def rate_of(self, peer: str, now_s: float) -> float | None:
-        """Bytes per second while it had requests; None until it has delivered something."""
+        """Return the bytes per second of ``peer`` while it had requests, or None until it has
+        delivered any."""
         state = self._peers.get(peer)
         return state.rate.bytes_s(now_s) if state is not None else None
 
-    # -- the books --------------------------------------------------------------------------------
+    # -- bookkeeping -------------------------------------------------------------------------------
 
     def _clipped(self, has: Ranges | None) -> Ranges | None:
-        """Without pieces that do not exist: bitmaps are padded. None if the set is complete."""
+        """Return a peer's pieces without those that do not exist, since bitmaps are padded. Return
+        None if the peer has all pieces."""
         if has is None or self._pieces is None:
             return has
         clipped = has.overlap(Ranges((0, self._pieces.count)))
@@ -565,7 +619,8 @@ class Swarm:
             self._availability.dropped(has)
 
     def _free_again(self, request: OutstandingRequest) -> None:
-        """Free the pieces of a request that has ended; they are next if a part of it arrived."""
+        """Free the undelivered pieces of a request that has ended. They get priority if a part of
+        it arrived."""
         if request.extra:
             return
         for start, end in missing_pieces(request, self._verified):

@@ -17,17 +17,18 @@ from tracker_raft.support.structs import dataclass
 
 @dataclass(slots=True, eq=False)
 class OutstandingRequest:
-    """One request without a complete reply. ``run`` is what was sent."""
+    """A request that has no complete reply yet. ``run`` is the pieces that it asked for."""
 
     run: Run
     end: int
-    """Pieces from here on were stolen."""
+    """The end of the pieces that this request still owns. Another peer has taken over the later
+    ones."""
     extra: bool = False
-    """Its pieces belong to another request."""
+    """Whether this is a duplicate request, whose pieces belong to another one."""
     got: int = 0
-    """Received pieces, from the first one on."""
+    """The number of pieces received so far, counted from the start of the run."""
     in_turn: bool = False
-    """Sent because the peer had said that it can send."""
+    """Whether the request was sent in answer to the peer's notice that it can send."""
 
 
 @dataclass(slots=True, eq=False)
@@ -35,33 +36,43 @@ class PeerState:
     """The state of one connected peer."""
 
     has: Ranges | None
-    """None: all pieces."""
+    """The pieces that the peer has. None means all of them."""
     start_at: int | None = None
     outstanding: list[OutstandingRequest] = field(default_factory=list)
-    """In the order of sending."""
+    """The unanswered requests to the peer, in the order of sending."""
     go_on_at: int | None = None
     rate: Rate = field(default_factory=Rate)
     busy_until_s: float = 0.0
     idle_since_s: float | None = None
     queued: bool = False
-    """It will say when it can send."""
+    """Whether this download waits in the peer's send queue, until the peer says that it can
+    send."""
     takes_turns: bool = False
-    """It had more to send than it could at once."""
+    """Whether the peer has ever queued this download, because it had more to send than it could at
+    once."""
     is_crowded: bool = False
-    """Others waited for it when it got its last request."""
+    """Whether other downloads were waiting for the peer when it got the last request."""
     has_turn: bool = False
-    """It said that it can send, and got no request since."""
+    """Whether the peer has said that it can send, and has got no request since."""
     bytes: int = 0
     proposals: list[int] = field(default_factory=list)
-    """Unused ones before ``start_at``, latest last: each connection brings its own."""
+    """The unused starting pieces that the peer proposed before ``start_at``, the latest last. Each
+    connection brings its own."""
     is_fetcher: bool = False
-    """It lacked pieces when it connected."""
+    """Whether the peer lacked pieces when it connected, and so is downloading too."""
     sends_first_copies: bool = False
-    """It had pieces that it had sent to nobody when it answered a request."""
+    """Whether the peer, in answer to a request, has proposed pieces that it had sent to nobody."""
     distance: int = 1
-    """See :func:`~peer.transfer.swarm.rates.distance`."""
+    """The factor by which the peer's round trip multiplies its requests in flight. See
+    :func:`~peer.transfer.swarm.rates.distance`."""
     added: int = 0
-    """Its connections beyond the usual two (:mod:`peer.transfer.swarm.widening`)."""
+    """The number of connections to the peer beyond the usual two
+    (:mod:`peer.transfer.swarm.widening`)."""
+
+    def connection_rate(self, now_s: float) -> float | None:
+        """Return the peer's bytes per second, or one connection's share once some were added."""
+        rate = self.rate.bytes_s(now_s)
+        return rate / (2 + self.added) if rate is not None and self.added else rate
 
     def has_all(self, first: int, end: int) -> bool:
         return self.has is None or self.has.covers(first, end)
@@ -73,13 +84,14 @@ class PeerState:
         return next((request for request in self.outstanding if request.run == run), None)
 
     def bytes_ahead(self, pieces: PieceMap) -> int:
-        """Requested and not received; approximate where the last pieces of files are short."""
+        """Return the bytes that are requested but not received. It is approximate where the last
+        pieces of files are short."""
         count = sum(request.run.count - request.got for request in self.outstanding)
         return count * pieces.piece_bytes
 
 
 def missing_pieces(request: OutstandingRequest, verified: Ranges) -> list[tuple[int, int]]:
-    """The pieces that a request has yet to deliver, without stolen ones."""
+    """Return the pieces that a request has yet to deliver, without stolen ones."""
     missing: list[tuple[int, int]] = []
     start = request.run.first
     for first, after in [

@@ -1,4 +1,4 @@
-"""One connection that is served: reads requests, answers them in order, announces new pieces.
+"""Serves one connection: it reads requests, answers them in order, and announces new pieces.
 
 One thread reads and answers. Another thread may send announcements between two answers: whoever
 sends holds the lock ``_sending`` for a whole frame or answer. Announcements never block; what the
@@ -15,9 +15,9 @@ import threading
 from collections import deque
 from collections.abc import Mapping, Sequence
 
-from peer.content.pieces import Run, Span
+from peer.content.pieces import Run, Span, joined
 from peer.files.shared_files import Content
-from peer.limits import DELTA_BYTES_MAX, PEER_PROTOCOL_VERSION
+from peer.limits import DELTA_BYTES_MAX, PEER_PROTOCOL_VERSION, RUN_BYTES_MAX
 from peer.support.boundary import BOUNDARY
 from peer.transfer.delta.base import Base
 from peer.transfer.delta.parts import decode_parts
@@ -58,30 +58,34 @@ from tracker_raft.support.net.tcp import TLS_FIRST_BYTE, TLS_REFUSAL
 from tracker_raft.support.system import real_time as time
 
 FRAME_TIMEOUT_S = 30.0
-"""From the first byte of a frame to its last."""
+"""The longest time that a frame may take to arrive, from its first byte to its last."""
 GATHER_BYTES, GATHER_BYTES_MAX = 256 * 1024, 1024 * 1024
-"""Buffer sizes for small pieces; the second one for longer runs of them."""
+"""The usual and the largest size of the buffer in which small pieces are gathered for one send."""
 SMALL_BYTES = 64 * 1024
-"""Pieces up to this size are copied into the buffer: below it one more system call costs more."""
+"""The largest piece that is copied into the send buffer. Up to this size, another system call would
+cost more than the copy."""
 HEADER_BYTES_MAX = 64
-"""Of the reply to a request for pieces."""
+"""The largest size of the header of a reply that carries pieces."""
 LINGER_S, LINGER_BYTES = 0.5, 1024 * 1024
-"""Limits for reading from a refused peer, so that it receives the reason."""
+"""The most time and bytes spent on reading from a refused peer, so that it receives the reason."""
 READ_BYTES = HELLO_BYTES_MAX = 4096
-"""Also the largest frame before the hello."""
+"""The size of one read from the socket, which is also the largest frame allowed before the
+hello."""
 PAYLOAD_TURN_BYTES = 64 * 1024
-"""Longer manifests and bitmaps wait in the send queue like runs."""
+"""The size above which a manifest or a bitmap waits in the send queue, as pieces do."""
 CLEAR_REFUSAL = "this peer serves only peers with a certificate of its cluster"
 SENT_LAST = 8
-"""The most requests that a peer sends ahead: it received nothing after a run that it refused."""
+"""The number of sent runs that a connection remembers for the file monitor. A peer sends no more
+requests ahead, so a run that it refused is among them."""
 FEATURES = ("news", "cancel", "turns", "delta", "xor")
-"""Sent in the hello: what this version supports beyond the first one."""
+"""The optional protocol features that this version offers in its hello."""
 
 _log = logging.getLogger(__name__)
 
 
 class UploadConnection:
-    """One connection. :meth:`abort` and :meth:`announce` are for any thread."""
+    """The serving side of one connection to a peer. Any thread may call :meth:`abort` and
+    :meth:`announce`."""
 
     def __init__(
         self,
@@ -100,24 +104,28 @@ class UploadConnection:
         self._decoder = wire.FrameDecoder(HELLO_BYTES_MAX, wire.VALUES_MAX)
         self._sending = threading.Lock()
         self._unsent = b""
-        """The rest of an announcement. Guarded by ``_sending``."""
+        """The part of an announcement that the socket has not accepted yet. ``_sending`` guards
+        it."""
         self._following: set[bytes] = set()
         self._base: tuple[bytes, Base] | None = None
-        """The one that was found last, by its content id."""
+        """The content id and the files of the delta base that was looked up last."""
         self._access: Access | None = None
-        """What the peer may get; None: everything, without identity."""
+        """The contents that the peer may get. None means all, because the seeder has no
+        identity."""
         self.peer = ""
-        """Name of the peer; empty before its hello."""
+        """The name of the other peer, which is empty before its hello."""
         self.zone = ""
-        """Of the peer, if it serves others."""
+        """The zone of the other peer. It reports one only if it serves others."""
         self.in_crowd = False
-        """Whether its last request for pieces asked for turns."""
+        """Whether the peer's last request for pieces asked to be notified of its turn, instead of
+        waiting."""
         self.bytes_sent = 0
-        """Counted before each send, so that it is never less than the peer has received."""
+        """The payload bytes sent. They are counted before each send, so the peer has never received
+        more."""
         self.may_go = threading.Event()
-        """Set when the send queue lets it send."""
+        """The event that is set when the send queue lets this connection send."""
         self._hello_by_s = time.monotonic() + self._tuning.hello_timeout_s
-        self._begun_s: float | None = None  # since when a part of a frame is here
+        self._begun_s: float | None = None  # when the incomplete frame began to arrive
         self._idle_since_s: float | None = None
         self._wait_s, self._asked = -1.0, False
         self._handed_over = False
@@ -137,12 +145,12 @@ class UploadConnection:
         except BadRequest as error:
             self._host.breach(self.owner, error.message)
             self._refuse(error)
-        except (Busy, Forbidden) as error:  # no place, or banned
+        except (Busy, Forbidden) as error:  # the seeder is full, or the peer is banned
             self._refuse(error)
         except (OSError, P2PError) as error:
             # Disconnected, silent for too long, or a file that failed after its header.
             _log.debug("connection from %s ended: %s", self._remote, error)
-        except Exception as error:  # noqa: BLE001  # that is what a boundary is for
+        except Exception as error:  # noqa: BLE001  # a defect ends only this connection
             # The answer may be incomplete, so nothing can follow it.
             BOUNDARY.met("serving a peer", error)
         finally:
@@ -151,16 +159,18 @@ class UploadConnection:
 
     @property
     def principal(self) -> Principal | None:
-        """Who is at the other end; None: nobody has shown a certificate."""
+        """The identity of the other peer, or None if it has shown no certificate."""
         return self._channel.principal
 
     @property
     def owner(self) -> str:
-        """Who is responsible for it: the key at the other end, else the address."""
+        """The party that is responsible for the connection: the other peer's key, or else its
+        address."""
         return self._remote if self.principal is None else self.principal.key
 
     def _identify(self) -> bool:
-        """Learn who has connected, if this peer has an identity. False: there is nobody to serve.
+        """Authenticate the other side, if this peer has an identity. Return False if it was
+        refused.
 
         Raises :class:`OSError`, and :class:`P2PError` for a certificate that is not accepted.
         """
@@ -185,11 +195,12 @@ class UploadConnection:
         return True
 
     def abort(self) -> None:
-        """Make the serving thread end. Any thread."""
+        """Make the serving thread end. Any thread may call it."""
         self._channel.abort()
 
     def turn_away(self, error: P2PError) -> None:
-        """Send the reason without blocking, and close. For a connection that is not run."""
+        """Refuse a connection that will not be served: send ``error`` without blocking, and close
+        it."""
         if self._host.tls is None:  # else the peer expects a TLS handshake
             with contextlib.suppress(OSError):
                 self._channel.send_now(messages.encode_error(0, error))
@@ -202,7 +213,8 @@ class UploadConnection:
         return self._asked
 
     def give_up(self, error: P2PError) -> None:
-        """Send the reason, unless an answer is being sent, and close. Any thread."""
+        """End the connection, and first send ``error`` unless an answer is being sent. Any thread
+        may call it."""
         if (self._host.tls is None or self.principal) and self._sending.acquire(blocking=False):
             try:
                 with contextlib.suppress(OSError):
@@ -212,7 +224,7 @@ class UploadConnection:
         self.abort()
 
     def announce(self) -> bool:
-        """Send announcements without blocking. False: more are pending."""
+        """Announce new pieces without blocking. Return False if some are still unsent."""
         if not self._sending.acquire(blocking=False):
             return False
         try:
@@ -228,7 +240,7 @@ class UploadConnection:
         except BlockingIOError:
             return False
         except OSError:
-            return True  # closed; its thread knows
+            return True  # the connection is closed, and its own thread will notice
         finally:
             self._sending.release()
 
@@ -241,7 +253,7 @@ class UploadConnection:
     # -- requests ---------------------------------------------------------------------------------
 
     def _read(self, *, wait: bool = True) -> bool:
-        """Queue incoming requests; False: the peer has closed the connection."""
+        """Receive requests, and queue them. Return False if the peer has closed the connection."""
         if wait:
             self._set_patience()
         data = self._channel.receive(READ_BYTES, wait=wait)
@@ -292,7 +304,7 @@ class UploadConnection:
             self._channel.set_timeouts(max(wait_s, 0.001), limits.send_timeout_s)
 
     def _read_ahead(self) -> None:
-        """Read what has arrived: it may cancel queued requests."""
+        """Read the requests that have already arrived, because they may cancel queued ones."""
         with contextlib.suppress(BlockingIOError):
             while self._queue and self._read(wait=False):
                 pass
@@ -322,12 +334,12 @@ class UploadConnection:
             self._send_all(messages.encode_error(number, error))
 
     def _require_access(self, content: bytes) -> None:
-        """Raise what an unknown content gets, unless the peer may have this one."""
+        """Raise the same error as for an unknown content, unless the peer may have ``content``."""
         if self._access is not None and not self._access.allows(content):
             raise not_served(content)
 
     def _unsent_runs(self, content: bytes) -> list[Run]:
-        """The pieces of ``content`` to announce to the peer now."""
+        """Return the pieces of ``content`` to announce to the peer now."""
         if self._access is not None and not self._access.allows(content):
             return []
         return self._host.announcements.unsent_runs(content, self)
@@ -336,7 +348,7 @@ class UploadConnection:
         announcements = self._host.announcements
         if isinstance(operation, Hello):
             hello = {"protocol": PEER_PROTOCOL_VERSION, "peer": self._host.peer}
-            self._reply(number, {**hello, "features": list(FEATURES)})
+            self._reply(number, {**hello, "features": self._features()})
         elif isinstance(operation, GetManifest):
             encoded = announcements.find(operation.content).encoded
             self._reply(number, {"bytes": len(encoded)}, encoded)
@@ -348,6 +360,12 @@ class UploadConnection:
             self._hand_over(number, operation)
         elif isinstance(operation, Pass):
             self._host.end_turn(self)
+
+    def _features(self) -> list[str]:
+        """Return the protocol features to offer in the hello. Long runs are left out if a program
+        has lowered the limit for runs."""
+        serves_long_runs = self._tuning.run_bytes_max >= RUN_BYTES_MAX
+        return [*FEATURES, "long"] if serves_long_runs else list(FEATURES)
 
     def _answer_have(self, number: int, have: Have) -> None:
         announcements, content = self._host.announcements, have.content
@@ -368,8 +386,11 @@ class UploadConnection:
             announcements.follows()
 
     def _meet(self, have: Have) -> Sequence[PeerRecord]:
-        """Exchange peers, unless the address of this one can only be used on another machine, or
-        its name belongs to another key."""
+        """Register the requesting peer, and return the others that fetch the same content.
+
+        Nothing is exchanged if its address can only be used on another machine, or if its name
+        belongs to another key.
+        """
         if self.principal is not None and not self.peer.endswith(self.principal.peer_suffix):
             return ()
         here = self._channel.stays_here
@@ -399,7 +420,7 @@ class UploadConnection:
             self._send_all(header, payload)
 
     def _send_all(self, data: bytes, payload: bytes = b"") -> None:
-        """Everything that is sent counts towards the rate limit."""
+        """Send a frame and its payload. All bytes count towards the rate limit."""
         with self._sending:
             self._send_unsent()
             self._throttled(data, more=bool(payload))
@@ -418,7 +439,8 @@ class UploadConnection:
             self._unsent = b""
 
     def _send_announcements(self) -> None:
-        """Between two answers: on a busy connection :meth:`announce` comes too late."""
+        """Announce new pieces between two answers. On a busy connection, :meth:`announce` would
+        come too late."""
         for content in self._following:
             if runs := self._unsent_runs(content):
                 self._throttled(messages.encode_new_pieces(content, runs), more=True)
@@ -455,6 +477,8 @@ class UploadConnection:
         self._host.announcements.sent(content.id, run)
         self.sent_last.append((request.content, run))
         payload: Sequence[Span | bytes] = spans
+        if content.manifest.piece_bytes > SMALL_BYTES:  # smaller pieces are gathered in a buffer
+            payload = [span for span, _ in joined(spans)]
         result: dict[str, object] = {"bytes": total}
         with self._host.turn(self, total):
             if isinstance(request, GetDelta):
@@ -484,15 +508,15 @@ class UploadConnection:
     def _deltas(
         self, content: Content, spans: Sequence[Span], request: GetDelta
     ) -> tuple[dict[str, object], list[Span | bytes]]:
-        """The result and the payload of the reply. A base that the peer may not read is treated as
-        one that is not here."""
+        """Return the result and the payload of the reply to a delta request. A base that the peer
+        may not read is treated as one that is not here."""
         deltas, named = self._host.deltas, request.base
         if named and self._access is not None and not self._access.allows(named):
             named = b""
         base, payload, sizes = self._base_of(named), list[Span | bytes](), []
         if base is not None:
             for span, encoded in self._ahead(content, request):
-                with contextlib.suppress(BadRequest):  # it is refused in its turn
+                with contextlib.suppress(BadRequest):  # raised again when it is answered
                     parts = decode_parts(encoded, span.length)
                     deltas.prepare_payload(content, span, parts, named, base, xor=request.xor)
         for span, encoded in zip(spans, request.parts, strict=True):
@@ -503,13 +527,13 @@ class UploadConnection:
         return {"bytes": sum(sizes), "sizes": sizes}, payload
 
     def _ahead(self, content: Content, request: GetOutline | GetDelta) -> list[tuple[Span, bytes]]:
-        """The pieces after the first one of ``request``, and those of like requests that wait, each
-        with its encoded parts."""
+        """Return the upcoming pieces to prepare in the background, each with its encoded parts.
+        They come from the rest of ``request``, and from queued requests of the same kind."""
         found: list[tuple[Span, bytes]] = []
         for one in (request, *(waiting for _, waiting in self._queue)):
             if not isinstance(one, GetOutline | GetDelta) or one.content != request.content:
                 continue
-            with contextlib.suppress(NotFound, LimitReached):  # it is refused in its turn
+            with contextlib.suppress(NotFound, LimitReached):  # raised again when it is answered
                 if isinstance(one, GetOutline) and isinstance(request, GetOutline):
                     found += ((span, b"") for span in self._spans(content, one))
                 elif isinstance(one, GetDelta) and isinstance(request, GetDelta):
@@ -526,8 +550,9 @@ class UploadConnection:
         return self._base[1] if named and self._base is not None else None
 
     def _requests_behind(self, content: bytes) -> list[int]:
-        """Take the requests that were sent together with one that has to wait: their pieces would
-        not be the right ones either when the turn comes, which is for this content alone."""
+        """Remove the requests for ``content`` that follow one that has to wait, and return their
+        numbers. The peer chooses its pieces anew when its turn comes, which is for this content
+        alone."""
         numbers = []
         while self._queue:
             number, after = self._queue[0]
@@ -552,8 +577,8 @@ class UploadConnection:
         return list(pieces.spans(request.first, request.count))
 
     def _gathers(self, content: Content, spans: Sequence[Span], size: int) -> bool:
-        """Whether an answer of ``size`` bytes consists of whole small files. These are all read
-        before anything is sent, so that errors show in time. Allocates the buffer."""
+        """Return whether an answer of ``size`` bytes consists of whole small files. These are all
+        read before anything is sent, so that errors show in time. Allocates the buffer."""
         files = content.manifest.files
         whole = (
             size <= GATHER_BYTES_MAX

@@ -1,4 +1,4 @@
-"""Serves pieces: a listening socket, a thread per connection, ``sendfile``.
+"""Serves pieces to other peers, with a listening socket, a thread per connection and ``sendfile``.
 
 Rules
 -----
@@ -68,30 +68,33 @@ from tracker_raft.support.system import descriptors, forks
 from tracker_raft.support.system import real_time as time
 
 ACCEPT_PAUSE_MIN_S, ACCEPT_PAUSE_MAX_S = 0.05, 1.0
-"""Pause after the system refused a connection (no descriptors, no memory), doubled each time."""
+"""The first and the longest pause after ``accept`` failed for lack of descriptors or memory. The
+pause doubles each time."""
 LOG_EVERY_S = 10.0
 PENDING_MAX = 32
-"""Connections without a hello, beside ``serve_connections_max``. Beyond it the oldest of the
-address that has most of them is closed."""
+"""The most connections without a hello, in addition to ``serve_connections_max``. Beyond it, the
+address that has most of them loses its oldest."""
 OTHER_DESCRIPTORS = 384
-"""Left for cached files, downloads and the application. A connection needs up to three: its socket,
-a duplicate for TLS, and the file that it sends."""
+"""The number of file descriptors left for cached files, downloads and the application. A connection
+needs up to three: its socket, a duplicate for TLS, and the file that it sends."""
 UNUSED_CLOSE_S = 1.0
 """A connection without a request since its hello makes room for another one after this time."""
 CONNECT_AGAIN_S = 0.25
-"""Retry time for a peer that found all connections taken; by then it knows other peers."""
+"""The retry delay given to a peer that finds all connections taken. By then it knows other
+peers."""
 
 _log = logging.getLogger(__name__)
 
 
 class Seeder:
-    """Serves ``contents`` at ``bind`` from its creation until :meth:`close`.
+    """Serves ``contents`` at ``bind``, from its creation until :meth:`close`.
 
-    ``contents`` has complete ones. Many threads read it on every request, and it may change
-    meanwhile. :meth:`add` and :meth:`remove` are for contents that are being fetched. With
-    ``tls`` it serves only peers with a certificate of its cluster. ``other_bases`` finds old
+    ``contents`` has the complete contents. Many threads read it on every request, and it may change
+    meanwhile. :meth:`add` and :meth:`remove` are for contents that are being fetched. With ``tls``
+    the seeder serves only peers with a certificate of its cluster. ``other_bases`` finds old
     versions that it does not serve (:mod:`peer.transfer.delta`). Its loops belong to ``scope``.
-    Raises :class:`BadRequest` for a remote address without ``insecure`` or ``tls``,
+
+    Raises :class:`BadRequest` for a non-loopback address without ``insecure`` or ``tls``, and
     :class:`LocalError` if it cannot listen there.
     """
 
@@ -108,7 +111,8 @@ class Seeder:
         other_bases: FindBase = lambda content: None,
         scope: Scope | None = None,
     ) -> None:
-        require_loopback("peer address", bind, insecure or tls is not None)
+        self._serves_others = insecure or tls is not None
+        require_loopback("peer address", bind, self._serves_others)
         self.tls = tls
         self.peer = peer
         self.limits = limits or PeerLimits()
@@ -116,11 +120,15 @@ class Seeder:
         self.announcements = Announcements(contents, lambda: self._announcer.wake())
         self.up = Throttle(self.limits.up_bytes_s)
         self._listener = _listen(bind)
+        self._former: list[socket.socket] = []
+        """The listening sockets that :meth:`move` has replaced. The accepting loop closes them,
+        because it may still be using one."""
         host, port = self._listener.getsockname()[:2]
         self.address = Address(host, port)
         """The listening address, with the real port if 0 was given."""
         self.on_left: Callable[[Iterable[tuple[bytes, Run]]], object] = lambda sent: None
-        """Gets the last runs that were sent to a peer that disconnected."""
+        """A callback that gets the last runs of pieces sent to a peer, when that peer
+        disconnects."""
         self._zone = zone
         self._ended_bytes_sent = {"same": 0, "other": 0}
         self._slots = Slots(self.limits.upload_slots_max, self._tuning)
@@ -150,9 +158,9 @@ class Seeder:
         self.announcements.expect(content, on_peer)
 
     def add(self, content: Content, here: Ranges | None, knows: Knows | None = None) -> None:
-        """Serve the pieces ``here`` (None: all) of ``content``.
+        """Serve the pieces ``here`` of ``content``. None means all pieces.
 
-        ``knows``: the pieces of a peer, which are not announced to it.
+        ``knows`` returns the pieces that a peer has, which are not announced to it.
         """
         self.announcements.add(content, here, knows)
 
@@ -161,16 +169,16 @@ class Seeder:
         self.announcements.gained(content, first, count)
 
     def remove(self, content: bytes) -> None:
-        """Stop serving a content and disconnect its listeners."""
+        """Stop serving a content, and disconnect the peers that wait for its new pieces."""
         for listener in self.announcements.remove(content):
             listener.abort()
 
     def added(self, content: bytes) -> Content | None:
-        """The copy that :meth:`add` got last."""
+        """Return the object that was last passed to :meth:`add` for this content id, if any."""
         return self.announcements.added(content)
 
     def is_shared(self, content: bytes) -> bool:
-        """Whether a complete copy is served, whatever was added."""
+        """Return whether ``content`` is among the complete contents, regardless of :meth:`add`."""
         return self.announcements.is_shared(content)
 
     def _served_base(self, content: bytes) -> Base | None:
@@ -201,19 +209,21 @@ class Seeder:
         raise NotFound("no invitation with this name and token")
 
     def serve(self, channel: Channel) -> None:
-        """Serve the other end, as if it had connected. Not after :meth:`close`."""
+        """Serve a connection that this peer has opened, as if it were accepted. Do not call it
+        after :meth:`close`."""
         self._admit(channel, str(channel.connection.getpeername()[0]))
 
     # -- for connections --------------------------------------------------------------------------
 
     @property
     def bytes_sent(self) -> int:
-        """Payload bytes of pieces so far."""
+        """The payload bytes of pieces sent so far."""
         return sum(self.bytes_sent_by_zone.values())
 
     @property
     def bytes_sent_by_zone(self) -> dict[str, int]:
-        """The same, to peers of the ``same`` zone as this one and to ``other`` ones."""
+        """The payload bytes sent to peers in this peer's zone (``same``) and elsewhere
+        (``other``)."""
         with self._lock:
             sent = dict(self._ended_bytes_sent)
             for session in self._sessions:
@@ -229,11 +239,11 @@ class Seeder:
 
     @property
     def bans(self) -> int:
-        """Addresses and keys that were banned since the start."""
+        """The number of bans of addresses and keys since the seeder started."""
         return self._bans.total
 
     def slot(self, upload: UploadConnection) -> None:
-        """Raises :class:`Busy` if the connection has to wait for a slot."""
+        """Take an upload slot for the connection, or raise :class:`Busy` if it has to wait."""
         with self._lock:
             retry_s = self._slots.take(upload, time.monotonic(), _share_of(upload))
         if retry_s:
@@ -243,8 +253,11 @@ class Seeder:
 
     @contextmanager
     def turn(self, upload: UploadConnection, size: int) -> Iterator[None]:
-        """Inside the ``with`` the connection may send ``size`` bytes; waits for that. The
-        receiver gets no byte meanwhile, so the wait ends well before it would disconnect."""
+        """Wait until the connection may send ``size`` bytes, and hold that turn for the ``with``
+        block.
+
+        The receiver gets no byte during the wait, so the wait ends well before it would disconnect.
+        """
         try:
             if not self.may_send(upload, size, self.limits.progress_timeout_s / 2):
                 self.wait_turn(upload)
@@ -254,17 +267,18 @@ class Seeder:
             self.end_turn(upload)
 
     def is_contended(self, upload: UploadConnection) -> bool:
-        """Whether the connection takes turns with others. Within its :meth:`turn`."""
+        """Return whether the connection takes turns with others. Call it inside :meth:`turn`."""
         with self._turn_lock:
             return not self._send_queue.is_alone(upload)
 
     def run_sent(self, upload: UploadConnection, size: int) -> None:
-        """Within its :meth:`turn`, ``size`` bytes have left this host."""
+        """Record that ``size`` bytes have left this host, to measure the uplink. Call it inside
+        :meth:`turn`."""
         with self._turn_lock:
             self._send_queue.sent(upload, size, time.monotonic())
 
     def may_send(self, upload: UploadConnection, size: int, patience_s: float = math.inf) -> bool:
-        """Whether it is the turn of the connection now; otherwise it is in the queue."""
+        """Return whether the connection may send now. If not, it joins the send queue."""
         with self._turn_lock:
             upload.may_go.clear()
             may_skip = self._tuning.lone_peer_skips_queue and not upload.in_crowd
@@ -283,7 +297,7 @@ class Seeder:
             going = upload.may_go.wait(wait_s)
 
     def end_turn(self, upload: UploadConnection) -> None:
-        """The connection sends no run now."""
+        """End the connection's turn to send, and wake the next ones in the queue."""
         with self._turn_lock:
             self._send_queue.leave(upload)
             self._start_next()
@@ -294,7 +308,8 @@ class Seeder:
             upload.may_go.set()
 
     def pause(self, seconds: float) -> None:
-        """Wait. Raises ``OSError`` once the seeder closes: nothing is sent faster then."""
+        """Sleep for the rate limit. Raises ``OSError`` once the seeder closes, so that a shortened
+        pause sends nothing faster."""
         if self._scope.cancel.wait(seconds):
             raise ConnectionAbortedError("the seeder closes")
 
@@ -309,8 +324,8 @@ class Seeder:
             _log.warning("%s is banned for %g s: %s", source, BAN_S, reason)
 
     def greeted(self, upload: UploadConnection) -> None:
-        """A connection sent its hello. Raises :class:`Busy` if there is no place for it, and
-        :class:`Forbidden` if its key is banned."""
+        """Admit a connection that has sent its hello. Raises :class:`Busy` if there is no room for
+        it, and :class:`Forbidden` if its key is banned."""
         with self._lock:
             if reason := self._bans.reason(upload.owner, time.monotonic()):
                 raise Forbidden(f"{upload.principal} is banned for a while: {reason}")
@@ -326,10 +341,30 @@ class Seeder:
         if victim is not None:
             victim.holder.give_up(self._admission.made_room())
 
+    def move(self, bind: Address) -> None:
+        """Listen at ``bind`` instead, and keep the open connections. After a :class:`LocalError`
+        the old address stays. Do not call it concurrently with :meth:`close`."""
+        require_loopback("peer address", bind, self._serves_others)
+        listener = _listen(bind)
+        self.address = Address(*listener.getsockname()[:2])
+        with self._lock:
+            old, self._listener = self._listener, listener
+            self._former.append(old)
+            shut(old)
+
+    def disconnect(self) -> None:
+        """End all connections. After this host has lost an address, dead ones would keep their
+        slots."""
+        with self._lock:
+            sessions = [*self._sessions]
+        for session in sessions:
+            session.abort()
+
     def close(self) -> None:
         """Stop serving. When it returns, all threads have ended and all sockets are closed."""
         self._scope.close()
-        close(self._listener)
+        for listener in (self._listener, *self._former):
+            close(listener)
         with self._lock:
             sessions = dict(self._sessions)
         for session in sessions:
@@ -338,15 +373,19 @@ class Seeder:
             thread.join()
 
     def _accept(self, now_s: float) -> float:
-        """A step: wait for the next connection."""
+        """Accept the next connection, and return the pause before the next call."""
+        with self._lock:
+            listener = self._listener
+            while self._former:
+                close(self._former.pop())
         try:
-            with self._scope.cancel.waking(partial(shut, self._listener)):
-                connection, remote = self._listener.accept()
+            with self._scope.cancel.waking(partial(shut, listener)):
+                connection, remote = listener.accept()
                 forks.register(connection)
             self._accept_failures = 0
             self._admit(in_the_clear(connection), str(remote[0]))
         except OSError as error:
-            if self._scope.cancel.is_set() or error.errno in GONE:
+            if self._scope.cancel.is_set() or error.errno in GONE or listener is not self._listener:
                 return 0.0
             if now_s >= self._log_at_s:
                 self._log_at_s = now_s + LOG_EVERY_S
@@ -385,7 +424,8 @@ class Seeder:
             session.turn_away(Busy("this peer has no thread left", retry_after_s=CONNECT_AGAIN_S))
 
     def _announce(self, now_s: float) -> float | None:
-        """A step. The first new piece is announced at once, the next ones together."""
+        """Announce new pieces, and return the pause before the next call. The first new piece is
+        announced at once, and the following ones together."""
         if now_s < self._announce_at_s:
             return self._announce_at_s - now_s
         interval_s = self._tuning.tell_interval_s
@@ -415,8 +455,8 @@ class Seeder:
 
 
 def _admission_limits(limits: PeerLimits, descriptors_max: int) -> AdmissionLimits:
-    """Fewer connections where the process may open few files: those that are served must still be
-    able to open what they send."""
+    """Return the limits on connections, lowered if the process may open few files. The served
+    connections must still be able to open what they send."""
     mine = descriptors_max - min(descriptors_max * 5 // 8, OTHER_DESCRIPTORS)
     pending = min(PENDING_MAX, max(mine // 8, 2))
     places = min(limits.serve_connections_max, max((mine - 2 * pending) // 3, 2))
@@ -429,8 +469,8 @@ def _admission_limits(limits: PeerLimits, descriptors_max: int) -> AdmissionLimi
 
 
 def _share_of(upload: UploadConnection) -> str:
-    """Whose share of the upload a connection uses: that of its key, or of its address without a
-    certificate. So peers behind one router have one share, where others need the rest."""
+    """Return the party whose share of the upload a connection uses: its key, or without a
+    certificate its address. So peers behind one router have one share, if others need the rest."""
     return source_of(upload.owner) if upload.principal is None else upload.owner
 
 
@@ -443,7 +483,7 @@ def _listen(bind: Address) -> socket.socket:
             bind.host, bind.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
         )[0]
         listener = forks.new_socket(family, kind, protocol)
-    except (OSError, UnicodeError) as error:  # the second: no name could look like this
+    except (OSError, UnicodeError) as error:  # UnicodeError means a malformed host name
         raise LocalError(f"cannot listen on {bind}: {error}. {LISTEN_CURE}") from error
     try:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

@@ -47,25 +47,43 @@ def test_the_pages_and_the_plot_show_the_stored_figures(checkout: Path) -> None:
 
 
 def test_measuring_one_case_replaces_only_its_rows(checkout: Path) -> None:
-    cases, before = published.load(checkout), (checkout / published.PAGE).read_text("utf-8")
+    cases = published.load(checkout)
     new = Measured("9.9.9", "96 cores", [Row("a tiny get", "curl", "s", 0.25, 0.125, 3)])
     published.update(checkout, {"small-file": new}, list(cases))
+    assert published.load(checkout) == {**cases, "small-file": new}
     after = (checkout / published.PAGE).read_text("utf-8")
-
-    def rows(text: str) -> set[str]:
-        return {line for line in text.splitlines() if line.startswith("|")}
-
-    old = cases["small-file"]
-    assert rows(before) - rows(after) == {page.line(row, old.release) for row in old.rows}
-    assert rows(after) - rows(before) == {
-        "| a tiny get | 250 ms | curl | 125 ms | **2.00** | 3 | 9.9.9 |"
-    }
+    assert "| a tiny get | 250 ms | curl | 125 ms | **2.00** | 3 | 9.9.9 |" in after
     assert "- Release 9.9.9 on 96 cores: `small-file`." in after
     assert "a tiny get" in (checkout / PLOT).read_text("utf-8")
 
 
-def test_every_headline_names_a_case() -> None:
-    assert {one.case for one in headlines.HEADLINES} <= set(CASES)
+@pytest.mark.parametrize(
+    ("release", "machine", "has_column", "has_list"),
+    [("1", "m", False, False), ("1", "other", False, True), ("2", "m", True, True)],
+)
+def test_releases_and_cases_are_listed_only_if_they_mix(release, machine, has_column, has_list):
+    rows = [Row("a", "b", "s", 1, 1, 1)]
+    text = page.section(
+        {"swarm": Measured("1", "m", rows), "new": Measured(release, machine, rows)}
+    )
+    assert ("| release |" in text, "`swarm`" in text) == (has_column, has_list)
+    assert "release 1 on m" in text.lower()
+    assert "## Fleets" in text and "## Other cases" in text and "## Trackers" not in text
+
+
+def test_every_case_has_one_heading() -> None:
+    assert sorted(name for names in page.GROUPS.values() for name in names) == sorted(CASES)
+
+
+def test_one_copy_is_singular() -> None:
+    shown = [page.shown(value, "copies") for value in (1, 1.001, 1.01)]
+    assert shown == ["1 copy", "1 copy", "1.01 copies"]
+
+
+def test_every_headline_shows_a_published_time() -> None:
+    cases = published.load(ROOT)
+    for one in headlines.HEADLINES:
+        assert cases[one.case].rows[one.position].unit in ("s", "ms")
 
 
 def test_the_readme_leads_with_the_fleet_and_shows_what_was_not_measured(checkout: Path) -> None:
@@ -81,6 +99,6 @@ def test_the_readme_leads_with_the_fleet_and_shows_what_was_not_measured(checkou
     lines = readme.read_text("utf-8").splitlines()
     _, _, first, second, *others = (line for line in lines if line.startswith("|"))
     assert (lines[0], lines[-1]) == ("before", "after")
-    assert first == "| 8 hosts | 22 s | libtorrent: 36 s |"
-    assert second == "| `swarm-32` | not measured | |"
-    assert "| a step (2 % were sent) | 500 ms | the first push: 4 s |" in others
+    assert first == f"| {headlines.HEADLINES[0].text} | 22 s | libtorrent: 36 s |"
+    assert second == f"| {headlines.HEADLINES[1].text} | not measured | |"
+    assert any(line.endswith("| 500 ms | the first push: 4 s |") for line in others)

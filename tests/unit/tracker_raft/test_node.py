@@ -12,7 +12,8 @@ import pytest
 
 from tracker_raft.config import Address, Member, NodeConfig
 from tracker_raft.errors import LocalError
-from tracker_raft.node import LOCK_NAME, Tracker, owned
+from tracker_raft.node import Tracker
+from tracker_raft.raft.startup.data_directory import LOCK_NAME, owned
 
 
 @pytest.mark.parametrize("deleted", [False, True])

@@ -45,28 +45,32 @@ WITHOUT: Final = "or restore without --authorities, after which every host joins
 
 @dataclass(frozen=True, slots=True, repr=False)
 class SavedAuthorities:
-    """The content of the file."""
+    """A cluster's certificate authorities with their private keys, as ``save-authorities`` writes
+    them for a restore."""
 
     made: str
-    """The time in ISO 8601 and UTC."""
+    """The time at which the authorities were saved, in ISO 8601 and UTC."""
     issuer: Issuer
-    """It accepts no earlier authorities: a restore ends a replacement that was under way."""
+    """The issuer of certificates, with both authorities. It accepts no earlier ones, because a
+    restore ends a replacement that was under way."""
     former: tuple[bytes, ...]
     """Hashes of the earlier authorities of the trackers, the oldest first."""
     witness: str
-    """The key id of the tracker that had them. Backups of older releases name no authority."""
+    """The key id of the tracker that the authorities were saved from. It matches them to backups of
+    older releases, which name no authority."""
     trackers: tuple[Address, ...]
     """Where clients look for the trackers."""
     trust: SignerTrust
-    """What join lines carry."""
+    """The setting for whose signatures hosts accept, which join lines carry."""
     places: tuple[NodePlace, ...] = ()
-    """The nodes of a cluster of ``up``."""
+    """The ids and addresses of the trackers, if the command ``up`` started the cluster."""
     operator: tuple[str, bytes] | None = None
-    """The name and the private key of its operator."""
+    """The name and the private key of the operator, if the command ``up`` started the cluster."""
 
     @property
     def clusters(self) -> tuple[bytes, ...]:
-        """As :attr:`Credentials.clusters`."""
+        """The ids that the cluster has had: the hash of the trackers' present authority, then those
+        of the earlier ones."""
         return self.issuer.trackers.id, *self.former
 
     def admit_tracker(self, data_dir: Path, node: str) -> None:
@@ -74,7 +78,8 @@ class SavedAuthorities:
         self._admit(data_dir, node, AccessRole.TRACKER, None)
 
     def admit_operator(self, data_dir: Path) -> None:
-        """Make those of the operator of a cluster of ``up``, with the saved key if there is one."""
+        """Make the operator's credentials for a cluster that ``up`` starts, with the saved key if
+        there is one."""
         name, key = self.operator or (own_clusters.own_name(), None)
         self._admit(data_dir, name, AccessRole.OPERATOR, key)
 
@@ -93,14 +98,20 @@ def save_authorities(data_dir: Path, path: Path, *, overwrite: bool = False) -> 
     No tracker has to run. Raises :class:`NotFound` if there are none, :class:`Damaged`, and
     :class:`LocalError` if ``path`` exists (unless ``overwrite``) or cannot be written.
     """
-    saved = _found_in(data_dir)
+    saved = authorities_in(data_dir)
+    write_authorities(saved, path, overwrite=overwrite)
+    return saved
+
+
+def write_authorities(saved: SavedAuthorities, path: Path, *, overwrite: bool) -> None:
+    """Write the saved authorities to ``path``. Raises :class:`LocalError`."""
     if path.is_symlink() or (path.exists() and not path.is_file()):
         raise LocalError(f"{path} is not a regular file and is never replaced; nothing was done")
     try:
         if overwrite:
-            write_whole(path, _packed(saved))
+            write_whole(path, packed(saved))
         else:
-            _write_new(path, _packed(saved))
+            _write_new(path, packed(saved))
         sync_directory(path.parent)
     except FileExistsError:
         raise LocalError(
@@ -109,7 +120,6 @@ def save_authorities(data_dir: Path, path: Path, *, overwrite: bool = False) -> 
         ) from None
     except OSError as error:
         raise LocalError(f"{path} cannot be written: {error.strerror or error}") from error
-    return saved
 
 
 def _write_new(path: Path, content: bytes) -> None:
@@ -126,7 +136,9 @@ def _write_new(path: Path, content: bytes) -> None:
         beside.unlink(missing_ok=True)
 
 
-def _found_in(data_dir: Path) -> SavedAuthorities:
+def authorities_in(data_dir: Path) -> SavedAuthorities:
+    """Read the certificate authorities from the data directory of a tracker, or of a cluster that
+    ``up`` started. Raises as :func:`save_authorities`."""
     layout = Layout.load(data_dir)
     place = own_clusters.tracker_of(data_dir) if layout else data_dir / credentials.DIRECTORY
     own = None if place is None else Credentials.found(place)
@@ -153,7 +165,8 @@ def _name_and_key(own: Credentials) -> tuple[str, bytes]:
     return own.principal.name, credentials.read(own.directory / credentials.KEY)
 
 
-def _packed(saved: SavedAuthorities) -> bytes:
+def packed(saved: SavedAuthorities) -> bytes:
+    """Encode the saved authorities as the JSON of their file."""
     value: dict[str, Any] = {
         "kind": KIND,
         "format": FORMAT,
@@ -174,7 +187,8 @@ def _packed(saved: SavedAuthorities) -> bytes:
 
 
 def read_authorities(path: Path) -> SavedAuthorities:
-    """Raises :class:`Damaged`, :class:`Unsupported`, or :class:`LocalError`."""
+    """Read a file of saved authorities. Raises :class:`Damaged`, :class:`Unsupported` or
+    :class:`LocalError`."""
     try:
         with path.open("rb") as file:
             data = file.read(BYTES_MAX)

@@ -25,7 +25,6 @@ from tracker_raft.cluster import Cluster, identities
 from tracker_raft.cluster.state import LAYOUT_NAME, Layout
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound, P2PError, Unsupported
 from tracker_raft.identity import own_clusters
-from tracker_raft.node import LOCK_NAME, REMOVED_NAME, owned
 from tracker_raft.raft.log.directory import Directory
 from tracker_raft.raft.log.head import NAME as HEAD_NAME
 from tracker_raft.raft.log.head import NAME_NEW as HEAD_NAME_NEW
@@ -33,6 +32,7 @@ from tracker_raft.raft.log.segments import PREFIX
 from tracker_raft.raft.membership.known_identities import NAME as MEMBERS_NAME
 from tracker_raft.raft.snapshot.file import NAME as SNAPSHOT_NAME
 from tracker_raft.raft.startup.bootstrap import LastState, bootstrap, last_state, next_era
+from tracker_raft.raft.startup.data_directory import LOCK_NAME, REMOVED_NAME, owned
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.durable import sync_directory
 
@@ -48,21 +48,21 @@ class NodeEvidence:
     directory: Path
     index: int
     term: int
-    """Term of the last entry in its log."""
+    """The term of the last entry in the node's log."""
     current_term: int
     snapshot: int
     uncertain: int
-    """Entries in its log that are not known to be committed."""
+    """The number of entries in the node's log that are not known to be committed."""
     files: int
     versions: int
     written: str
-    """Time of the last write to its log or snapshot, in ISO 8601 and UTC."""
+    """The time of the last write to the node's log or snapshot, in ISO 8601 and UTC."""
     age_s: float
 
 
 @dataclass(frozen=True, slots=True)
 class RecoveredCluster:
-    """The new cluster."""
+    """The new cluster that a recovery has made from one node of a lost cluster."""
 
     cluster: str
     nodes: tuple[str, ...]
@@ -73,14 +73,16 @@ class RecoveredCluster:
 
 
 class Recovery:
-    """One directory of a lost cluster. Nothing is changed until :meth:`recover` is called.
+    """Recovers a lost cluster from one data directory. Nothing is changed until :meth:`recover` is
+    called.
 
     A context manager: inside the block no node can be started in the directories concerned.
     """
 
     def __init__(self, directory: Path, node: str | None = None) -> None:
-        """``directory``: that of a node, or of a cluster of ``up``. For the latter, ``node``
-        selects the node to recover from; None: the one with the newest log.
+        """Lock and read ``directory``, which is that of a node or of a cluster that ``up`` started.
+        For the latter, ``node`` selects the node to recover from. None means the one with the
+        newest log.
 
         Raises :class:`NotFound` if there is nothing to recover, :class:`LocalError` if a node is
         running, and :class:`Damaged` or :class:`Unsupported` for invalid data.
@@ -170,9 +172,9 @@ class Recovery:
         return RecoveredCluster(name, nodes, index, tuple(kept), self.evidence)
 
     def _refound(self, place: Path, name: str) -> None:
-        """Write the new snapshot first, with which neither cluster starts; then delete the files of
-        the old cluster.
-        """
+        """Turn the node directory ``place`` into one of the new cluster ``name``. The new snapshot
+        is written first, and neither cluster starts until the old cluster's files are deleted
+        too."""
         place.mkdir(mode=0o700, exist_ok=True)
         storage = Directory(place)
         try:

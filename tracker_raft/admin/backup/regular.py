@@ -15,6 +15,7 @@ from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 
+from tracker_raft.admin.backup import beside
 from tracker_raft.admin.backup.restore import read_backup
 from tracker_raft.admin.backup.rotation import (
     StoredBackup,
@@ -34,9 +35,9 @@ log = logging.getLogger(__name__)
 NAMES = "p2p-*.backup"
 LOCK_NAME = ".lock"
 RETRY_S = 60.0
-"""The pause after a failure, if the interval is not shorter."""
+"""The pause after a failed backup, unless the interval between backups is shorter."""
 SLEEP_MAX_S = 60.0
-"""The wall clock is read again after this time. A machine may have been suspended."""
+"""The longest sleep before the wall clock is read again. The machine may have been suspended."""
 
 
 class BackupDirectory:
@@ -48,10 +49,17 @@ class BackupDirectory:
         keep: int,
         deadline_s: float = DEADLINE_S,
         clock: Callable[[], float] = time.time,
+        authorities: Path | None = None,
     ) -> None:
-        """``keep``: how many backups stay, at least 1. ``deadline_s``: for one of them. ``clock``:
-        Unix time."""
+        """Manage the backups in ``path``.
+
+        ``keep`` backups stay, at least 1. ``deadline_s`` is the time limit for taking one, and
+        ``clock`` gives Unix time. ``authorities`` is the data directory or file whose authorities
+        are saved beside the backups; None saves none.
+        """
         self.path = path
+        self._authorities = authorities
+        self._problem = ""
         self._keep = keep
         self._deadline_s = deadline_s
         self._clock = clock
@@ -75,6 +83,9 @@ class BackupDirectory:
     def stored(self) -> list[StoredBackup]:
         """The backups in the directory. Files without a valid header are no concern of ours."""
         found = []
+        saved, _ = beside.saved_in(self.path)
+        chains = ([one.hex() for one in each.clusters] for each in saved.values())
+        lineages = {chain[0]: frozenset(chain) for chain in chains}
         for path in self.path.glob(NAMES):
             try:
                 with path.open("rb") as file:
@@ -82,8 +93,24 @@ class BackupDirectory:
                 made_s = head.made_s
             except (OSError, Damaged, Unsupported, ValueError):
                 continue
-            found.append(StoredBackup(path.name, head.cluster, made_s, head.index))
+            lineage = lineages.get(head.authority, frozenset())
+            found.append(
+                StoredBackup(path.name, head.cluster, made_s, head.index, head.authority, lineage)
+            )
         return found
+
+    def save_authorities(self) -> None:
+        """Save the authorities if they have changed. A failure is logged once, and stops no
+        backup."""
+        if self._authorities is None:
+            return
+        try:
+            beside.keep_beside(self._authorities, self.path)
+            self._problem = ""
+        except (P2PError, OSError) as error:
+            if str(error) != self._problem:
+                log.warning("the authorities are not saved: %s", error)
+            self._problem = str(error)
 
     def due_in_s(self, every_s: float) -> float:
         """Time until the next backup."""
@@ -95,6 +122,7 @@ class BackupDirectory:
         made = datetime.fromtimestamp(self._clock(), UTC)
         path = self.path / f"p2p-{made:%Y%m%dT%H%M%SZ}.backup"
         done = take_backup(client, path, deadline_s=self._deadline_s, check=read_backup)
+        self.save_authorities()
         stored = self.stored()
         if (other := of_another_history(stored)) is not None:
             log.warning(
@@ -125,6 +153,7 @@ def take_regularly(
     """
     while True:
         while (left_s := directory.due_in_s(every_s)) > 0:
+            directory.save_authorities()
             sleep(min(left_s, SLEEP_MAX_S))
         try:
             taken(directory.take(client))

@@ -22,6 +22,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
+from tracker_raft.admin.backup import beside
 from tracker_raft.admin.backup.authorities import (
     SavedAuthorities,
     read_authorities,
@@ -34,7 +35,6 @@ from tracker_raft.config import NODE_ID
 from tracker_raft.errors import BadRequest, Damaged, LocalError, P2PError, Unsupported
 from tracker_raft.identity import credentials
 from tracker_raft.machine import TrackerMachine
-from tracker_raft.node import LOCK_NAME
 from tracker_raft.protocol.backup_format import HASH_BYTES, HEAD_BYTES_MAX, BackupHead
 from tracker_raft.protocol.commands import Publish
 from tracker_raft.protocol.entries import INDEX_MAX
@@ -43,6 +43,7 @@ from tracker_raft.raft.log.directory import Directory
 from tracker_raft.raft.snapshot.file import NAME as SNAPSHOT_NAME
 from tracker_raft.raft.snapshot.file import IncomingSnapshot, Snapshot
 from tracker_raft.raft.startup.bootstrap import bootstrap, next_era
+from tracker_raft.raft.startup.data_directory import LOCK_NAME
 from tracker_raft.support.structs import dataclass
 
 CHUNK_BYTES = 1024 * 1024
@@ -136,18 +137,20 @@ class Restored:
 
     cluster: str
     nodes: tuple[str, ...]
-    """Empty for the directory of a single node, which gets its id when it is started."""
+    """The ids of the restored trackers. It is empty for the directory of a single node, which gets
+    its id when it is started."""
     directory: Path
     files: int
     index: int
     """The first log index of the new cluster."""
     head: BackupHead
     had_identity: bool = False
-    """Hosts needed certificates in the old cluster."""
+    """Whether hosts needed certificates in the old cluster."""
     authority: str = ""
     """The id of the saved authority of the trackers; empty: none was given."""
     trackers: tuple[str, ...] = ()
-    """The addresses that were saved with it: hosts look for the trackers there."""
+    """The trackers' addresses that were saved with the authorities. Hosts look for the trackers
+    there."""
 
 
 def restore_cluster(
@@ -164,11 +167,11 @@ def restore_cluster(
 
     ``base_port`` as in :meth:`~tracker_raft.cluster.Cluster.up`. ``cluster``: its name, None: a new
     one. ``secure``: give it an identity. ``authorities``: a file of
-    :func:`~tracker_raft.admin.backup.authorities.save_authorities`; the cluster gets them, and
-    without ``base_port`` the saved addresses. Raises :class:`Conflict` if they do not match the
-    backup, :class:`BadRequest` for invalid arguments, :class:`LocalError` if the directory is not
-    empty or cannot be written, and as :func:`read_backup`. After an error the directory is
-    unchanged.
+    :func:`~tracker_raft.admin.backup.authorities.save_authorities`, or a directory with such files;
+    the cluster gets them, and without ``base_port`` the saved addresses. Raises :class:`Conflict`
+    or :class:`NotFound` if they do not match the backup, :class:`BadRequest` for invalid arguments,
+    :class:`LocalError` if the directory is not empty or cannot be written, and as
+    :func:`read_backup`. After an error the directory is unchanged.
     """
     check_nodes(nodes)
     if authorities is not None and not secure:
@@ -229,9 +232,12 @@ def restore_node(
 def _read(
     backup: Path, authorities: Path | None
 ) -> tuple[BackupHead, TrackerMachine, SavedAuthorities | None]:
-    """Read and verify both files; the state is the one to restore."""
-    saved = None if authorities is None else read_authorities(authorities)
+    """Read and verify a backup and its saved authorities. Return the header, the state to restore,
+    and the authorities."""
     head, machine = read_backup(backup)
+    if authorities is not None and authorities.is_dir():
+        authorities = beside.matching(authorities, head, machine)
+    saved = None if authorities is None else read_authorities(authorities)
     if saved is not None:
         require_matching(saved, head, machine)
         machine._tables.access.revoke_other_trackers((), machine.time_ms)
@@ -241,7 +247,8 @@ def _read(
 def _places(
     nodes: int, base_port: int | None, saved: SavedAuthorities | None
 ) -> tuple[NodePlace, ...]:
-    """The saved addresses, as far as there are any and ``base_port`` asks for no others."""
+    """Return the addresses of the restored trackers. They are the saved ones, as far as there are
+    any and ``base_port`` asks for no others."""
     places = ports.LOOPBACK.places(nodes, base_port)
     if saved is None or base_port is not None:
         return places

@@ -23,21 +23,25 @@ from tracker_raft.support.structs import dataclass
 from tracker_raft.versions import NEWEST, SOFTWARE
 
 CLOCK_S: Final = 5.0
-"""Beyond that, the times in different logs mislead."""
+"""The difference between clocks above which ``doctor`` warns, because the times in different logs
+mislead."""
 CLOCK_MAX_S: Final = 300.0
-"""A new certificate is valid from 5 minutes ago on, so a machine further behind refuses it."""
+"""The difference between clocks above which ``doctor`` reports a problem. A new certificate is
+valid from 5 minutes ago on, so a machine further behind refuses it."""
 DAY_S: Final = 86_400.0
 BACKUP_HOURS: Final = 25
-"""A daily backup, and an hour for taking it."""
+"""The age of the last backup above which ``doctor`` warns. It allows for a daily backup, and an
+hour for taking it."""
 TRACKER_LEFT_S: Final = 7 * DAY_S
-"""A tracker renews its certificate when 10 of 30 days are left."""
+"""The remaining lifetime of a tracker's certificate below which ``doctor`` warns. A tracker renews
+it when 10 of 30 days are left."""
 AUTHORITY_LEFT_S: Final = 366 * DAY_S
 
 
 @dataclass(frozen=True, slots=True)
 class ClusterFacts:
     reports: tuple[NodeReport, ...]
-    """Of all members that are known."""
+    """The status of each known member of the cluster."""
     silent: Mapping[str, str]
     """Addresses for clients that do not answer, with the reason."""
     clocks_s: Mapping[str, float]
@@ -45,9 +49,9 @@ class ClusterFacts:
     closed: Mapping[str, str]
     """Trackers whose address for other trackers cannot be reached from here, with the reason."""
     certificate_left_s: float | None
-    """Until the certificate of this user ends; None: it has none."""
+    """The time until this user's certificate expires, or None if the user has none."""
     now_s: float
-    """Unix time."""
+    """The Unix time at which the facts were collected."""
 
 
 def check_cluster(facts: ClusterFacts) -> list[Diagnosis]:
@@ -71,7 +75,8 @@ def _unreachable(reports: Sequence[NodeReport]) -> list[NodeReport]:
 
 
 def _advice(addresses: Sequence[Address], for_numbers: str) -> str:
-    """What to do about addresses of running trackers that accept no connection."""
+    """Return advice for addresses of running trackers that accept no connection. It is
+    ``for_numbers`` if none of them has a host name."""
     names = [address.host for address in addresses if not is_number(address.host)]
     if not names:
         return for_numbers
@@ -86,7 +91,8 @@ def _members(reports: Sequence[NodeReport]) -> Iterator[Diagnosis]:
     impaired = {node: why for node, why in degraded(reports).items() if node not in elsewhere}
     running = [report.node for report in reports if report.node not in impaired]
     for node, why in impaired.items():
-        advice = "See its log ('journalctl -u p2p-tracker' or 'p2p-cluster logs'), and restart it"
+        logs = f"'journalctl -u p2p-tracker', 'kubectl logs {node}' or 'p2p-cluster logs'"
+        advice = f"See its log ({logs}), and restart it"
         if 2 * len(running) > len(reports):
             advice += ". The cluster works; do not stop another tracker now"
         yield problem("members", f"{node} {why}", "a running tracker", advice)
@@ -117,7 +123,8 @@ def _leader(reports: Sequence[NodeReport]) -> Diagnosis:
 
 
 def _links(reports: Sequence[NodeReport]) -> Iterator[Diagnosis]:
-    """Each missing link once, although both sides lack it."""
+    """Check the links between the running trackers. Each missing link is reported once, although
+    both sides lack it."""
     running = [report for report in reports if report.reachable]
     missing: dict[frozenset[str], str] = {}
     for report in running:
@@ -199,7 +206,7 @@ def _versions(reports: Sequence[NodeReport]) -> Iterator[Diagnosis]:
 
 
 def _certificates(facts: ClusterFacts) -> Iterator[Diagnosis]:
-    """Those of the trackers, of their authority, and of this user."""
+    """Check when the certificates of the trackers, of their authority and of this user expire."""
     ends = [
         (f"the certificate of {report.node}", report.get("certificate_ends"), TRACKER_LEFT_S)
         for report in facts.reports

@@ -9,14 +9,18 @@ Rules
   open only while a tracker is missing. Its text stays, as the sign that a cluster exists.
 * A node replaces a key of another cluster. It never replaces a key of this cluster, which may have
   been revoked.
+* A node's directory belongs to the release whose trackers its key names. Every other release leaves
+  it alone. Releases of 0.5.0 saved those names too.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+import re
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from enum import Enum, auto
 from typing import Final
 
+from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest
 from tracker_raft.identity.join_line import JoinLine
 from tracker_raft.identity.principal import AccessRole
@@ -25,16 +29,22 @@ TRACKERS_SECRET: Final = "p2p-join"
 NODES_SECRET: Final = "p2p-join-peers"
 LINE: Final = "line"
 AUTHORITIES: Final = "authorities"
-"""The key with the hashes of all authorities that the cluster has or had."""
+"""The key in the nodes' Secret that holds the hashes of all authorities that the cluster has or
+had."""
+MEMBERS: Final = "members"
+"""The key in the trackers' Secret that holds the ids of the members. It tells a tracker why it
+cannot join, and what a majority is."""
 EMPTY: Final = "empty."
-"""Before the name of a tracker: the key with which it notes that its volume is empty."""
+"""The prefix of the key in the trackers' Secret by which a tracker notes that its volume is empty.
+The tracker's name follows."""
 DAY_S: Final = 86_400.0
 LINE_S: Final = 3600.0
-"""For how long a line is valid. It is replaced after half of that time."""
+"""The lifetime of a join line in a Secret. The line is replaced after half of that time."""
+_TRACKER_HOST: Final = re.compile(r"[^.]+\.p2p-tracker\.([^.]+)\.svc(\..*)?")
 
 
 class FirstStart(Enum):
-    """What a tracker with an empty volume does next."""
+    """The next step of a tracker whose volume is empty."""
 
     JOIN = auto()
     NOTE_EMPTY = auto()
@@ -73,7 +83,8 @@ def first_start(own: str, trackers: Sequence[str], secret: Mapping[str, bytes]) 
 def line_change(
     line: JoinLine | None, left_s: Mapping[bytes, float], authority: bytes, *, is_needed: bool
 ) -> LineChange:
-    """What to do about the line of a Secret. ``left_s``: of each open line, by its id."""
+    """Decide whether to keep, replace or end the join line of a Secret. ``left_s`` has the
+    remaining time of each open line, by its id."""
     if line is None or line.authority != authority:
         return LineChange.REPLACE
     if not is_needed:
@@ -82,11 +93,26 @@ def line_change(
 
 
 def is_renewal_due(left_s: float, role: AccessRole) -> bool:
-    """At half of a certificate's lifetime: before the pods that mount it would renew it."""
+    """Return whether less than half of a certificate's lifetime is left. That is before the pods
+    that mount it would renew it."""
     return left_s < role.days * DAY_S / 2
 
 
+def other_release(saved: Iterable[Address], own: Iterable[Address]) -> str:
+    """Return the location of the other Helm release that owns a node's key, judged by the trackers
+    ``saved`` with the key. The text is empty if the owner is the release with the trackers ``own``,
+    or is unknown."""
+    places = {*map(_place_of, saved)}
+    return ", ".join(sorted(places)) if places.isdisjoint(map(_place_of, own)) else ""
+
+
+def _place_of(tracker: Address) -> str:
+    found = _TRACKER_HOST.fullmatch(tracker.host)
+    return f"namespace {found[1]}" if found else str(tracker)
+
+
 def is_of_another_cluster(own: Collection[bytes], cluster: Collection[bytes]) -> bool:
-    """Whether a key that knows the authorities ``own`` surely belongs to another cluster than the
-    one that has had the authorities ``cluster``. Empty: they are unknown."""
+    """Return whether a key that knows the authorities ``own`` surely belongs to another cluster
+    than the one that has had the authorities ``cluster``. An empty ``cluster`` means that those are
+    unknown."""
     return bool(cluster) and set(own).isdisjoint(cluster)

@@ -1,4 +1,4 @@
-"""What the HTTP port of a tracker shows at which path, and to whom.
+"""The paths of a tracker's HTTP port, and who may see each.
 
 =====================  ===================================================  ================
 path                   shows                                                to
@@ -36,7 +36,7 @@ from tracker_raft.admin.monitoring.source import Source
 from tracker_raft.admin.monitoring.stats import Measured
 from tracker_raft.config import is_loopback
 from tracker_raft.errors import Forbidden, P2PError
-from tracker_raft.identity.principal import AccessRole
+from tracker_raft.identity.principal import AccessRole, Principal
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.commands import Level
 from tracker_raft.support.http import exposition
@@ -58,23 +58,24 @@ from tracker_raft.support.net.local_users import is_own_user
 PUSH_S: Final = 1.0
 """Time between two documents on ``/events``, unless something happens."""
 FOLLOWERS_MAX: Final = 24
-"""Open pages. Each holds a connection, and others are for health checks and metrics."""
+"""The most live pages that may be open on one tracker. Each holds a connection, and the other
+connections are for health checks and metrics."""
 USER_FOLLOWERS_MAX: Final = 16
-"""Those of readers and publishers among them. The rest is left to operators."""
+"""The most open live pages of readers and publishers. The rest is left to operators."""
 READ_S: Final = 1.0
-"""For the read that shows whether clients can be served."""
+"""The time limit of the read by which ``/readyz`` checks that clients can be served."""
 PAGE: Final = {
     ".html": HTML,
     ".js": "text/javascript; charset=utf-8",
     ".css": "text/css; charset=utf-8",
     ".svg": "image/svg+xml",
 }
-"""The files of the live page: their types."""
+"""The content types of the live page's files, by suffix."""
 ENDED: Final = "this link has ended; get another one from 'p2p-cluster page'"
 
 
 class Audience(IntEnum):
-    """Who asks, by what they may see."""
+    """The classes of HTTP callers, ordered by how much they may see."""
 
     STRANGER = 0
     LOCAL = 1
@@ -85,7 +86,7 @@ class Audience(IntEnum):
 
 
 class Site:
-    """All paths of one tracker."""
+    """Routes the HTTP requests of one tracker, and checks who may see each path."""
 
     def __init__(
         self, source: Source, measured: Measured, stats: Document[bytes], fleet: FleetStats
@@ -105,7 +106,8 @@ class Site:
         self._stream = EventStream()
         self._fleet = fleet
         self._user_streams = WeakValueDictionary[Actor, EventStream]()
-        """Each reader and publisher has a document of its own. Its connections hold the stream."""
+        """The event stream of each reader and publisher, because each gets a document of its own. A
+        stream lives as long as its connections hold it."""
         self._pushed_s = 0.0
         self._page = _page()
         self.https = Https(config.http, source.identity.protection, self._hosts)
@@ -127,7 +129,9 @@ class Site:
         return self._is_open or self._is_local or self._source.identity.protection.accepts_clear
 
     async def step(self, *, happened: bool) -> None:
-        """Called several times a second. ``happened``: there is a new leader, or another event."""
+        """Refresh the certificate, and send ``/stats`` to the open pages if that is due. It is
+        called several times a second. ``happened`` says that there is a new leader or another
+        event, which is sent at once."""
         await self.https.refresh()
         now_s = self._loop.time()
         is_followed = self._stream.listeners or self._user_streams
@@ -142,8 +146,9 @@ class Site:
                 self._push(stream, await self._fleet.get(actor), Audience.USER)
 
     def _push(self, stream: EventStream, document: bytes, least: Audience) -> None:
-        """First close the streams of those who may not see them any more: a key was revoked, a
-        certificate has ended, or the cluster now requires one."""
+        """Send ``document`` to the listeners of ``stream``. First disconnect those whose rights
+        have fallen below ``least``: a key was revoked, a certificate has ended, or the cluster now
+        requires one."""
         for connection in [one for one in self.port.connections if one in stream.listeners]:
             try:
                 audience = self._audience(connection)
@@ -201,7 +206,7 @@ class Site:
         return Actor(str(principal.role), principal.name, principal.key, host="")
 
     def _lacks_room(self, user: Actor | None) -> str:
-        """Why no further page may follow this tracker; empty: one may."""
+        """Return why no further live page may connect to this tracker, or empty text if one may."""
         users = sum(len(stream.listeners) for stream in self._user_streams.values())
         if users + len(self._stream.listeners) >= FOLLOWERS_MAX:
             return f"{FOLLOWERS_MAX} pages follow this tracker already; close one"
@@ -210,7 +215,8 @@ class Site:
         return ""
 
     def _without_link(self, request: Request, connection: HttpConnection) -> Request:
-        """The request for the path behind a link, whose secret is noted for :meth:`_audience`."""
+        """Strip ``/link/SECRET`` from the request's path, and note the secret for
+        :meth:`_audience`."""
         self._linked.pop(connection, None)
         match request.path.split("/", 3):
             case ["", page_links.TOP, secret, rest] if connection.tls_context is not None:
@@ -219,21 +225,23 @@ class Site:
         return request
 
     def _new_link(self, connection: HttpConnection) -> Response:
-        if connection.principal is None or connection in self._linked:
+        if connection.certificate is None or connection in self._linked:
             return said(403, "a link needs a certificate of the cluster; run 'p2p-cluster page'")
         path = self._links.make(self._caller(connection), self._loop.time())
         found = {"path": path, "valid_s": page_links.VALID_S, "fingerprint": self.https.fingerprint}
         return Response(200, json.dumps(found).encode(), JSON)
 
     def _caller(self, connection: HttpConnection) -> Caller:
-        """Of a connection with TLS. Raises :class:`Forbidden` for a link that has ended."""
+        """Return who sends on a TLS connection: the maker of its secret link, or else the owner of
+        its certificate. Raises :class:`Forbidden` for a link that has ended."""
         if (secret := self._linked.get(connection)) is not None:
             if (maker := self._links.maker_of(secret, self._loop.time())) is None:
                 raise Forbidden(ENDED)
             return maker
         assert connection.tls_context is not None
         base = self.https.base_of(connection.tls_context)
-        return Caller(connection.principal, connection.certificate_ends_s, base)
+        owner = Principal.of(connection.certificate) if connection.certificate else None
+        return Caller(owner, connection.certificate_ends_s, base)
 
     def _others(self) -> tuple[str, ...]:
         """The HTTP ports of the other trackers, also of those that do not run: a page goes on with
@@ -249,7 +257,8 @@ class Site:
         return health.respond(checks, excluded=excluded, reasons=reasons)
 
     def _audience(self, connection: HttpConnection) -> Audience:
-        """Raises :class:`P2PError` for a certificate that does not count any more."""
+        """Return the class of the caller, which decides what it may see. Raises :class:`P2PError`
+        for a certificate that is no longer valid."""
         if self._is_open or self._source.identity.protection.credentials is None:
             return Audience.OPERATOR
         if connection.tls_context is None:
@@ -290,7 +299,7 @@ class Site:
     # -- health ------------------------------------------------------------------------------------
 
     async def _check(self) -> health.Checks:
-        """Whether this tracker can serve clients, in all respects."""
+        """Run all checks of whether this tracker can serve clients."""
         replica = self._source.replica
         status = replica.status()
         full = "its disk is full" if status.disk_full else ""
@@ -303,7 +312,7 @@ class Site:
         }
 
     async def _read(self) -> str:
-        """Why a linearizable read fails now; empty: it does not."""
+        """Try a linearizable read. Return why it failed, or empty text if it worked."""
         done: asyncio.Future[P2PError | None] = self._loop.create_future()
 
         def answered(error: P2PError | None) -> None:

@@ -17,6 +17,7 @@ Rules
 
 from __future__ import annotations
 
+import errno
 import logging
 import math
 import os
@@ -26,14 +27,15 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Final
 
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.dial import ConnectionLost, TlsClient, broken, dial
-from tracker_raft.config import PROTOCOL_VERSION, Address, ClientConfig
+from tracker_raft.config import ELECTION_TIMEOUT_MIN_S, PROTOCOL_VERSION, Address, ClientConfig
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol import wire
-from tracker_raft.support.net import blocking_tls
+from tracker_raft.support.net import blocking_tls, own_addresses
 from tracker_raft.support.net.waking import shut_down_by
 from tracker_raft.support.output import log_format
 from tracker_raft.support.system.cancel import interrupting
@@ -41,6 +43,8 @@ from tracker_raft.support.system.cancel import interrupting
 RECEIVE_BYTES = 64 * 1024
 ROUND_TRIPS = 4.0
 """A tracker is pinged no earlier than after this many round trips."""
+OWN_ADDRESS_S = 2.0
+"""How often a waiting request checks that its connection's local address still exists."""
 HELLO: wire.Message = {
     "id": 0,
     "op": "hello",
@@ -72,15 +76,19 @@ class TrackerConnection:
         on_hello: Callable[[wire.Message], None],
         round_trip_s: float = 0.0,
     ) -> None:
-        """``round_trip_s``: the time it took to connect."""
+        """Wrap the connected ``sock``. ``round_trip_s`` is the time that it took to connect."""
         self.address = address
         self.usable = True
+        """Whether the connection may be reused. If not, it must be closed."""
         self.idle_since_s = 0.0
-        """False: it must be closed, not reused."""
+        """When the connection was last returned to its pool."""
         self.replies = 0
         """Number of replies received."""
         self.lag_s = 0.0
         """The longest that the tracker took to answer a ping during the last request."""
+        self.election_timeout_s = math.inf
+        """The election time-out that the tracker is configured with. It is infinite until a hello
+        names it, which older releases do not."""
         self.shown: object = None
         """The session whose secret was sent on this connection."""
         self._sock = sock
@@ -98,9 +106,9 @@ class TrackerConnection:
     ) -> wire.Message:
         """Send ``message``, with a new id unless it has one, and return the reply map.
 
-        ``silence_s``: a tracker silent for this long is pinged, and the request fails if it does
-        not reply to that within the same time. A reply with id 0 refuses the connection or the
-        frame; nothing ran. Raises :class:`ConnectionLost`; the connection is then unusable. Raises
+        A tracker that is silent for ``silence_s`` is pinged, and the request fails if it does not
+        reply to that within the same time. A reply with id 0 refuses the connection or the frame;
+        nothing ran. Raises :class:`ConnectionLost`; the connection is then unusable. Raises
         :class:`~tracker_raft.errors.TooLarge` before sending anything; the connection stays usable.
         """
         number = message.get("id") or self._take_id()
@@ -220,6 +228,9 @@ class TrackerConnection:
     def _note(self, message: wire.Message) -> None:
         """Process the hello and notifications of new members."""
         if message.get("id") == 0 or "id" not in message:
+            match message.get("ok"):
+                case {"election_timeout_set_ms": int(set_ms)}:
+                    self.election_timeout_s = max(set_ms / 1000, ELECTION_TIMEOUT_MIN_S)
             self._on_hello(message)
 
     def _ping(self, deadline: Deadline) -> None:
@@ -231,8 +242,7 @@ class TrackerConnection:
     def _read(self, wait_s: float, heard: bool) -> bool:
         """Wait up to ``wait_s`` for data; returns whether there was any."""
         try:
-            self._sock.settimeout(wait_s)
-            data = self._sock.recv(RECEIVE_BYTES)
+            data = self._recv(wait_s)
         except TimeoutError:
             return False
         except OSError as error:
@@ -246,6 +256,19 @@ class TrackerConnection:
         except BadRequest as error:
             raise ConnectionLost(f"sent an invalid reply ({error})", sent=True) from error
         return True
+
+    def _recv(self, wait_s: float) -> bytes:
+        """Receive data within ``wait_s``, and fail if the machine loses the connection's local
+        address. The operating system does not end such connections by itself."""
+        while wait_s > OWN_ADDRESS_S:
+            self._sock.settimeout(OWN_ADDRESS_S)
+            with suppress(TimeoutError):
+                return self._sock.recv(RECEIVE_BYTES)
+            if not own_addresses.is_own(own := self._sock.getsockname()[0]):
+                raise OSError(errno.EADDRNOTAVAIL, f"this machine has lost the address {own}")
+            wait_s -= OWN_ADDRESS_S
+        self._sock.settimeout(wait_s)
+        return self._sock.recv(RECEIVE_BYTES)
 
 
 SURPLUS_S: Final = 5.0
@@ -264,7 +287,7 @@ class ConnectionPool:
         on_hello: Callable[[wire.Message], None],
         tls: TlsClient | None = None,
     ) -> None:
-        """``tls``: None: connect without it."""
+        """Create an empty pool. If ``tls`` is None, its connections do not use TLS."""
         self._config = config
         self._tls = tls
         self._on_hello = on_hello
@@ -274,7 +297,8 @@ class ConnectionPool:
         self._closed = False
 
     def take(self, address: Address) -> TrackerConnection | None:
-        """An open idle connection, or None. Return it by :meth:`give_back`."""
+        """Take an open idle connection to ``address``, or return None. Hand it back with
+        :meth:`give_back`."""
         while True:
             with self._lock:
                 idle = self._idle.get(address)
@@ -294,8 +318,8 @@ class ConnectionPool:
         silence_s: float = math.inf,
         accept_s: float = math.inf,
     ) -> TrackerConnection:
-        """A new connection; ``silence_s`` and ``accept_s`` as for :func:`dial`. Raises
-        :class:`ConnectionLost`. Return it by :meth:`give_back`."""
+        """Open a new connection, which must be handed back with :meth:`give_back`. :func:`dial`
+        explains ``silence_s`` and ``accept_s``. Raises :class:`ConnectionLost`."""
         sock, round_trip_s = dial(address, deadline, self._tls, silence_s, accept_s)
         connection = TrackerConnection(
             address, sock, self._config.frame_bytes_max, self._on_hello, round_trip_s
@@ -348,7 +372,7 @@ class ConnectionPool:
             connection.shutdown()
 
     def abandon(self) -> None:
-        """In a forked child: close its copies of the sockets.
+        """Close a forked child's copies of the sockets.
 
         Takes no lock, because the thread that holds it may not exist here. Does not shut the
         connections down, because the parent uses them.

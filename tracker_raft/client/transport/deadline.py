@@ -14,6 +14,8 @@ from tracker_raft.support.system import real_time as time
 
 Clock = Callable[[], float]
 """A monotonic clock in seconds."""
+LEAST_S = 0.001
+"""The time that a step gets when none is left, so that it fails as a time-out."""
 
 
 class Rest(float):
@@ -23,9 +25,11 @@ class Rest(float):
 
 
 class Deadline:
-    """``seconds`` from now, or the deadline of which they are the :class:`Rest`.
+    """A time limit that ends ``seconds`` from now. If ``seconds`` is a :class:`Rest`, it ends with
+    the deadline that this came from.
 
-    Immutable; safe to share between threads."""
+    It is immutable, so threads may share it.
+    """
 
     __slots__ = ("_at", "_clock", "seconds")
 
@@ -44,9 +48,9 @@ class Deadline:
         return max(0.0, self._at - self._clock())
 
     def rest(self) -> Rest:
-        """The ``deadline_s`` for a step. The step shares this deadline, so its error tells of the
-        whole call."""
-        rest = Rest(max(self.left_s(), 0.001))
+        """Return the time that is left, to pass as the ``deadline_s`` of one step of a call. The
+        step shares this deadline, so its error describes the whole call."""
+        rest = Rest(max(self.left_s(), LEAST_S))
         rest.whole = self
         return rest
 
@@ -55,8 +59,8 @@ class Deadline:
         return self._clock() >= self._at
 
     def within(self, seconds: float) -> Deadline:
-        """The earlier of this deadline and ``seconds`` (above 0) from now."""
-        step = Deadline(seconds, self._clock)
+        """The earlier of this deadline and ``seconds`` from now, which may be 0."""
+        step = Deadline(max(seconds, LEAST_S), self._clock)
         return step if step._at < self._at else self
 
     def __repr__(self) -> str:

@@ -16,7 +16,7 @@ from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.config import PROTOCOL_VERSION, Address
 from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.identity.credentials import Credentials, Trust, client_context, trust_in
-from tracker_raft.identity.principal import AccessRole
+from tracker_raft.identity.principal import AccessRole, Principal
 from tracker_raft.protocol import wire
 from tracker_raft.support.net import blocking_tls, dialling, tcp
 from tracker_raft.support.net.raft_port import CLIENT_PORT_KEY, RAFT_PROTOCOL
@@ -29,10 +29,12 @@ REJOIN = (
     "'p2p-cluster join --replace LINE', and restart agents and other programs"
 )
 HANDSHAKE_SILENCES = 4.0
-"""A tracker that gets many new connections at once begins one handshake every few milliseconds."""
+"""The time allowed for a TLS handshake, as a multiple of the silence after which a tracker is
+pinged. A tracker that gets many new connections at once begins one handshake every few
+milliseconds."""
 RENEWABLE_S = 30 * 86_400.0
-"""For so long after its end, the trackers may know the key of a certificate and renew it. A mounted
-certificate may be older, because other processes have renewed the same key."""
+"""How long after a certificate has expired the trackers may still know its key and renew it. A
+mounted certificate may be older, because other processes have renewed the same key."""
 WITHOUT = "'--identity none' connects without TLS"
 ASK_PORT_S = 1.0
 """Time for a Raft port to name the port for clients."""
@@ -57,19 +59,21 @@ class ConnectionLost(Exception):
     ) -> None:
         super().__init__(what)
         self.forbidden = forbidden
-        """One side did not accept the other's identity. No request was run."""
+        """Whether one side did not accept the other's identity. No request was run then."""
         self.outdated = outdated
-        """The same, and the tracker might accept a renewed certificate."""
+        """Whether the client's certificate was refused, but the tracker might accept a renewed
+        one."""
         self.silent = silent
-        """The tracker did not reply to a ping either."""
+        """Whether the tracker did not even answer a ping or the TLS handshake."""
         self.sent = sent
-        """The whole request was sent, so it may have run."""
+        """Whether the whole request was sent, so that it may have run."""
         self.stale = stale
-        """An idle connection had been closed before this request."""
+        """Whether the request used an idle connection that had already been closed."""
 
 
 def broken(error: OSError, *, sent: bool = False, stale: bool = False) -> ConnectionLost:
-    """The connection failed with ``error``."""
+    """Convert a socket or TLS ``error`` into a :class:`ConnectionLost`, with advice if an identity
+    was refused."""
     if refusal := blocking_tls.refusal(error):
         special = {blocking_tls.NO_IDENTITY: WITHOUT, blocking_tls.OTHER_CLUSTER: REJOIN}
         advice = special.get(refusal, JOIN)
@@ -85,7 +89,8 @@ def dial(
     silence_s: float = math.inf,
     accept_s: float = math.inf,
 ) -> tuple[socket.socket, float]:
-    """A connected socket, and the round trip in seconds. Raises :class:`ConnectionLost`.
+    """Connect to a tracker, and return the socket and the round trip in seconds. Raises
+    :class:`ConnectionLost`.
 
     The system accepts connections for a tracker that is paused, so only the TLS handshake shows
     whether it is alive. That has :data:`HANDSHAKE_SILENCES` times ``silence_s``. Each address of
@@ -113,8 +118,8 @@ def dial(
 
 
 def _client_port(raft: Address, deadline: Deadline) -> int | None:
-    """The port for clients that a Raft port names in its refusal of a hello without TLS. Nothing
-    proves that answer, so it is only for an error text. None: it names none in time."""
+    """Return the port for clients that a Raft port names when it refuses a hello without TLS, or
+    None if it names none in time. Nothing proves that answer, so it is only for an error text."""
     hello: wire.Message = {"id": 0, "op": "hello", "protocol": PROTOCOL_VERSION}
     with contextlib.suppress(ConnectionLost, OSError, P2PError), _connect(raft, deadline) as sock:
         sock.settimeout(max(deadline.left_s(), 0.001))
@@ -148,12 +153,13 @@ class TlsClient:
     """Starts TLS with trackers. Thread-safe."""
 
     def __init__(self, credentials: Credentials) -> None:
-        """Raises as :meth:`Credentials.client`."""
+        """Load the TLS context of ``credentials``. Raises the errors of
+        :meth:`Credentials.client`."""
         self._credentials = credentials
         self.context()
 
     def context(self) -> ssl.SSLContext:
-        """For the next connection."""
+        """Return the TLS context for the next connection."""
         return self._credentials.client(Trust.TRACKERS, offers=(RAFT_PROTOCOL,))
 
     def check_time(self) -> None:
@@ -167,14 +173,17 @@ class TlsClient:
             )
 
     def handshake(self, sock: socket.socket, deadline: Deadline) -> ssl.SSLSocket:
-        """``sock`` with TLS. Raises :class:`ConnectionLost`, and ``sock`` is then closed."""
+        """Run the TLS handshake on ``sock``, and return the secure socket. Raises
+        :class:`ConnectionLost`, and ``sock`` is then closed."""
         context = self.context()
         try:
             with contextlib.ExitStack() as stack:
                 stack.callback(sock.close)  # does nothing once TLS has taken it over
                 if (cancel := interrupting()) is not None:
                     stack.enter_context(shut_down_by(cancel, stack.enter_context(sock.dup())))
-                secure, principal = blocking_tls.handshake(sock, context, deadline.left_s())
+                secure, principal = blocking_tls.handshake(
+                    sock, context, deadline.left_s(), Principal.of
+                )
         except TimeoutError as error:
             raise ConnectionLost("did not answer the TLS handshake in time", silent=True) from error
         except OSError as error:
@@ -191,10 +200,12 @@ class TlsClient:
 
 
 class PinnedTls(TlsClient):
-    """TLS without a certificate of this side, with trackers of these authorities."""
+    """A TLS client without a certificate of its own, which accepts only trackers certified by the
+    given authorities."""
 
     def __init__(self, *authorities: bytes) -> None:
-        """``authorities``: DER certificates. Not PEM, in which others could hide."""
+        """Trust only ``authorities``, which are DER certificates. PEM is not used, because further
+        certificates could hide in it."""
         self._context = client_context()
         self._context.set_alpn_protocols([RAFT_PROTOCOL])
         trust_in(self._context, authorities)
@@ -203,7 +214,7 @@ class PinnedTls(TlsClient):
         return self._context
 
     def check_time(self) -> None:
-        """There is no certificate that could have ended."""
+        """Do nothing, because this client has no certificate that could expire."""
 
     def __repr__(self) -> str:
         return "<PinnedTls>"

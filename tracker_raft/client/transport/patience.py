@@ -11,6 +11,9 @@ Rules
 * The only tracker gets several times as long. The client still gives up at last, because the
   connection may be dead.
 * After a tracker has answered a ping late, the next calls accept a longer silence too.
+* A short election time-out shortens the default silence, so that the client has reached another
+  tracker when the election ends. A slow request undoes that for the next calls, whether the cause
+  was the network, a disk or load. Handshakes and repeated attempts keep their usual times.
 """
 
 from __future__ import annotations
@@ -20,7 +23,7 @@ from typing import Final, NamedTuple
 
 from tracker_raft.client.transport.call import Call
 from tracker_raft.client.transport.dial import HANDSHAKE_SILENCES
-from tracker_raft.config import Address, ClientConfig
+from tracker_raft.config import Address, ClientConfig, DefaultSeconds
 from tracker_raft.support.backoff import backoff_s
 
 DIAL_FACTOR_MAX: Final = 8
@@ -29,21 +32,29 @@ SILENCE_FACTOR_MAX: Final = 64
 ACCEPT_SILENCES: Final = 4.0
 ACCEPT_AGE_SHARE: Final = 0.5
 ONLY_FACTOR: Final = 4
-"""The only tracker gets this many times the usual time for a handshake or a reply."""
+"""The factor by which a handshake or a reply may take longer when the client knows only one
+tracker."""
 LAGS: Final = 4.0
 """A silence may last this many times as long as the slowest recent reply to a ping."""
 LAG_KEPT_S: Final = 10.0
+ELECTION_SHARE: Final = 0.4
+"""The share of a short election time-out after which a silent tracker is pinged. Two such waits and
+a handshake take about as long as the trackers need to replace a leader."""
+REQUESTS: Final = 2.0
+"""The least silence before a ping under a short election time-out, as a multiple of the slowest
+recent request."""
 
 
 class Limits(NamedTuple):
-    """The times of one attempt. The deadline of the call bounds each of them."""
+    """The time-outs of one attempt at a tracker. The deadline of the call bounds each of them."""
 
     accept_s: float
-    """For an address to accept the connection."""
+    """How long an address may take to accept the connection."""
     dial_s: float
-    """For the whole connection, with its handshake."""
+    """How long opening the connection may take, with its handshake."""
     silence_s: float
-    """Until a ping, and for its reply."""
+    """How long the tracker may be silent before it is pinged, and how long it has to answer the
+    ping."""
     attempt_s: float
     """The time that the request gives the tracker."""
     reply_s: float
@@ -51,14 +62,35 @@ class Limits(NamedTuple):
 
 
 class Patience:
-    """Belongs to one client. Any thread."""
+    """Chooses the time-outs of one client's attempts from the delays that it has seen. Any thread
+    may use it."""
 
     def __init__(self, config: ClientConfig) -> None:
         self._config = config
         self._lag = _Lag(0.0, -math.inf)
+        self._slowest = _Lag(0.0, -math.inf)
+
+    def note_request(self, call: Call, took_s: float, now_s: float) -> None:
+        """Record how long a request waited, with or without a reply. Long polls do not count.
+
+        Only a later request replaces the slowest one, so an idle client remembers a slow path.
+        """
+        slowest = self._slowest
+        if call.silence_s is None and (took_s > slowest.seconds or now_s >= slowest.until_s):
+            self._slowest = _Lag(took_s, now_s + LAG_KEPT_S)
+
+    def silence_s(self, call: Call, limits: Limits, election_timeout_s: float) -> float:
+        """Return how long a tracker may be silent before a ping: the time in ``limits``, shortened
+        if its election time-out is short."""
+        usual_s = self._config.silence_s
+        is_chosen = call.silence_s is not None or not isinstance(usual_s, DefaultSeconds)
+        if is_chosen or limits.silence_s > usual_s:
+            return limits.silence_s
+        short_s = max(ELECTION_SHARE * election_timeout_s, REQUESTS * self._slowest.seconds)
+        return min(short_s, usual_s)
 
     def note_lag(self, lag_s: float, now_s: float) -> None:
-        """A tracker has taken ``lag_s`` to answer a ping."""
+        """Record that a tracker has taken ``lag_s`` to answer a ping."""
         if lag_s > self._lag_s(now_s):
             self._lag = _Lag(lag_s, now_s + LAG_KEPT_S)
 
@@ -67,7 +99,8 @@ class Patience:
         return lag.seconds if now_s < lag.until_s else 0.0
 
     def limits(self, call: Call, address: Address, now_s: float, *, is_only: bool) -> Limits:
-        """``is_only``: the call fails over, but the client knows no other tracker."""
+        """Return the time-outs for the next attempt of ``call`` at ``address``. ``is_only`` says
+        that the call could fail over, but the client knows no other tracker."""
         config = self._config
         usual_s, connect_s = config.attempt_timeout_s, config.connect_timeout_s
         slow_s = min(LAGS * self._lag_s(now_s), usual_s)

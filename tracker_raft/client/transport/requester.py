@@ -36,7 +36,7 @@ may have run, it is reported as OutcomeUnknown too.
 A caller can interrupt each wait of its call (``interruption.py``).
 
 What to re-check when you change it: the table above against ``docs/internals/protocol.md``, and
-``tests/integration/test_client_exactly_once.py``.
+``tests/integration/tracker_raft/client/test_client_exactly_once.py``.
 """
 
 from __future__ import annotations
@@ -91,11 +91,12 @@ LAST_ATTEMPT_S = 0.05
 """No attempt of a write starts with less time than this, unless an earlier one may have run. A
 write sent too late for a reply would turn "it did not happen" into "unknown"."""
 RENEWALS_MAX = 3
-"""Renewals of the certificate for one call: the authorities may change again meanwhile."""
+"""The most renewals of the certificate in one call. One may not be enough, because the authorities
+may change again meanwhile."""
 NOTICE_S = 2.0
-"""After this time without any tracker that can serve a call, the log says so."""
+"""How long a call may find no tracker that can serve it before a warning is logged."""
 REST_JITTER = 0.5
-"""A requested pause is extended by up to this share."""
+"""The largest random share by which a client extends a pause that a tracker requested."""
 _IN_SESSION = tuple(cls for cls in commands.WRITES if cls is not commands.OpenSession)
 
 
@@ -107,7 +108,7 @@ class Requester:
 
     _session: RequestSession | None
     _opening: threading.Lock
-    """Held by the thread that opens a request session."""
+    """The lock that a thread holds while it opens a request session."""
 
     def __init__(
         self,
@@ -117,7 +118,8 @@ class Requester:
         clock: Clock,
         tls: TlsClient | None = None,
     ) -> None:
-        """``tls``: None: connect without it."""
+        """Prepare to call ``trackers``, without connecting yet. If ``tls`` is None, connections do
+        not use TLS."""
         self._config = config
         self._tls = tls
         self._random = random
@@ -126,14 +128,16 @@ class Requester:
         self._trackers = tuple(trackers)
         self._siblings: WeakSet[Requester] = WeakSet()
         self.renew: Callable[[Deadline], bool] = lambda deadline: False
-        """Renews the certificate that trackers refuse; returns whether there is another one now."""
+        """The callback that renews a certificate which trackers refuse. It returns whether there is
+        a new one now."""
         self.rotation = Rotation(trackers, config, random)
         self.known_trackers = KnownTrackers(self.rotation)
         self._start_afresh()
         self.seen = 0
         """The highest log index in a reply to this client."""
         self.has_reached = False
-        """A tracker has accepted a connection, so the addresses are probably right."""
+        """Whether a tracker has ever accepted a connection, so that the addresses are probably
+        right."""
         self._unanswered_at_s = -math.inf
         self._patience = Patience(config)
 
@@ -148,7 +152,8 @@ class Requester:
 
     @property
     def silence_s(self) -> float:
-        """For an :meth:`ask` that had better go on to the next tracker than wait."""
+        """The silence before a ping to pass to :meth:`ask`, for a caller that would rather try the
+        next tracker than wait."""
         config = self._config
         return config.attempt_timeout_s if self._knows_one else config.silence_s
 
@@ -157,7 +162,8 @@ class Requester:
         return len(self.rotation.addresses) == 1
 
     def call(self, operation: Operation, deadline: Deadline, level: Level | None = None) -> Reply:
-        """Run ``operation``. The docstring of the module lists the errors."""
+        """Run ``operation`` on any live tracker, with retries until ``deadline``, and return its
+        reply. The docstring of the module lists the errors."""
         self._check_usable()
         if isinstance(operation, commands.READS):
             return self._carry(Call(operation, deadline, level or Level.LINEARIZABLE))
@@ -173,11 +179,11 @@ class Requester:
     def wait(
         self, operation: Operation, deadline: Deadline, *, attempt_s: float, silence_s: float
     ) -> Reply:
-        """Run an operation that may take a live tracker long, such as a long poll. Not for reads
-        and writes.
+        """Run an operation that may take a live tracker long, such as a long poll. Do not use it
+        for reads and writes.
 
-        ``attempt_s``: time for one tracker to reply. ``silence_s``: silence after which it is
-        pinged. Raises as :meth:`call`.
+        ``attempt_s`` is the time for one tracker to reply, and ``silence_s`` the silence after
+        which it is pinged. Raises the errors of :meth:`call`.
         """
         self._check_usable()
         return self._carry(Call(operation, deadline, attempt_s=attempt_s, silence_s=silence_s))
@@ -212,8 +218,8 @@ class Requester:
         self._check_usable()
 
     def sibling(self) -> Requester:
-        """Another requester with the same trackers and its own connections. Closed with this
-        one."""
+        """Return another requester with the same trackers and its own connections. Closing this one
+        closes it too."""
         self._check_usable()
         sibling = Requester(self._trackers, self._config, self._random, self._clock, self._tls)
         sibling.rotation = self.rotation.copy()
@@ -290,13 +296,14 @@ class Requester:
             raise
 
     def _ended(self) -> str:
-        """Why this side gives the call up; empty: it does not."""
+        """Return why the call must stop if the client was closed or the call cancelled, else an
+        empty string."""
         if self._closed.is_set():
             return "the client was closed"
         return "the call was cancelled" if interruption.is_interrupted() else ""
 
     def _round(self, call: Call) -> Reply | None:
-        """Try each available endpoint once. None: no conclusive reply."""
+        """Try each available tracker once. Return the first conclusive reply, or None."""
         tried: list[Address] = []
         while not call.is_over(LAST_ATTEMPT_S) and not self._ended():
             choice = self.rotation.choose(tried, self._clock())
@@ -337,7 +344,8 @@ class Requester:
         return self._judge(choice, call, answer)
 
     def _judge(self, choice: Choice, call: Call, answer: wire.Message) -> Reply | None:
-        """The reply, or None if it is not conclusive. Raises conclusive errors."""
+        """Turn a tracker's ``answer`` into the call's reply or raise its error. Return None if
+        another tracker should be tried."""
         self.known_trackers.learn_from_reply(answer)
         if "ok" in answer:
             self.rotation.answered(choice)
@@ -350,7 +358,7 @@ class Requester:
         if isinstance(error, Unavailable | OutcomeUnknown):
             call.note_declined(choice.address, error)
             rest_s = min(error.retry_after_s or 0.0, self._config.breaker_open_max_s)
-            # Many clients may have got the same time.
+            # Add jitter, because many clients may have been given the same pause.
             rest_s *= 1 + self._random.random() * REST_JITTER
             self.rotation.declined(choice, self._clock() + rest_s)
             return None
@@ -368,7 +376,8 @@ class Requester:
         raise error
 
     def _exchange(self, address: Address, call: Call, *, is_only: bool = False) -> wire.Message:
-        """One attempt, over an idle connection if there is an open one, else over a new one."""
+        """Send the call to ``address`` and return the answer. Use an idle connection if one is
+        open, else a new one."""
         call.attempts += 1
         limits = self._patience.limits(call, address, self._clock(), is_only=is_only)
         connection = self._pool.take(address)
@@ -394,13 +403,15 @@ class Requester:
 
     def _request(self, connection: TrackerConnection, call: Call, limits: Limits) -> wire.Message:
         waiting = call.deadline.within(limits.reply_s)
+        silence_s = self._patience.silence_s(call, limits, connection.election_timeout_s)
+        begun_s = self._clock()
         try:
             message = call.envelope(self.seen, waiting.within(limits.attempt_s))
             session = call.session
             shows = session is not None and connection.shown is not session
             if session is not None and shows and session.secret:
                 message["secret"] = session.secret
-            answer = connection.request(message, waiting, limits.silence_s)
+            answer = connection.request(message, waiting, silence_s)
             if connection.lag_s:
                 self._patience.note_lag(connection.lag_s, self._clock())
             if shows and ("ok" in answer or "at" in answer):  # the tracker has checked the secret
@@ -413,6 +424,8 @@ class Requester:
             raise
         finally:
             self._pool.give_back(connection)
+            now_s = self._clock()
+            self._patience.note_request(call, now_s - begun_s, now_s)
 
     def _ask_once(self, address: Address, call: Call) -> Reply:
         try:
@@ -433,7 +446,7 @@ class Requester:
     def _session_for(
         self, operation: Operation, deadline: Deadline, expired: RequestSession | None
     ) -> RequestSession:
-        """The request session. Opens a new one if there is none, or only ``expired``."""
+        """Return the request session. Open a new one if there is none, or only ``expired``."""
         session = self._session
         if session is not None and session is not expired:
             return session
@@ -490,7 +503,7 @@ class Requester:
         self._pid = os.getpid()
         self._pool = ConnectionPool(self._config, self.known_trackers.notified, self._tls)
         self._session = None
-        self._has_warned = False  # of the trackers' present silence
+        self._has_warned = False  # whether the present outage of the trackers was logged
         self._opening = threading.Lock()
         self._seen_lock = threading.Lock()
 

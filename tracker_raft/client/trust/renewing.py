@@ -17,7 +17,7 @@ from typing import Any
 from tracker_raft.client.calls.decode import bytes_of, read_reply
 from tracker_raft.client.transport import interruption
 from tracker_raft.client.transport.deadline import Clock, Deadline
-from tracker_raft.client.transport.dial import PinnedTls
+from tracker_raft.client.transport.dial import PinnedTls, TlsClient
 from tracker_raft.client.transport.requester import Requester
 from tracker_raft.client.trust.addresses import after_renewal
 from tracker_raft.config import Address, ClientConfig
@@ -32,15 +32,16 @@ from tracker_raft.support.system import real_time as time
 log = logging.getLogger(__name__)
 
 LOOK_S = 600.0
-"""Time between two looks at the certificate."""
+"""The time between two checks whether the certificate needs renewal."""
 RENEW_S = 5.0
-"""Time for a renewal, which delays one call."""
+"""The time allowed for renewing the certificate, which delays one call."""
 
 
 class CertificateRenewal:
-    """Renews after a call that succeeded, so trackers answer, and a short command does it too.
+    """Renews a client's certificate when that is due. It does so after a successful call, so the
+    trackers are known to answer, and even a short command renews.
 
-    Thread-safe. Trackers renew theirs by themselves.
+    It is thread-safe. Trackers renew their certificates by themselves.
     """
 
     def __init__(
@@ -52,20 +53,24 @@ class CertificateRenewal:
         self._clock = clock
         self._look_s = clock()
         self._busy = threading.RLock()
-        """Reentrant: the request of a renewal may itself be refused."""
+        """The lock that is held during a renewal. It is reentrant, because the request of a renewal
+        may itself be refused."""
         self._announced = b""
-        """The authorities that count, as a tracker said when they were others than known here."""
+        """The value by which a tracker's hello last identified the valid certificate authorities. A
+        renewal is due if this client knows others."""
         requester.known_trackers.on_hello = self._greeted
         requester.renew = self._refused
 
     def _greeted(self, hello: Mapping[str, Any]) -> None:
-        """A tracker sent its hello."""
+        """Check the certificate after the next call if a tracker's ``hello`` announces other
+        authorities."""
         found = hello.get("authorities")
         if type(found) is bytes and found != self._announced:
             self._announced, self._look_s = found, self._clock()
 
     def after_call(self) -> None:
-        """Renew if that is due. Never raises: the present certificate is still valid."""
+        """Renew the certificate if that is due. This never raises, because the present certificate
+        is still valid."""
         if self._clock() < self._look_s or not self._busy.acquire(blocking=False):
             return
         try:
@@ -94,7 +99,8 @@ class CertificateRenewal:
         return self._own.left_s() < (self._own.expires - due).total_seconds()
 
     def _refused(self, deadline: Deadline) -> bool:
-        """Trackers refuse the certificate: whether there is another one now."""
+        """Try to replace a certificate that the trackers refuse, and return whether there is a new
+        one now."""
         before = self._own.certificate
         if not interruption.acquire(self._busy, deadline):
             return False
@@ -123,6 +129,18 @@ def renew_by_key(
     revoked or unknown, or if the trackers belong to another cluster."""
     pinned = PinnedTls(*own.authorities(Trust.TRACKERS))
     requester = Requester(trackers, config, random.Random(), clock, pinned)
+    try:
+        _renew(own, requester, deadline)
+    finally:
+        requester.close()
+
+
+def renew_by_certificate(
+    own: Credentials, trackers: Sequence[Address], deadline: Deadline, config: ClientConfig
+) -> None:
+    """Renew with a certificate that is still valid. This works for a key that the trackers do not
+    know, as after a restore. Raises :class:`P2PError`."""
+    requester = Requester(trackers, config, random.Random(), time.monotonic, TlsClient(own))
     try:
         _renew(own, requester, deadline)
     finally:

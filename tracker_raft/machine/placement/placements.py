@@ -65,20 +65,21 @@ from tracker_raft.protocol.rollouts import Preheat, SkipHost
 
 REVISION_BYTES: Final = 8
 ASSIGNMENTS_BYTES_MAX: Final = 900_000
-"""Last good versions, and kept ones that have failed, are assigned up to this size of the reply."""
+"""The size of an ``assignments`` reply up to which last good versions, and kept versions that
+failed, are added."""
 _ABOUT: Final = ("published_ms", "publisher", "meta")
 
 
 class PlacementRow(NamedTuple):
-    """A row of ``placements``."""
+    """One placement: a reference, the selector of its hosts, and its number of copies."""
 
     name: str
     on: str
     copies: int
     ends_ms: int
-    """0: it has no end."""
+    """The logical time at which the placement expires, or 0 if it never does."""
     key: str
-    """Of who placed it; empty: the cluster has no identity."""
+    """The key id of the user who made the placement. It is empty in a cluster without identity."""
 
 
 class PlacementTable(TimedPart):
@@ -103,7 +104,8 @@ class PlacementTable(TimedPart):
         assigned without a record."""
         self.bound_to: Callable[[str], str] = lambda name: ""
         self.shows_pending = False
-        """Whether the cluster is at version 5."""
+        """Whether replies flag placements whose version does not exist yet, as they do from cluster
+        version 5 on."""
         self._limits = limits
         self._digest = digest
         self._changes = changes
@@ -134,26 +136,30 @@ class PlacementTable(TimedPart):
         )
         self._counts_copies = False
         self._entry_rights = namespaces.generation
-        """As the present entry began."""
+        """The namespaces' change counter at the start of the current entry, to detect changed
+        rights."""
         self._rows: dict[PlacementKey, PlacementRow] = {}
-        """There are few, so that they are put in order when that is needed."""
+        """All placements by (reference, selector). They are few, so they are sorted on demand."""
         self._by_name: dict[str, dict[PlacementKey, None]] = {}
-        """By the name without its version or tag."""
+        """The keys of the placements of each name, without its version or tag."""
         self._next_end_ms: int | None = None
         self._rights = namespaces.generation
         self._files: dict[str, dict[str, Any] | None] = {}
-        """Records by reference, until their names change."""
+        """A cache of the version record that each placed reference names, valid until the name
+        changes."""
         self._assignments: dict[str, dict[str, Any]] = {}
-        """The same, as agents get them."""
+        """A cache of the assignment that agents get for each placed reference."""
         self._touched: dict[PlacementKey, None] = {}
         """Placements whose names have changed."""
         self._moved: dict[PlacementKey, None] = {}
-        """Those that refer to another version now. Their agents are not yet among the affected."""
+        """The placements that now name another version, and whose agents are not yet marked as
+        affected."""
 
     # -- agents -----------------------------------------------------------------------------------
 
     def report(self, said: ReportAgent, actor: Actor | None, now_ms: int) -> dict[str, Any]:
-        """Raises :class:`LimitReached`."""
+        """Record an agent's report or registration, and renew its lease. Raises
+        :class:`LimitReached`."""
         before = self._agents.get(said.peer)
         agent = self._agents.put(said, actor, now_ms)
         if before is not None and not before.has_rights_of(agent):
@@ -171,7 +177,8 @@ class PlacementTable(TimedPart):
         return {"lease_ms": agent.ttl_ms}
 
     def report_copies(self, said: ReportCopies, now_ms: int) -> dict[str, Any]:
-        """Raises :class:`NotFound` or :class:`Conflict`."""
+        """Record the copies that an agent holds, and the versions that are ready on it. Raises
+        :class:`NotFound` or :class:`Conflict`."""
         before = self.copies.holders.require(said.peer).ready
         reply = self.copies.report(said, now_ms)
         if self.rollouts.knows_hosts and said.ready != before:
@@ -179,7 +186,7 @@ class PlacementTable(TimedPart):
         return reply
 
     def drain(self, wanted: Drain, now_ms: int) -> dict[str, Any]:
-        """Raises :class:`NotFound` or :class:`LimitReached`."""
+        """Start or undo the drain of a host. Raises :class:`NotFound` or :class:`LimitReached`."""
         reply = self.copies.drain(wanted, now_ms)
         self.rollouts.current.hosts_retired()
         return reply
@@ -187,6 +194,14 @@ class PlacementTable(TimedPart):
     def _forgotten(self, peer: str) -> None:
         if self.rollouts.knows_hosts:
             self.rollouts.current.agent_changed(peer)
+
+    def counts_served_copies_of(self, peer: str) -> bool:
+        """Whether ``peer`` is an agent that reports copies, which count only while it serves them.
+        An agent that has gone may be starting again."""
+        agent = self._agents.get(peer)
+        if agent is None or not self.copies.demands.must_be_served:
+            return False
+        return agent.gone or self.copies.holders.get(peer) is not None
 
     def says_nothing_new(self, said: ReportAgent, actor: Actor | None) -> bool:
         """Whether a report only renews the lease."""
@@ -197,7 +212,7 @@ class PlacementTable(TimedPart):
         self._agents.renew(peers, now_ms)
 
     def expire(self, now_ms: int) -> None:
-        """End leases of agents, and placements."""
+        """End the agent leases and the placements that have expired."""
         self._entry_rights = self._namespaces.generation
         if self.rollouts.knows_hosts:
             self.rollouts.current.begin_entry(now_ms)
@@ -220,7 +235,8 @@ class PlacementTable(TimedPart):
     # -- copies -----------------------------------------------------------------------------------
 
     def count_copies(self) -> None:
-        """The cluster is at version 4. Each placement keeps the agents that it has."""
+        """Switch to the counted copies of cluster version 4. Each placement keeps the agents that
+        it has."""
         if self._counts_copies:
             return
         self._update()
@@ -233,7 +249,7 @@ class PlacementTable(TimedPart):
                 self.copies.demands.choose(self._demand(row), peers)
 
     def know_hosts(self, now_ms: int) -> None:
-        """The cluster is at version 6."""
+        """Switch to the rollouts of cluster version 6, which record what each host runs."""
         self.rollouts.upgrade({name for name, _ in self._rows}, now_ms)
 
     def _demand(self, row: PlacementRow) -> Demand:
@@ -241,7 +257,7 @@ class PlacementTable(TimedPart):
         return self.copies.demands.put(Demand(row[:2], row.on, row.copies, row.copies))
 
     def end_entry(self, now_ms: int) -> None:
-        """Called after the operations of each entry."""
+        """Bring copies and rollouts up to date, after the operations of each entry."""
         if self._counts_copies:
             self.copies.follow_names(now_ms)
             if self._entry_rights != self._namespaces.generation:
@@ -279,7 +295,8 @@ class PlacementTable(TimedPart):
     # -- placements -------------------------------------------------------------------------------
 
     def place(self, wanted: AddPlacement, actor: Actor | None, now_ms: int) -> dict[str, Any]:
-        """Raises :class:`NotFound`, :class:`Conflict` or :class:`LimitReached`."""
+        """Add or replace a placement, and return it with its number of hosts. Raises
+        :class:`NotFound`, :class:`Conflict` or :class:`LimitReached`."""
         if not self.is_bound(wanted.name) and not (wanted.ahead and self._may_come(wanted.name)):
             self._registry.by_name(wanted.name)  # raises if there is none
         key = wanted.name, wanted.on
@@ -316,7 +333,8 @@ class PlacementTable(TimedPart):
         return {"placement": self._shown(row, now_ms), "hosts": hosts}
 
     def _may_come(self, reference: str) -> bool:
-        """Not a version of the past, nor its number without the ``v``, which is a typing error."""
+        """Return whether ``reference`` could be published later. A past version cannot, and its
+        number without the ``v`` counts as a typing error."""
         name, which = split_reference(reference)
         if which is None or (isinstance(which, str) and not which.isdigit()):
             return True
@@ -334,7 +352,8 @@ class PlacementTable(TimedPart):
                 raise LimitReached(f"{count} placements {whose}, limit {limit}; nothing was placed")
 
     def unplace(self, wanted: EndPlacement, now_ms: int) -> dict[str, Any]:
-        """Raises :class:`NotFound`."""
+        """End the placements of a reference, or only the one with the given selector. Raises
+        :class:`NotFound`."""
         ended = [row for row in self._of(wanted.name) if wanted.on in ("", row.on)]
         if not ended:
             raise NotFound(f"{self._not_placed(wanted.name, wanted.on)}; nothing was done")
@@ -345,12 +364,14 @@ class PlacementTable(TimedPart):
         return {"placements": shown}
 
     def retry(self, name: str) -> dict[str, Any]:
-        """The reply to ``retry_rollout``. Raises :class:`NotFound`."""
+        """Clear the failures of a rollout, and return the reply to ``retry_rollout``. Raises
+        :class:`NotFound`."""
         self._require_placed(name)
         return self.rollouts.table.retry(name)
 
     def skip(self, wanted: SkipHost) -> dict[str, Any]:
-        """The reply to ``skip_host``. Raises :class:`NotFound` or :class:`Conflict`."""
+        """Let a rollout go past a host, and return the reply to ``skip_host``. Raises
+        :class:`NotFound` or :class:`Conflict`."""
         self._require_placed(wanted.name)
         return self.rollouts.current.skip(wanted)
 
@@ -418,7 +439,7 @@ class PlacementTable(TimedPart):
     # -- who is affected --------------------------------------------------------------------------
 
     def names_changed(self, names: Iterable[str]) -> None:
-        """These names have other versions or tags."""
+        """Record that the versions or tags of ``names`` have changed."""
         if self._rows or self.copies.kept:
             for name in names:
                 self._touched.update(self._by_name.get(name, {}))
@@ -428,18 +449,19 @@ class PlacementTable(TimedPart):
 
     @property
     def has_changed(self) -> bool:
-        """Whether :meth:`take_affected` has something to say."""
+        """Whether any agent's assignments may have changed since the last :meth:`take_affected`."""
         waiting = self._touched or self._moved or self._chosen.affected
         return bool(waiting) or not self._chosen.is_settled
 
     @property
     def is_settled(self) -> bool:
-        """Whether :meth:`assignments` is fast."""
+        """Whether all agents are already chosen, so that :meth:`assignments` is fast."""
         return self._chosen.is_settled and self._rights == self._namespaces.generation
 
     def take_affected(self) -> dict[str, None]:
-        """Agents whose assignments may have changed since the last call; call it again while
-        :attr:`has_changed`. Not among them: agents that may have more or fewer names now."""
+        """Return the agents whose assignments may have changed since the last call. Call it again
+        while :attr:`has_changed`. The result leaves out agents that have only gained or lost
+        rights."""
         self._update()
         self._chosen.settle(SLICE_WEIGHTS)
         left = SLICE_WEIGHTS
@@ -453,7 +475,7 @@ class PlacementTable(TimedPart):
         return affected
 
     def _update(self) -> None:
-        """Take in changes of rights and names."""
+        """Refresh the cached records and the chosen agents after changes of rights and names."""
         if self._rights != self._namespaces.generation:
             self._rights = self._namespaces.generation
             self._chosen.choose_again()
@@ -474,13 +496,14 @@ class PlacementTable(TimedPart):
         return lambda peer: (agent := agents.get(peer)) is not None and sees(agent.about.actor)
 
     def _cost(self, key: PlacementKey) -> int:
-        """How many agents are looked at to know those of a placement, at most."""
+        """Return the most agents that must be examined to find those of a placement."""
         return 1 if self._namespaces.readers(key[0]) is None else len(self._agents)
 
     # -- reads ------------------------------------------------------------------------------------
 
     def assignments(self, peer: str) -> dict[str, Any]:
-        """The reply to ``assignments``. Raises :class:`NotFound`."""
+        """Return the reply to ``assignments``: the versions that this agent should have. Raises
+        :class:`NotFound`."""
         if (agent := self._agents.live(peer)) is None:
             raise NotFound(f"agent {peer!r} has no lease here; report it again")
         self._update()
@@ -520,7 +543,8 @@ class PlacementTable(TimedPart):
         return {"revision": _revision(reply), **reply, "copies": holder.revision}
 
     def _is_fetched_unpublished(self, name: str) -> bool:
-        """An image stays assigned between two rounds, while it is not bound."""
+        """Return whether agents fetch ``name`` although it is unpublished: it has an origin, or is
+        a container image. An image stays assigned between two rounds, while it is not bound."""
         return self.is_bound(name) or name.startswith(IMAGES)
 
     def _assigned_as(self, name: str) -> str:
@@ -537,7 +561,8 @@ class PlacementTable(TimedPart):
         return found
 
     def _add_fallbacks(self, assignments: list[dict[str, Any]], peer: str, beside: object) -> None:
-        """As far as they fit. The others follow when the host runs these."""
+        """Add the last good version to the assignments that need a fallback, while the reply has
+        room. The others follow when the host runs these."""
         left = None
         for one in assignments:
             if (good := self.rollouts.replies.fallback(one["name"], peer)) is None:
@@ -550,7 +575,7 @@ class PlacementTable(TimedPart):
                 return
 
     def _assignment(self, name: str) -> dict[str, Any] | None:
-        """None: no version has the name."""
+        """Return the assignment that agents get for a reference, or None if it names no version."""
         if name not in self._assignments and (file := self._file(name)) is not None:
             self._assignments[name] = {"name": name, "file": _signed(file)}
         return self._assignments.get(name)
@@ -563,11 +588,12 @@ class PlacementTable(TimedPart):
         ]
 
     def _sees(self, agent: agents.AgentRow, reference: str) -> bool:
-        """An agent that has lost a right stays chosen until the next pass."""
+        """Return whether an agent may see the name of ``reference``. An agent that has lost a right
+        stays chosen until the next pass."""
         return self._namespaces.sees(agent.about.actor, reference.partition("@")[0])
 
     def _file(self, name: str) -> dict[str, Any] | None:
-        """The record that ``name`` refers to now; None: there is none."""
+        """Return the record that ``name`` refers to now, or None if there is none."""
         if name not in self._files:
             try:
                 self._files[name] = self._show(self._registry.by_name(name))
@@ -576,7 +602,7 @@ class PlacementTable(TimedPart):
         return self._files[name]
 
     def page(self, wanted: ReadPlacements, sees: View | None, now_ms: int) -> dict[str, Any]:
-        """The reply to ``placements``."""
+        """Return the reply to ``placements``: one page of the placements that the caller sees."""
         self._update()
         found = [
             row
@@ -604,7 +630,7 @@ class PlacementTable(TimedPart):
     def agents_after(
         self, peer: str, limit: int, now_ms: int, *, with_keys: bool = False
     ) -> dict[str, Any]:
-        """The reply to ``agents``."""
+        """Return the reply to ``agents``: up to ``limit`` agents after ``peer``."""
         found = [*islice(self._agents.after(peer), limit + 1)]
         rows = [
             agents.shown(
@@ -615,7 +641,8 @@ class PlacementTable(TimedPart):
         return {"agents": rows, "more": len(found) > limit}
 
     def rollout(self, wanted: ReadRollout, now_ms: int) -> dict[str, Any]:
-        """The reply to ``rollout``. Raises :class:`NotFound`."""
+        """Return the reply to ``rollout``: one page of hosts with their progress. Raises
+        :class:`NotFound`."""
         rows = self._of(wanted.name)
         if not rows:
             raise NotFound(self._not_placed(wanted.name))
@@ -647,7 +674,8 @@ class PlacementTable(TimedPart):
         return shown
 
     def due(self, key: PlacementKey, now_ms: int = 0) -> DueVersion:
-        """What the agents of a placement should have. Durations count up to ``now_ms``."""
+        """Return the version that a placement's agents should have, and who they are. Durations
+        count up to ``now_ms``."""
         self._update()
         row, chosen = self._rows[key], self._agents_of(key)
         peers = dict.fromkeys(chosen)
@@ -680,14 +708,20 @@ class PlacementTable(TimedPart):
         return (peer for peer in gone if not replies.is_replaced(row.name, peer))
 
     def _silent_in_turn(self, reference: str) -> list[str]:
-        """The gone agents that keep their turns. No other host takes their place in a wait."""
+        """Return the gone agents that still hold a turn to switch. No other host takes their place
+        when a client waits for the rollout."""
         if (rollout := self.rollouts.current.all.get(reference)) is None or not rollout.busy:
             return []
         rows = (rollout.rows.get(agent.peer) for agent in self._agents.gone())
         return [row.peer for row in rows if row is not None and row.has_turn]
 
     def _older_mark(self, reference: str, record: FileRecord | None) -> bytes | None:
-        """None if the version is placed too: then any agent may report its mark."""
+        """Return the ready mark of an agent that is too old for this tag, and was assigned
+        ``NAME@vN`` instead.
+
+        Return None if all agents understand the reference, or if that version is placed too, since
+        any agent may then report its mark.
+        """
         if record is None or not is_wide_tag(reference.partition("@")[2]):
             return None
         if self._of(record.versioned):
@@ -697,7 +731,8 @@ class PlacementTable(TimedPart):
     # -- snapshot ---------------------------------------------------------------------------------
 
     def tables(self) -> tuple[Table, ...]:
-        """``agents``, and ``placements``: the fields of :class:`PlacementRow`, in their order."""
+        """Describe the snapshot tables of agents, placements, drains, copies and rollouts.
+        ``placements`` has the fields of :class:`PlacementRow`, in their order."""
         key, check = itemgetter(1, 2), row_checks.each(_check_placement)
         rows = Table("placements", "placement", key, self._rows_after, check, self.load, all_rows)
         before = self._agents.table(self.load_agents), rows, self._agents.drains_table()
@@ -723,18 +758,20 @@ class PlacementTable(TimedPart):
 
 
 def _version_of(file: dict[str, Any] | None) -> tuple[int, bytes]:
-    """What the revision of an agent that is not registered depends on, besides the name."""
+    """Return a record's version number and content id. With the name, they determine the revision
+    of an unregistered agent's assignments."""
     return (0, b"") if file is None else (file["version"], file["content"])
 
 
 def _signed(file: dict[str, Any] | None) -> dict[str, Any] | None:
-    """All that an agent verifies of a record. Without the tags, all assignments fit a frame."""
+    """Return a record without its tags, which leaves all that an agent verifies. That way all
+    assignments fit a frame."""
     return None if file is None else {key: value for key, value in file.items() if key != "tags"}
 
 
 def _fitted(assignments: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """The assignments, within :data:`ASSIGNMENTS_BYTES_MAX` as far as metadata is to blame. The
-    last ones then lack what their versions say about themselves, and the agent looks that up."""
+    """Shrink the assignments towards :data:`ASSIGNMENTS_BYTES_MAX` by removing time, publisher and
+    metadata from the last ones. The agent looks those up itself."""
     excess = len(msgpack.packb(assignments)) - ASSIGNMENTS_BYTES_MAX
     fitted = [*assignments]
     for at, one in reversed([*enumerate(assignments)]):

@@ -6,18 +6,19 @@ them in slices (:meth:`Overview.sizes_after`), and asks for the rows that it wan
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Any, Final
 
 from tracker_raft.machine.names.registry import Registry
-from tracker_raft.machine.swarm.swarm_table import SwarmSize, SwarmTable
+from tracker_raft.machine.swarm.swarm_table import Lease, SwarmSize, SwarmTable
 from tracker_raft.protocol.commands import Peers
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.structs import dataclass
 
 PEERS_MAX: Final = 100
-"""Peers of all versions of one name that are examined for a row, which takes about 0.3 ms."""
+"""The most peers that are examined for one name, over all its versions. That takes about 0.3 ms."""
 NAMES_MAX: Final = 4
-"""Names of one content that are shown."""
+"""The most names that are shown for one content."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,9 +29,9 @@ class VersionHolder:
     address: str
     zone: str
     has: int | None
-    """The newest version that it has whole; None: it has none."""
+    """The newest version that the peer has completely, or None."""
     fetches: bool
-    """It has a part of the newest version."""
+    """Whether the peer has at least a part of the newest version."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,14 +47,14 @@ class NamedSwarm:
     seeding: tuple[VersionHolder, ...]
     """Peers that have the newest version whole."""
     lacking: tuple[VersionHolder, ...]
-    """Peers that do not."""
+    """The peers that do not have the whole newest version."""
     is_partial: bool
-    """Only some of the peers were examined for these."""
+    """Whether only some of the peers were examined for :attr:`seeding` and :attr:`lacking`."""
     record: FileRecord
 
 
 class Overview:
-    """Reads of one state, which may change between them."""
+    """A read-only view of names and swarms for monitoring. The state may change between calls."""
 
     def __init__(self, registry: Registry, swarms: SwarmTable) -> None:
         self._registry = registry
@@ -66,8 +67,16 @@ class Overview:
     def size_of(self, content: bytes) -> SwarmSize:
         return self._swarms.size_of(content)
 
+    def lease_of(self, peer: str) -> Lease | None:
+        """Return the lease of ``peer``, if it has one. The caller must not change it."""
+        return self._swarms.lease_of(peer)
+
+    def hosts(self) -> Collection[str]:
+        """The hosts in the addresses of all leases."""
+        return self._swarms.hosts.keys()
+
     def names_of(self, content: bytes) -> list[str]:
-        """Some names of ``content``, of which it may be an older version."""
+        """Return a few names that have ``content`` as their newest or an older version."""
         return self._registry.names_of(content, NAMES_MAX)
 
     def names_after(self, name: str, limit: int) -> list[str]:
@@ -80,7 +89,7 @@ class Overview:
         return bool(versions and self._swarms.is_seeded(versions[-1].content))
 
     def swarm(self, name: str) -> NamedSwarm | None:
-        """The swarm of the newest version of ``name``; None: there is no such name."""
+        """Return the swarm of the newest version of ``name``, or None if there is no such name."""
         versions = self._registry.versions_of(name)
         if not versions:
             return None

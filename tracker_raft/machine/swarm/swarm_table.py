@@ -12,10 +12,12 @@ Rules
   entries end the rest, the earliest expired first. Until then they are listed, cannot be renewed,
   and stay if the peer joins again.
 
-Storage ------- All swarms are in **one sorted list** of ``content + (0 complete | 1 partial) +
-peer``. A swarm is a contiguous part of it, complete peers first, each group by name. So a page of a
-swarm of any size is one binary search and a slice, and no content needs a list of its own. The
-contents of a peer are in a dict on its lease.
+Storage
+-------
+All swarms are in **one sorted list** of ``content + (0 complete | 1 partial) + peer``. A swarm is a
+contiguous part of it, complete peers first, each group by name. So a page of a swarm of any size is
+one binary search and a slice, and no content needs a list of its own. The contents of a peer are in
+a dict on its lease.
 """
 
 from __future__ import annotations
@@ -49,9 +51,9 @@ from tracker_raft.support.structs import dataclass
 _COMPLETE: Final = b"\x00"
 _PARTIAL: Final = b"\x01"
 _AFTER: Final = b"\x02"
-"""Behind all peers of a content."""
+"""A key suffix that sorts after all peers of a content."""
 ENDED_MAX: Final = 2_000
-"""Leases and memberships that one entry ends, which takes about 20 ms."""
+"""The most leases and memberships that one entry ends, which takes about 20 ms."""
 
 
 @dataclass(slots=True)
@@ -66,7 +68,7 @@ class Lease:
     contents: dict[bytes, bool] = field(default_factory=dict)
 
     def item(self) -> tuple[str, str, str, str, int, int]:
-        """Its item in the digest. Memberships are separate items."""
+        """Return the lease as an item of the state hash. Its memberships are separate items."""
         return ("lease", self.peer, self.address, self.zone, self.ttl_ms, self.expires_ms)
 
 
@@ -74,9 +76,9 @@ class SwarmCapacity(NamedTuple):
     """The tables that a new membership uses, each as (rows in use, limit)."""
 
     leases: tuple[int, int] | None
-    """None: the peer has a lease."""
+    """The number of leases and their limit, or None if the peer already has a lease."""
     peers: tuple[int, int]
-    """Peers of the content."""
+    """The number of the content's peers, and their limit."""
     memberships: tuple[int, int]
 
 
@@ -86,7 +88,7 @@ class SwarmSize(NamedTuple):
     content: bytes
     seeders: int
     leechers: int
-    """Peers with a part of it."""
+    """The number of peers that have only a part of the content."""
 
 
 class SwarmTable(TimedPart):
@@ -95,32 +97,37 @@ class SwarmTable(TimedPart):
     def __init__(self, limits: MachineLimits, digest: Digest) -> None:
         self.memberships = 0
         self.bounded = False
-        """Whether :data:`ENDED_MAX` and ``memberships_max`` apply."""
+        """Whether the limits on expiries per entry (:data:`ENDED_MAX`) and on all memberships
+        (``memberships_max``) apply."""
         self.on_seeder: Callable[[str, bytes], None] | None = None
-        """Called with a peer and a content when it begins or ceases to serve all of it."""
+        """A callback that receives a peer and a content when the peer begins or ceases to serve the
+        whole content."""
         self._may_end = ENDED_MAX
-        """Leases and memberships that the current entry may still end."""
+        """The number of leases and memberships that the current entry may still end."""
         self._limits = limits
         self._digest = digest
         self._leases: SortedDict[str, Lease] = SortedDict()
         self._expiries: SortedList[tuple[int, str]] = SortedList()
-        """(expires_ms, peer), one for each lease."""
+        """A pair (expires_ms, peer) for each lease, in order of expiry."""
         self._swarms: SortedList[bytes] = SortedList()
         self._sizes: WideDict[bytes, int] = WideDict()
         """Number of peers of each content that has any."""
+        self.hosts: dict[str, int] = {}
+        """The number of leases at each host, for reads. It is neither stored nor in the digest."""
 
     def __len__(self) -> int:
         return len(self._leases)
 
     @property
     def contents(self) -> int:
-        """Contents that at least one peer serves."""
+        """The number of contents that at least one peer serves."""
         return len(self._sizes)
 
     # -- writes -----------------------------------------------------------------------------------
 
     def join(self, wanted: Join, now_ms: int) -> dict[str, Any]:
-        """Raises :class:`LimitReached`; then the lease is not renewed either."""
+        """Add a peer to a content's swarm, and open or renew its lease. Raises
+        :class:`LimitReached`; then the lease is not renewed either."""
         lease = self._leases.get(wanted.peer)
         if lease is None or wanted.content not in lease.contents:
             self._require_room(wanted, lease)
@@ -129,8 +136,10 @@ class SwarmTable(TimedPart):
             self._leases[wanted.peer] = lease
         else:
             self._unlist(lease)
+            self._count_host(lease, -1)
         lease.address, lease.zone, lease.ttl_ms = wanted.address, wanted.zone, wanted.lease_ms
         lease.expires_ms = now_ms + wanted.lease_ms
+        self._count_host(lease, 1)
         self._list(lease)
         if wanted.content not in lease.contents:
             self._add(lease, wanted.content, wanted.complete)
@@ -139,7 +148,8 @@ class SwarmTable(TimedPart):
         return {"lease_ms": lease.ttl_ms}
 
     def complete(self, wanted: Complete) -> dict[str, Any]:
-        """Raises :class:`NotFound` when the peer has not joined, or its lease has expired."""
+        """Record that a peer now has all of a content. Raises :class:`NotFound` when the peer has
+        not joined, or its lease has expired."""
         lease = self._leases.get(wanted.peer)
         if lease is None or wanted.content not in lease.contents:
             raise NotFound(
@@ -234,7 +244,15 @@ class SwarmTable(TimedPart):
 
     def _forget(self, lease: Lease) -> None:
         self._unlist(lease)
+        self._count_host(lease, -1)
         del self._leases[lease.peer]
+
+    def _count_host(self, lease: Lease, step: int) -> None:
+        host = lease.address.rpartition(":")[0].strip("[]")
+        if count := self.hosts.get(host, 0) + step:
+            self.hosts[host] = count
+        else:
+            del self.hosts[host]
 
     def _add(self, lease: Lease, content: bytes, complete: bool) -> None:
         lease.contents[content] = complete
@@ -277,7 +295,8 @@ class SwarmTable(TimedPart):
         return {"peers": [self._record(key).to_wire() for key in keys], "total": total}
 
     def capacity_for(self, wanted: Join) -> SwarmCapacity | None:
-        """The tables in which ``wanted`` adds a row; None: it only renews."""
+        """Return the use and limit of each table to which this join adds a row, or None if it only
+        renews."""
         lease, limits = self._leases.get(wanted.peer), self._limits
         if lease is not None and wanted.content in lease.contents:
             return None
@@ -288,7 +307,7 @@ class SwarmTable(TimedPart):
         )
 
     def has_all(self, peer: str, content: bytes) -> bool | None:
-        """Whether ``peer`` has all of ``content``; None: it serves nothing of it."""
+        """Return whether ``peer`` has all of ``content``, or None if it serves none of it."""
         lease = self._leases.get(peer)
         return None if lease is None else lease.contents.get(content)
 
@@ -325,6 +344,10 @@ class SwarmTable(TimedPart):
         lease = self._leases[peer]
         return PeerRecord(lease.peer, lease.address, complete, lease.zone)
 
+    def lease_of(self, peer: str) -> Lease | None:
+        lease: Lease | None = self._leases.get(peer)
+        return lease
+
     def expires_ms(self, peer: str) -> int | None:
         lease = self._leases.get(peer)
         return None if lease is None else lease.expires_ms
@@ -335,9 +358,10 @@ class SwarmTable(TimedPart):
     # -- snapshot ---------------------------------------------------------------------------------
 
     def tables(self) -> tuple[Table, ...]:
-        """``leases``: (peer, address, zone, ttl_ms, expires_ms) by peer.
+        """Describe the snapshot tables ``leases`` and ``members``.
 
-        ``members``: (peer, content, complete) by content, complete ones first, then by peer.
+        A lease is (peer, address, zone, ttl_ms, expires_ms), sorted by peer. A member is (peer,
+        content, complete), sorted by content, complete ones first, then by peer.
         """
         leases, members = row_checks.each(_check_lease), row_checks.each(_check_member)
         return (
@@ -369,6 +393,7 @@ class SwarmTable(TimedPart):
             lease = Lease(*row)
             self._leases[lease.peer] = lease
             self._list(lease)
+            self._count_host(lease, 1)
 
     def load_members(self, rows: Iterable[tuple[str, bytes, bool]]) -> None:
         """Load memberships after the leases. Raises KeyError for one without a lease."""

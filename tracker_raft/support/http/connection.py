@@ -1,7 +1,8 @@
 """One HTTP connection: h11 decodes its requests, one at a time.
 
-What it sends is only kept until its turn (:mod:`tracker_raft.support.http.port`), and nothing more
-is read meanwhile. Each :class:`Stage` has a deadline.
+Received data waits undecoded until the port gives the connection a turn
+(:mod:`tracker_raft.support.http.port`), and nothing more is read meanwhile. Each :class:`Stage` has
+a deadline.
 """
 
 from __future__ import annotations
@@ -19,37 +20,38 @@ from typing import Final, Protocol, cast
 import h11
 
 from tracker_raft.errors import BadRequest, Busy, P2PError
-from tracker_raft.identity.principal import Principal
 from tracker_raft.support.http.messages import Part, Request, Response, said
 from tracker_raft.support.http.streams import HELLO, EventStream
 from tracker_raft.support.net.admission import Place
 
 HEAD_BYTES_MAX: Final = 4096
-"""A request line with all headers. A browser sends about 700 bytes."""
+"""The largest size of a request line with all headers. A browser sends about 700 bytes."""
 REQUEST_S: Final = 5.0
-"""From the first byte of a request to its last one."""
+"""The time limit from the first byte of a request to its last."""
 READ_S: Final = 10.0
-"""For the client to read a response."""
+"""The time that a client has to read a response."""
 PART_S: Final = 300.0
-"""For the client to read a part of a long response. It may have something else to do."""
+"""The time that a client has to read one part of a long response. It is long because the client may
+have something else to do."""
 REST_S: Final = 75.0
-"""Between two requests."""
+"""The time that a connection may be idle between two requests."""
 OVER_S: Final = 1.0
 OVER_BYTES_MAX: Final = 256 * 1024
-"""What is read and ignored before a connection is closed with an error, at most."""
+"""The most bytes that are read and ignored after an error response, before the connection is
+closed."""
 
 
 class Stage(Enum):
-    """What a connection does."""
+    """The states of an HTTP connection."""
 
     REQUEST = auto()
-    """It waits for a request, or for the rest of one."""
+    """The connection waits for a request, or for the rest of one."""
     ANSWER = auto()
     """The response is being made. Nothing is read."""
     RESPONSE = auto()
     """The client reads the response. Nothing is read from it."""
     EVENTS = auto()
-    """The response goes on with events."""
+    """The response continues as a stream of server-sent events."""
     PARTS = auto()
     """The response goes on with parts that are made one by one."""
     OVER = auto()
@@ -57,24 +59,26 @@ class Stage(Enum):
 
 
 class HttpHost(Protocol):
-    """The port, as its connections use it."""
+    """The interface of the HTTP port that its connections use."""
 
     loop: asyncio.AbstractEventLoop
     view: memoryview
-    """Received data. Shared by all connections, which copy it before the next read."""
+    """The receive buffer. All connections share it, and copy their data before the next read."""
     head_bytes_max: int
     body_bytes_max: int
-    """Of a POST request; 0: there are none."""
+    """The largest body of a POST request. 0 means that POST is refused."""
     method_refusal: Response | None
 
     def take_turn(self, connection: HttpConnection) -> None:
-        """Call :meth:`HttpConnection.handle` soon."""
+        """Schedule a call of :meth:`HttpConnection.handle`, which decodes what the connection has
+        received."""
 
     def greet(self, connection: HttpConnection) -> None:
-        """It sent its first whole request. Raises :class:`Busy`."""
+        """Admit a connection that has sent its first whole request. Raises :class:`Busy` if the
+        port is full."""
 
     def answer(self, connection: HttpConnection, request: Request) -> None:
-        """Call :meth:`HttpConnection.respond` once, now or later."""
+        """Answer ``request`` by calling :meth:`HttpConnection.respond` once, now or later."""
 
     def lost(self, connection: HttpConnection) -> None: ...
 
@@ -88,31 +92,31 @@ def _headers(request: h11.Request) -> dict[str, str]:
 
 
 class HttpConnection(asyncio.BufferedProtocol):
-    """One client."""
+    """The server's side of one client's HTTP connection."""
 
     def __init__(self, host: HttpHost, place: Place) -> None:
         self.place = place
-        self.principal: Principal | None = None
-        """The owner of its certificate; None: it has none."""
+        self.certificate: dict[str, object] | None = None
+        """The client's verified certificate, or None if it has shown none."""
         self.certificate_ends_s = math.inf
-        """When its certificate ends (Unix time)."""
+        """The Unix time at which the client's certificate expires."""
         self.tls_context: ssl.SSLContext | None = None
-        """None: it does not use TLS."""
+        """The TLS context of the connection, or None if it does not use TLS."""
         self.due_s = host.loop.time() + REQUEST_S
-        """When it is closed, unless something happens before."""
+        """The deadline at which the connection is closed, unless it makes progress before."""
         self._host = host
         self._stage = Stage.REQUEST
         self._parser = h11.Connection(h11.SERVER, max_incomplete_event_size=host.head_bytes_max)
         self._received = 0
-        """Bytes in this stage."""
+        """The bytes received since the connection entered its present state."""
         self._request: h11.Request | None = None
         self._body = bytearray()
         self._asked_s = -math.inf
         self._stream: EventStream | None = None
         self._sender: asyncio.Task[None] | None = None
-        """Makes and sends parts."""
+        """The task that makes and sends the parts of a long response."""
         self._read = asyncio.Event()
-        """The client has read everything that was sent."""
+        """An event that is set while the client has read everything that was sent."""
         self._transport: asyncio.Transport | None = None
 
     # -- the connection --------------------------------------------------------------------------
@@ -124,7 +128,7 @@ class HttpConnection(asyncio.BufferedProtocol):
         if (tls := transport.get_extra_info("ssl_object")) is not None:
             self.tls_context = tls.context
         if certificate := transport.get_extra_info("peercert"):
-            self.principal = Principal.of(certificate)
+            self.certificate = certificate
             self.certificate_ends_s = ssl.cert_time_to_seconds(certificate["notAfter"])
         if self.place.left:  # it was given to another connection in the meantime
             transport.abort()
@@ -164,21 +168,21 @@ class HttpConnection(asyncio.BufferedProtocol):
         self._host.lost(self)
 
     def _open_transport(self) -> asyncio.Transport | None:
-        """None: the connection is closed, or about to be."""
+        """Return the transport, or None if the connection is closed or closing."""
         transport = self._transport
         return None if transport is None or transport.is_closing() else transport
 
     # -- its place -------------------------------------------------------------------------------
 
     def idle_since_s(self) -> float | None:
-        """The time of its last request; None: one is being answered."""
+        """Return the time of the connection's last request, or None while one is being answered."""
         return self._asked_s if self._stage is Stage.REQUEST else None
 
     def has_asked(self) -> bool:
         return self._asked_s > -math.inf
 
     def give_up(self, error: P2PError) -> None:
-        """Close it: its place goes to another one, or its deadline has passed."""
+        """Close the connection, because another one needs its slot or its deadline has passed."""
         if self._stage is not Stage.REQUEST:
             self.abort()
         elif self._received or isinstance(error, Busy):
@@ -187,7 +191,7 @@ class HttpConnection(asyncio.BufferedProtocol):
             self.close()
 
     def close(self) -> None:
-        """Close it after what was sent."""
+        """Close the connection once the buffered data is sent."""
         if self._transport is not None:
             self._transport.close()
 
@@ -286,7 +290,8 @@ class HttpConnection(asyncio.BufferedProtocol):
             self._sent(transport)
 
     def _sent(self, transport: asyncio.Transport) -> None:
-        """The response is complete, though the client may not have read it."""
+        """Close the connection or go on to the next request, now that the response is written. The
+        client may not have read it yet."""
         if self._parser.our_state is not h11.DONE:  # the client wants it closed
             self._stage, self._received = Stage.OVER, 0
             self._end()
@@ -294,7 +299,7 @@ class HttpConnection(asyncio.BufferedProtocol):
             self._next()
 
     def _send(self, response: Response) -> bool:
-        """Write a response; returns whether it goes on with events."""
+        """Write a response, and return whether its body continues with events or parts."""
         wants_body = self._request is None or self._request.method != b"HEAD"
         goes_on = wants_body and (response.stream is not None or response.parts is not None)
         headers = response.all_headers()
@@ -321,7 +326,8 @@ class HttpConnection(asyncio.BufferedProtocol):
             self._transport.resume_reading()
 
     def pause_writing(self) -> None:
-        """The client has not read everything yet: no further request is read."""
+        """Note that the client has not read everything yet. No further request is read until it
+        has."""
         self._read.clear()
 
     def resume_writing(self) -> None:
@@ -375,7 +381,7 @@ class HttpConnection(asyncio.BufferedProtocol):
         self._sent(transport)
 
     def _write_part(self, transport: asyncio.Transport, part: Part) -> None:
-        """Without a copy, unless the part is sent as a chunk."""
+        """Write one part of a response's body. It is copied only if it is sent as a chunk."""
         frames = self._parser.send_with_data_passthrough(h11.Data(data=cast("bytes", part))) or []
         transport.write(frames[0] if len(frames) == 1 else b"".join(frames))
 

@@ -25,8 +25,8 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Forbidden, P2PError
+from tracker_raft.support.address import Address
 from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.net import sockets
 from tracker_raft.support.net.admission import NO_HELLO, Admission, Place, source_of
@@ -41,28 +41,30 @@ from tracker_raft.support.system.descriptors import SHORT, Spare
 log = logging.getLogger(__name__)
 
 NEW_EVERY_S = 0.001
-"""A turn of the event loop accepts one connection, and one more for each millisecond since the last
-one. The same for opening those without TLS. Together that takes about 0.25 ms for each."""
+"""The time that earns one more new connection. A turn of the event loop accepts one, and one more
+for each such interval since it last accepted. Connections without TLS are opened at the same pace.
+Both steps together take about 0.25 ms for each."""
 NEW_AT_ONCE = 8
-"""The most in one turn, after a long one."""
+"""The most connections that one turn of the event loop accepts, however long the last turn took."""
 PAUSE_MIN_S, PAUSE_MAX_S = 0.05, 1.0
 """Pause after the system ran out of descriptors or memory; doubles each time in a row."""
 STALL_S = 0.5
-"""A timer that comes so late shows that this process was stopped or overloaded."""
+"""The delay of a timer from which this process counts as having been stopped or overloaded."""
 READ_BYTES = 4096
 CLEAR_REFUSAL = (
     "this tracker needs a certificate; get an invitation from an operator of the cluster, and run "
     "'p2p-cluster join' with it"
 )
-"""For connections without TLS. The same for everyone: it tells nothing about the tracker."""
+"""The message that refuses a connection without TLS. It is the same for everyone, so it reveals
+nothing about the tracker."""
 HANDSHAKE_EVERY_S = 0.004
 """Time from the begin of one handshake to the next, so that the loop has most of its time for
 others."""
 HANDSHAKES_AT_ONCE = 4
-"""So many begin together when the loop comes late, as on a busy machine. Otherwise half handshakes
-at a low rate would keep others out."""
+"""The most TLS handshakes that begin together when the event loop runs late, as on a busy machine.
+With only one, abandoned handshakes at a low rate would keep others out."""
 UNIX = "unix"
-"""The source of all connections to a Unix socket."""
+"""The name that stands in for the source address of all connections to a Unix socket."""
 
 Factory = Callable[[Place], asyncio.BaseProtocol]
 """Makes the protocol of a connection. It must set ``place.holder``, call :meth:`Acceptor.greet`
@@ -94,14 +96,17 @@ class PendingConnection:
             self._acceptor.refuse(self, error)
 
     def first_byte(self) -> None:
-        """Called when the socket has data, or was closed."""
+        """Notify the acceptor that the socket has data, or was closed."""
         self._acceptor.opened(self)
 
 
 class Acceptor:
-    """One port. ``says`` encodes a refusal; if it returns no bytes, the connection is just
-    closed. ``tls`` returns the context for a connection that begins TLS; None: it is refused.
-    ``clear``: whether others are accepted."""
+    """Accepts the connections of one port.
+
+    ``says`` encodes a refusal; if it returns no bytes, the connection is just closed. ``tls``
+    returns the context for a connection that begins TLS, or None to refuse it. ``clear`` says
+    whether connections without TLS are accepted.
+    """
 
     def __init__(
         self,
@@ -272,8 +277,8 @@ class Acceptor:
             connection.close()
 
     def _shaken(self, pending: PendingConnection, error: Exception | None) -> None:
-        """The TLS handshake is over: it succeeded, failed, or the place was given to another
-        connection."""
+        """Handle the end of a TLS handshake. If it failed, free the connection's slot and log why,
+        unless the slot was already given to another connection."""
         pending.tls = None  # they refer to each other: no cycle is left to the collector
         if error is None or pending.place.left:
             return
@@ -296,13 +301,14 @@ class Acceptor:
     # -- places ----------------------------------------------------------------------------------
 
     def greet(self, place: Place) -> None:
-        """The connection sent its hello. Raises :class:`Busy` if the limit is reached."""
+        """Admit a connection that has sent its hello, closing another one if need be. Raises
+        :class:`Busy` if the limit is reached."""
         victim = self.admission.greet(place, self._loop.time())
         if victim is not None:
             victim.holder.give_up(self.admission.made_room())
 
     def leave(self, place: Place) -> None:
-        """The connection is closed."""
+        """Free the slot of a closed connection."""
         self.admission.leave(place)
 
     def _arm(self) -> None:
@@ -310,7 +316,8 @@ class Acceptor:
         self._timer = None if due_s is None else self._loop.call_at(due_s, self._expire, due_s)
 
     def _expire(self, due_s: float) -> None:
-        """After a stall, hellos may lie unread, so their connections get that time back once."""
+        """Close the connections whose hello is overdue. After a stall of this process hellos may
+        lie unread, so the connections get that time back once."""
         if (late_s := self._loop.time() - due_s) < STALL_S:
             self._overdue()
         else:

@@ -17,13 +17,15 @@ import errno
 import os
 import socket
 import ssl
+from collections.abc import Callable
 from functools import cache
-from typing import Any
+from typing import Any, TypeVar
 
-from tracker_raft.identity.principal import Principal
+_Owner = TypeVar("_Owner")
 
 ALERT_S = 0.05
-"""Time for the alert of a side that closed the connection: it was sent before that."""
+"""The time to wait for the TLS alert of a side that closed the connection. It is short because the
+alert was sent before the close."""
 NO_IDENTITY = "has no identity, and this side has one"
 OTHER_CLUSTER = "belongs to another cluster than this certificate"
 _NOT_YET_VALID, _EXPIRED = 9, 10  # OpenSSL's X509_V_ERR_CERT_...
@@ -37,12 +39,14 @@ _ALERTS = {
     "HANDSHAKE_FAILURE": NO_IDENTITY,
     "WRONG_VERSION_NUMBER": NO_IDENTITY,
 }
-"""Predicates to the other side, by a part of OpenSSL's name for the error. The first one counts."""
+"""The words that explain a TLS error, by a part of OpenSSL's name for it. Each continues a sentence
+about the other side. The first match counts."""
 
 
 @cache
 def _connected(base: type[ssl.SSLSocket]) -> type[ssl.SSLSocket]:
-    """Made when it is first used, because gevent may replace ``base`` after this import."""
+    """Return a subclass of ``base`` that does not leak its socket after an early reset. It is made
+    at first use, because gevent may replace ``base`` after this import."""
 
     class Connected(base):  # type: ignore[valid-type,misc]
         """Closes itself if the connection is reset while ``wrap_socket`` makes it. Otherwise the
@@ -67,7 +71,8 @@ def _connected(base: type[ssl.SSLSocket]) -> type[ssl.SSLSocket]:
 def wrap(
     sock: socket.socket, context: ssl.SSLContext, *, server_side: bool = False
 ) -> ssl.SSLSocket:
-    """TLS on a connected socket, before its handshake. Raises :class:`OSError` after a reset."""
+    """Wrap a connected socket in TLS, without starting the handshake. Raises :class:`OSError` after
+    a reset."""
     context.sslsocket_class = _connected(ssl.SSLSocket)
     secure = context.wrap_socket(
         sock, server_side=server_side, do_handshake_on_connect=False, suppress_ragged_eofs=True
@@ -77,19 +82,24 @@ def wrap(
 
 
 def handshake(
-    sock: socket.socket, context: ssl.SSLContext, timeout_s: float, *, server_side: bool = False
-) -> tuple[ssl.SSLSocket, Principal]:
+    sock: socket.socket,
+    context: ssl.SSLContext,
+    timeout_s: float,
+    owner_of: Callable[[Any], _Owner],
+    *,
+    server_side: bool = False,
+) -> tuple[ssl.SSLSocket, _Owner]:
     """Start TLS on a connected socket; returns it with the owner of the other side's certificate.
 
     ``sock`` is closed after an error. Raises :class:`OSError`, of which :func:`refusal` says
-    whether a certificate is the reason, and :class:`BadRequest` if it names no principal.
+    whether a certificate is the reason, and what ``owner_of`` raises for the certificate.
     """
     secure = None
     try:
         sock.settimeout(max(timeout_s, 0.001))
         secure = wrap(sock, context, server_side=server_side)
         secure.do_handshake()  # the time limit is for all its steps together
-        return secure, Principal.of(secure.getpeercert())
+        return secure, owner_of(secure.getpeercert())
     except BaseException:
         (secure or sock).close()
         raise
@@ -112,8 +122,8 @@ def end(secure: ssl.SSLSocket, timeout_s: float, *, accepted: bool) -> None:
 
 
 def refusal(error: OSError) -> str:
-    """Why the identity of a side was refused, as a predicate to the other side; empty if ``error``
-    has another reason."""
+    """Return why a certificate was refused, as words that continue a sentence about the other side,
+    such as "has an expired certificate". The text is empty if ``error`` has another reason."""
     if isinstance(error, ssl.SSLCertVerificationError):
         if error.verify_code == _EXPIRED:
             return "has an expired certificate"
@@ -132,8 +142,8 @@ def is_outdated(error: OSError) -> bool:
 
 
 def alert_behind(secure: ssl.SSLSocket, error: OSError) -> OSError:
-    """The alert that the other side sent before it closed the connection; without one ``error``,
-    with which a write failed."""
+    """Return the TLS alert that the other side sent before it closed the connection. If there is
+    none, return ``error``, with which a write failed."""
     try:
         secure.settimeout(ALERT_S)
         secure.recv(1)

@@ -18,7 +18,7 @@ import threading
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from tracker_raft.config import Address
+from tracker_raft.support.address import Address
 from tracker_raft.support.net.waking import shut_down_by
 from tracker_raft.support.system import forks
 from tracker_raft.support.system import real_time as time
@@ -26,7 +26,8 @@ from tracker_raft.support.system.cancel import Cancel
 
 STAGGER_S = 0.2
 LOOKUPS_MAX = 32
-"""Concurrent look-ups of names. A thread that waits for a name server cannot be stopped."""
+"""The most look-ups of host names at a time. A thread that waits for a name server cannot be
+stopped."""
 
 Place = tuple[Any, ...]
 """A socket address."""
@@ -42,7 +43,8 @@ class Lookup:
         self.error: OSError | None = None
 
     def result(self) -> Sequence[Found]:
-        """Once it is done. Raises :class:`OSError` for an unknown name."""
+        """Return the addresses that the finished look-up found. Raises :class:`OSError` for an
+        unknown name."""
         if self.error is not None:
             raise OSError(*self.error.args) from self.error
         return self.found

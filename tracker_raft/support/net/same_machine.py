@@ -17,29 +17,30 @@ import ssl
 from functools import cache
 from typing import Final
 
-from tracker_raft.config import is_loopback
+from tracker_raft.support.address import is_loopback
 from tracker_raft.support.system.this_machine import boot_id
 
 CLEAR: Final = "p2p-clear"
-"""End TLS after the handshake, wherever the other side is. Peers offer it if set to."""
+"""The ALPN name that ends TLS after the handshake, wherever the other side is. Peers offer it if
+their settings say so."""
 ENCRYPTED: Final = "p2p-crypt"
 
 
 @cache
 def _boot() -> bytes:
-    """Without a boot id only this very process knows it."""
+    """Return this machine's boot id, or without one random bytes that only this process knows."""
     return boot_id() or secrets.token_bytes(16)
 
 
 @cache
 def clear_here() -> str:
-    """The protocol that ends TLS between processes of this machine."""
+    """Return the ALPN name that ends TLS after the handshake between processes of this machine."""
     return f"p2p-clear-{hashlib.sha256(_boot()).hexdigest()[:16]}"
 
 
 def offers(is_near: bool) -> tuple[str, ...]:
-    """What to offer in a handshake, the preferred protocol first. ``is_near``: both sides are on
-    this machine, and may know what the other one receives."""
+    """Return the ALPN names to offer in a handshake, the preferred one first. ``is_near`` says that
+    both sides are on this machine, and may know what the other one receives."""
     return (clear_here(), ENCRYPTED) if is_near else (ENCRYPTED,)
 
 

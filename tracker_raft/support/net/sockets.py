@@ -11,8 +11,9 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any, TypeVar
 
-from tracker_raft.config import Address
+from tracker_raft.support.address import Address
 from tracker_raft.support.net import dialling
+from tracker_raft.support.net.own_addresses import number_of, says_loopback
 from tracker_raft.support.net.tcp import prompt
 from tracker_raft.support.net.tls import TlsTransport
 from tracker_raft.support.system import forks
@@ -23,12 +24,15 @@ Made = TypeVar("Made", bound=asyncio.BufferedProtocol)
 async def listeners(address: Address, *, backlog: int = 128) -> list[socket.socket]:
     """Listening sockets for each address of the host, with the options of :func:`prompt`.
 
-    ``[::]`` includes IPv4. Raises ``OSError``.
+    ``[::]`` includes IPv4, and ``localhost`` nothing beyond loopback. Raises ``OSError``.
     """
     loop = asyncio.get_running_loop()
+    host = number_of(address.host) or address.host
     found = await loop.getaddrinfo(
-        address.host, address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
+        host, address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
     )
+    if says_loopback(host):
+        found = [one for one in found if says_loopback(str(one[4][0]))]
     made: list[socket.socket] = []
     problem: OSError | None = None
     try:
@@ -91,8 +95,8 @@ async def connect(
 
 
 async def _resolve(address: Address) -> Sequence[dialling.Found]:
-    """The loop's own resolver would fill its pool of threads while a name server is silent, and
-    the process would wait for those threads when it exits."""
+    """Resolve an address in a daemon thread. The loop's own resolver would fill its pool of threads
+    while a name server is silent, and the process would wait for those threads when it exits."""
     if dialling.is_number(address.host):
         return dialling.places(address, 0.0)
     loop, done = asyncio.get_running_loop(), asyncio.Event()

@@ -12,6 +12,7 @@ from peer.cli.group import main
     ("words", "said"),
     [
         (["--limit", "200"], "200 bytes is too small for a store; add a unit: 200G, 2T"),
+        (["--reserve", "20"], "the reserve 20 has no unit; write one as in 20% or 50G"),
         (["--label", "host=worker-7"], "'host' is always the name of this host"),
         (["--readable-by", "no such group"], "expected 'all' or a Unix group"),
         (["--label", "gpu"], "label 'gpu', expected KEY=VALUE, such as gpu=h200"),

@@ -182,10 +182,9 @@ def test_verify_mends_and_reports_a_changed_path(run, store, tmp_path):
 
 
 def test_a_base_is_listed_as_such_and_collected(
-    run: Run, store: ContentStore, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    run: Run, store: ContentStore, tmp_path: Path
 ) -> None:
-    monkeypatch.setattr("peer.store.room.spare_bytes", lambda *_: 0)
-    assert store.bases.add(random_file(tmp_path / "one"), "m")
+    assert ContentStore(store.directory, reserve=0).bases.add(random_file(tmp_path / "one"), "m")
     assert run("ls").stdout.splitlines()[1].split()[5:] == ["base", "m"]
     assert json.loads(run("ls", "--json").stdout)["contents"][0]["base"] is True
     assert run("gc").exit_code == 0

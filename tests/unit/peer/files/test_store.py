@@ -205,3 +205,30 @@ def test_a_long_name_gets_a_partial_that_fits(tmp_path: Path) -> None:
     fill(store, scanned)
     store.finish()
     assert (tmp_path / name).read_bytes() == b"x"
+
+
+@pytest.mark.parametrize("wrong", range(7))
+def test_a_batch_over_several_files_is_written_up_to_its_wrong_piece(tmp_path, wrong):
+    files = {"a": b"a" * (2 * PIECE + 5), "b": b"b" * 7, "c": b"c" * 3 * PIECE}
+    (source := tmp_path / "source").mkdir()
+    for name, data in files.items():
+        (source / name).write_bytes(data)
+    scanned = scan(source, piece_bytes=PIECE)
+    store = store_for(scanned, tmp_path / "copy")
+    spans, data = list(scanned.manifest.pieces.spans(0, 7)), b"".join(files.values())
+    at = sum(span.length for span in spans[:wrong])
+    assert store.put(spans, memoryview(data[:at] + b"x" + data[at + 1 :])) == wrong
+    assert store.verified.count == wrong
+    assert b"".join(f.read_bytes() for f in sorted(store.part.iterdir())).rstrip(b"\0") == data[:at]
+    assert store.put(spans[wrong:], memoryview(data[at:])) == 7 - wrong
+    store.finish()
+    store.close()
+    assert {file.name: file.read_bytes() for file in (tmp_path / "copy").iterdir()} == files
+
+
+def test_a_file_that_cannot_be_created_on_a_full_disk_points_to_the_inodes():
+    with (
+        pytest.raises(LocalError, match=r"copy: copy/a: No space .* inode"),
+        store_module.explained("write copy"),
+    ):
+        raise OSError(errno.ENOSPC, "No space left on device", "copy/a")

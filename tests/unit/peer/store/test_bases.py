@@ -18,8 +18,9 @@ from peer.agent.fetches import ContentFetch
 from peer.agent.transfers import PeerTransfers
 from peer.content.manifest import content_id
 from peer.files.scan import scan
-from peer.store import ContentStore, bases, copying, room
+from peer.store import ContentStore, bases, copying, reserve
 from peer.store.disk import Disk
+from peer.store.reserve import Reserve
 from peer.tasks import Cancel
 from peer.transfer.delta.base import Base
 from tracker_raft.errors import Damaged, LocalError
@@ -27,7 +28,7 @@ from tracker_raft.errors import Damaged, LocalError
 
 @pytest.fixture(autouse=True)
 def _spare(monkeypatch):
-    monkeypatch.setattr(room, "spare_bytes", lambda *_: PIECE)
+    monkeypatch.setattr(reserve, "DEFAULT_RESERVE", Reserve(size_bytes=PIECE, is_firm=False))
 
 
 @pytest.fixture

@@ -14,7 +14,7 @@ from store_driver import PIECE, fill, listing, make_tree, store_for
 
 from peer.content.manifest import content_id
 from peer.files.scan import scan
-from peer.store import ContentStore, room
+from peer.store import ContentStore
 from peer.store.disk import Disk
 from peer.store.layout import ContentDirectory
 from tracker_raft.errors import LocalError, NotFound
@@ -87,19 +87,6 @@ def test_a_full_disk_is_refused_with_numbers(tmp_path: Path) -> None:
     with pytest.raises(LocalError, match=r"for 16.4 kB: of the 16.4 kB .* 0 bytes are pinned"):
         store.room_for(content_id(scanned.manifest.encode()), scanned.manifest)
     assert listing(store.directory / "incoming") == []
-
-
-def test_a_store_without_a_limit_leaves_space_to_others(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Broken if an agent fills the disk of its host, or refuses what would fit."""
-    monkeypatch.setattr(room, "spare_bytes", lambda *_: 2 * PIECE + 1)
-    store = ContentStore(tmp_path / "store", free=lambda _: 3 * PIECE)
-    old = put(store, random_file(tmp_path / "old"))
-    new = put(store, random_file(tmp_path / "new"))
-    assert [one.content for one in store.contents()] == [new], f"{old.hex()} had to go"
-    store.pin(new)
-    put(store, random_file(tmp_path / "large", 3 * PIECE))
 
 
 def test_what_was_written_to_is_fetched_again(store: ContentStore, tmp_path: Path) -> None:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tracker_raft.cli.join import known_cluster
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.raft.log.directory import Directory
 from tracker_raft.raft.startup.bootstrap import bootstrap
+from tracker_raft.raft.startup.data_directory import known_cluster
 
 
 def test_a_recovered_directory_keeps_its_cluster_while_its_log_begins(tmp_path: Path) -> None:

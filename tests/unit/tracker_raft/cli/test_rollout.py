@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from tracker_raft.cli.rollout import frame, rollout_json, summary
+from tracker_raft.cli.rollout import frame, rollout_json, summary, warn_of_uncounted
 from tracker_raft.client import Rollout, RolloutHost, SwitchFailure
 from tracker_raft.client.old_failures import RETRIED_S
 from tracker_raft.client.rollout_wait import Wait
@@ -162,3 +162,14 @@ def test_it_shows_who_is_behind_and_who_is_awaited() -> None:
     assert "restarting" in a and "the release waits for it" in a and "v4 (3 behind)" in b
     document = rollout_json(Wait(found, 0))
     assert (document["status"], document["waits_for"]) == ("running", ["a", "b"])
+
+
+def test_a_live_host_is_not_called_gone(capsys: pytest.CaptureFixture[str]) -> None:
+    """Its agent has a new store. The old agent stays in sight: it may be another host's."""
+    old, new = RolloutHost("g3-old", "g3", GONE), RolloutHost("g3-new", "g3", HAS)
+    found = Rollout("d/4", FILE, (old, new, RolloutHost("g4-a", "g4", GONE)))
+    assert summary(found) == "1 of 3 agents have it, 2 gone"
+    warn_of_uncounted(found)
+    namesake, gone = capsys.readouterr().err.splitlines()
+    assert "g3: the live agent counts" in namesake and "is gone (g3-old)" in namesake
+    assert gone == "warning: d/4: gone, and not counted: g4"

@@ -1,8 +1,8 @@
 """What is said of a cluster without a leader."""
 
 import pytest
+from node_reports import nodes
 
-from tests.unit.tracker_raft.cluster.test_targets import nodes
 from tracker_raft.admin.doctor.cluster_checks import ClusterFacts, check_cluster
 from tracker_raft.cluster.status import events
 

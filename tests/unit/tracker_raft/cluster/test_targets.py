@@ -1,26 +1,10 @@
 """Which tracker a role means."""
 
 import pytest
+from node_reports import nodes
 
-from tracker_raft.cluster.state import NodePlace
-from tracker_raft.cluster.status import NodeReport
 from tracker_raft.cluster.targets import follower_of, to_restart, to_resume
-from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, LocalError
-
-
-def nodes(*states):
-    """A state is ``down``, ``paused``, ``electing``, or the leader that the node follows."""
-    found = []
-    for number, state in enumerate(states, 1):
-        node = f"n{number}"
-        place = NodePlace(node, Address("127.0.0.1", number), Address("127.0.0.1", 10 + number))
-        role = "leader" if state == node else "follower"
-        said = {"role": role, "term": 1, "leader": None if state == "electing" else state}
-        if state in ("down", "paused"):
-            said = None
-        found.append(NodeReport(place, None if state == "down" else 1, state == "paused", said))
-    return found
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,7 @@
 
 import pytest
 from machine_driver import Driver, publish
-from test_placements import assigned, place, report, unplace
+from placement_driver import assigned, place, report, unplace
 
 from tracker_raft.errors import NotFound, Unsupported
 from tracker_raft.machine import TrackerMachine

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 from machine_driver import Driver, publish
-from test_watches import Loop
+from manual_loop import Loop
 
 from tracker_raft.errors import NotFound, ShuttingDown
 from tracker_raft.machine import TrackerMachine

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from test_watches import Loop
+from manual_loop import Loop
 
 from tracker_raft.errors import BadRequest, Busy, ShuttingDown
 from tracker_raft.protocol.commands import Invitations, Invite, token_for

@@ -30,7 +30,8 @@ from tracker_raft.protocol.meta import meta_text
 
 
 class Recorder:
-    """Changes only the releases and the last good version of a rollout."""
+    """Keeps a rollout's release history and last good version up to date, and changes nothing
+    else."""
 
     def __init__(self, registry: Registry, stored: StoredRows, review: Review) -> None:
         self._registry = registry
@@ -55,7 +56,8 @@ class Recorder:
             self.moved(rollout, by="", time_ms=0)
 
     def moved(self, rollout: Rollout, by: str | None, time_ms: int) -> None:
-        """The reference names another version, or none. ``by`` None: its publisher has moved it."""
+        """Record that the reference now names another version, or none. ``by`` is who moved it, and
+        None means the version's publisher."""
         if (target := rollout.target) is None:
             self._put(rollout, releases.ended(rollout.history))
             return
@@ -90,6 +92,8 @@ class Recorder:
         if was_complete and release.pointer == target.pointer:
             return False
         if not was_complete:
+            if release.state == COMPLETE:  # its first server has come
+                release = release._replace(was_complete=True)
             release = _with_failure(rollout, release)
         release = release._replace(awaits_ms=0, lacks_proof=False)
         is_complete = self._review.is_complete(rollout)
@@ -101,7 +105,8 @@ class Recorder:
         return is_complete and not was_complete
 
     def _with_servers(self, rollout: Rollout, release: ReleaseRow, now_ms: int) -> ReleaseRow:
-        """All live members run the release. Add what it still needs from servers."""
+        """Return a release that all live members run, updated with what it still awaits: a server's
+        restart, or a successful switch command."""
         if not rollout.servers:
             return release
         rows = (row for row in rollout.rows.values() if row.runs == release.version)
@@ -111,7 +116,7 @@ class Recorder:
         return release._replace(lacks_proof=not release.is_proven)
 
     def way_back(self, rollout: Rollout) -> int:
-        """Return the version to which an undo goes; 0: there is none."""
+        """Return the version to which an undo goes, or 0 if there is none."""
         present = None if rollout.release is None else rollout.release.likeness
         ways = self._good_ones(rollout) or self._ways_back(rollout)
         return next((one.version for one in ways if one.likeness != present), 0)

@@ -31,7 +31,8 @@ HALTED: Final = ReleaseState.HALTED.value
 SUPERSEDED: Final = ReleaseState.SUPERSEDED.value
 UNDONE: Final = ReleaseState.UNDONE.value
 WAYS_BACK_KEPT: Final = 4
-"""A full history keeps this many ways back, however many releases have followed them."""
+"""The number of complete releases that a full history keeps as undo targets, however many releases
+follow them."""
 _LIKENESS_BYTES: Final = 16
 
 
@@ -45,26 +46,29 @@ class ReleaseRow(NamedTuple):
     likeness: bytes = b""
     """A hash of the content and the metadata."""
     pointer: bytes = b""
-    """The signed statement that the reference named this version; empty: there was none."""
+    """The signed statement that the reference named this version, or empty if there was none."""
     state: str = IN_PROGRESS
     time_ms: int = 0
-    """When it began, by the leader's clock; 0: before cluster version 7."""
+    """The time at which the release began, by the leader's clock. It is 0 for a release from before
+    cluster version 7."""
     by: str = ""
     is_back: bool = False
     is_proven: bool = False
-    """A switch command has succeeded on it."""
+    """Whether a switch command has succeeded on this release."""
     host: str = ""
     """The first host whose switch has failed, and ``message`` says why."""
     message: str = ""
     floor: int = 0
-    """No lagging host may take a superseded version up to this number. Only the newest row's
-    counts, as for the next two fields."""
+    """The highest superseded version that lagging hosts may no longer take. As for the next two
+    fields, only the newest release's value counts."""
     awaits_ms: int = 0
-    """It only waits for servers whose agents may restart until then."""
+    """The time until which an otherwise complete release waits for servers whose agents may be
+    restarting."""
     lacks_proof: bool = False
-    """It only waits for a server, and none is live or restarting."""
+    """Whether the release only waits for a switch command to succeed, while no host with one is
+    live or restarting."""
     was_complete: bool = False
-    """It had completed before it was undone."""
+    """Whether the release had completed before it was undone, or before its first server came."""
 
     @property
     def is_given_up(self) -> bool:
@@ -87,7 +91,8 @@ def likeness_of(content: bytes, meta: str) -> bytes:
 
 
 def ways_back(history: History) -> Iterator[ReleaseRow]:
-    """Yield the newest first. Several may be alike."""
+    """Yield the complete releases that an undo may return to, newest first. Several may have the
+    same files and metadata."""
     given_up = set[bytes]()
     for one in reversed(history):
         if one.is_given_up:
@@ -97,11 +102,13 @@ def ways_back(history: History) -> Iterator[ReleaseRow]:
 
 
 def ended(history: History) -> History:
-    """The reference no longer names the version of its newest release."""
+    """Return the history after the reference has ceased to name its newest release's version."""
     if not history:
         return history
     last = history[-1]._replace(awaits_ms=0, lacks_proof=False)
-    return *history[:-1], last._replace(state=SUPERSEDED) if last.state == IN_PROGRESS else last
+    if last.state == IN_PROGRESS:
+        last = _good_again(last._replace(state=SUPERSEDED))
+    return *history[:-1], last
 
 
 def begun(history: History, new: ReleaseRow, near: Iterable[ReleaseRow]) -> History:
@@ -127,22 +134,34 @@ def begun(history: History, new: ReleaseRow, near: Iterable[ReleaseRow]) -> Hist
 
 
 def completed(history: History, pointer: bytes) -> History:
-    """All hosts run the version of the newest release."""
+    """Return the history with its newest release marked complete, because all hosts run it."""
     earlier, last = history[:-1], history[-1]
     if last.is_back:
         earlier = _undone_since(earlier, last)
     last = last._replace(state=COMPLETE, pointer=pointer, host="", message="")
-    return *earlier, last._replace(awaits_ms=0, lacks_proof=False)
+    return *earlier, last._replace(awaits_ms=0, lacks_proof=False, was_complete=False)
 
 
 def proven(history: History, version: int) -> History:
-    """A switch command has succeeded on a version."""
+    """Return the history with a record that a switch command has succeeded on ``version``."""
     alike = {one.likeness for one in history if one.version == version and not one.is_proven}
-    return tuple(one._replace(is_proven=True) if one.likeness in alike else one for one in history)
+    return tuple(
+        _good_again(one._replace(is_proven=True)) if one.likeness in alike else one
+        for one in history
+    )
+
+
+def _good_again(release: ReleaseRow) -> ReleaseRow:
+    """Complete a superseded release that only lacked a server's proof, if it has that now and no
+    host has failed on it."""
+    if release.state == SUPERSEDED and release.was_complete and release.is_proven:
+        return release if release.host else release._replace(state=COMPLETE, was_complete=False)
+    return release
 
 
 def failed_late(history: History, version: int, host: str, message: str, *, halts: bool) -> History:
-    """A switch has failed on a version that another one had superseded."""
+    """Return the history with a record that a switch failed on an already superseded
+    ``version``."""
     found = latest_of(history, version)
     if found is None or found.state != SUPERSEDED:
         return history
@@ -169,23 +188,26 @@ def behind(history: History, version: int) -> int:
     last = history[-1]
     if (found := latest_of(history, version)) is not None:
         return last.number - found.number
+    if version > max(one.version for one in history):
+        return 0  # the trackers were restored from a backup that is older than this version
     return max(1, min(last.version - version, last.number))
 
 
 def _undone_since(history: History, back: ReleaseRow) -> History:
-    """Mark the complete releases that have followed the one to which ``back`` returns."""
+    """Mark as undone the complete releases after the one to which ``back`` returns."""
     goals = (one.number for one in ways_back(history) if one.likeness == back.likeness)
     goal = next(goals, back.number)
     return tuple(
         one._replace(state=UNDONE, was_complete=True)
-        if one.number > goal and one.state == COMPLETE
+        if one.number > goal and not one.is_given_up and (one.state == COMPLETE or one.was_complete)
         else one
         for one in history
     )
 
 
 def _bounded(history: History) -> History:
-    """Forget the oldest release that is not needed. What it forbade stays forbidden."""
+    """Drop the oldest unneeded release from a history that is too long. If it was halted or undone,
+    lagging hosts still may not take its version."""
     if len(history) <= RELEASES_KEPT:
         return history
     ways = [*ways_back(history)]
@@ -198,7 +220,7 @@ def _bounded(history: History) -> History:
 
 
 def distinct(ways: Iterable[ReleaseRow]) -> Sequence[ReleaseRow]:
-    """Return the first of each group of releases that are alike."""
+    """Return the first of each group of releases with the same files and metadata."""
     found: dict[bytes, ReleaseRow] = {}
     for one in ways:
         found.setdefault(one.likeness, one)
@@ -206,7 +228,8 @@ def distinct(ways: Iterable[ReleaseRow]) -> Sequence[ReleaseRow]:
 
 
 def carried_releases(rows: Iterable[Row]) -> Iterator[Row]:
-    """A cluster that is restored from a backup knows no agents, so it awaits none by name."""
+    """Return the releases that a restored cluster inherits. It knows no agents, so the releases
+    wait for none."""
     return (ReleaseRow._make(row)._replace(awaits_ms=0, lacks_proof=False) for row in rows)
 
 

@@ -1,4 +1,5 @@
-"""What agents and people are told of the rollouts, from cluster version 6 on. Pure."""
+"""Builds the replies that tell agents and people about rollouts, from cluster version 6 on.
+Pure."""
 
 from __future__ import annotations
 
@@ -33,11 +34,13 @@ from tracker_raft.protocol.turns import ReportTurn, TurnStep
 
 UNFINISHED: Final = "its last switch did not finish"
 HISTORIES_MAX: Final = 40
-"""This many full histories with the longest texts fit into a frame."""
+"""The most release histories in one reply. This many fit a frame, even if full and with the longest
+texts."""
 
 
 class RolloutReplies:
-    """Reads the table, and changes nothing. A reference that is not placed has empty answers."""
+    """Builds the replies about rollouts, and changes nothing. A reference that is not placed has
+    empty answers."""
 
     def __init__(
         self,
@@ -56,7 +59,12 @@ class RolloutReplies:
     # -- for agents -------------------------------------------------------------------------------
 
     def hint(self, name: str, peer: str) -> dict[str, Any]:
-        """The ``turn`` of an assignment. It leaves out the halt, which would wake every host."""
+        """Return the ``turn`` field of an assignment, which tells an agent its state in the
+        rollout.
+
+        Only a host that has taken the target without a server learns of a halt, which would
+        otherwise wake every host.
+        """
         if (rollout := self._table.all.get(name)) is None:
             return {}
         row = rollout.rows.get(peer)
@@ -82,6 +90,9 @@ class RolloutReplies:
                 hint["may_ask"] = True
         if row.has_turn and rollout.is_limited and rollout.goes_back:
             hint["back"] = True
+        runs_target = rollout.target is not None and row.runs == rollout.target.version
+        if runs_target and not row.has_command and rollout.is_halted and rollout.to_keep:
+            hint["halted"] = True
         return hint
 
     def is_halted(self, name: str) -> bool:
@@ -112,8 +123,8 @@ class RolloutReplies:
         return replace(record, pointer=good.pointer)
 
     def held(self, peer: str, placed: list[str]) -> list[str]:
-        """The references whose links an agent keeps although it is assigned no version of them.
-        ``placed``: those that are placed on it."""
+        """Return the references whose links an agent keeps although it is assigned no version of
+        them. ``placed`` lists the references that are placed on it."""
         rows = self._table.stored.of_peer(peer)
         names = {row.name for row in rows if row.is_leaving or row.has_turn}
         for name in placed:
@@ -127,7 +138,7 @@ class RolloutReplies:
     # -- for people -------------------------------------------------------------------------------
 
     def hosts(self, name: str, now_ms: int) -> Callable[[str], HostView]:
-        """Describes each agent of a reference."""
+        """Return a function that gives an agent's state in the rollout of ``name``, by peer id."""
         rollout = self._table.all[name]
 
         def view(peer: str) -> HostView:
@@ -142,7 +153,8 @@ class RolloutReplies:
         return view
 
     def _in_release(self, rollout: Rollout, row: HostRow, now_ms: int) -> dict[str, Any]:
-        """The keys that a host's row has from cluster version 7 on."""
+        """Return the reply fields that a host has from cluster version 7 on: ``server``,
+        ``restarting`` and ``behind``."""
         if (release := rollout.release) is None:
             return {}
         until_ms = self._table.review.machines.restarts_until_ms(rollout, row)
@@ -180,7 +192,8 @@ class RolloutReplies:
         return {key: value for key, value in found.items() if value}
 
     def histories(self, wanted: ReadReleases, sees: View | None) -> dict[str, Any]:
-        """The reply to ``releases``."""
+        """Return the reply to ``releases``: one page of references, each with its release
+        history."""
         names = sorted(
             name
             for name, rollout in self._table.all.items()
@@ -208,7 +221,8 @@ class RolloutReplies:
         return _failure(rows[0]) | {"message": f"{rows[0].message or UNFINISHED}; {causes[0]}"}
 
     def _why_it_cannot_try(self, row: HostRow, target: FileRecord, now_ms: int) -> str:
-        """Empty: this host that is down may still try the target."""
+        """Return why a host that is down cannot try the target version, or an empty string if it
+        still can."""
         agent = self._agents.get(row.peer)
         if row.has_turn:
             return ""
@@ -228,7 +242,8 @@ class RolloutReplies:
         return [name for name, rollout in self._table.all.items() if _is_listed(rollout)]
 
     def summary(self, name: str, now_ms: int) -> dict[str, Any] | None:
-        """As in the reply to ``switches``; None: the reference is not among :meth:`names`."""
+        """Return the counts of a rollout as ``switches`` lists them, or None if the reference is
+        not among :meth:`names`."""
         if (rollout := self._table.all.get(name)) is None or not _is_listed(rollout):
             return None
         states = rollout.states

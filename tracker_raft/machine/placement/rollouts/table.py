@@ -1,4 +1,5 @@
-"""The rollouts of all placed references, from cluster version 6 on. Pure.
+"""Applies operations and events to the rollouts of all placed references, from cluster version 6
+on. Pure.
 
 Operations change the row of one host (:mod:`.transitions`). Everything else that matters, such as
 a moved tag or an agent that goes, only marks rows as dirty. :meth:`RolloutTable.settle` reviews
@@ -56,22 +57,23 @@ from tracker_raft.protocol.turns import ReportTurn, TurnStep
 from tracker_raft.support.output.units import first_few
 
 SPECIAL_MAX: Final = 100_000
-"""Rows that are not plain. Beyond them, each reference can still switch one host and halt."""
+"""The limit on rows that record more than a running version, such as queued or failed hosts. Beyond
+it, each reference can still switch one host and halt."""
 
 
 class Signals(NamedTuple):
-    """How the table tells the rest of the machine of a change."""
+    """The callbacks by which the rollout table notifies the rest of the state machine."""
 
     wake: Callable[[str], None]
-    """The assignments of this agent may have changed."""
+    """A callback that receives an agent whose assignments may have changed."""
     wake_placed: Callable[[str], None]
-    """Those of all agents of this reference may have changed."""
+    """A callback that receives a reference whose agents may all have other assignments."""
     servers_changed: Callable[[str], None]
-    """Another set of hosts runs this reference."""
+    """A callback that receives a reference when the set of hosts that run it has changed."""
 
 
 class RolloutTable(Servers):
-    """A method that raises has changed nothing."""
+    """The rollouts of all placed references. A method that raises has changed nothing."""
 
     def __init__(
         self,
@@ -85,9 +87,9 @@ class RolloutTable(Servers):
         signals: Signals,
     ) -> None:
         self.all: dict[str, Rollout] = {}
-        """By reference. Read only."""
+        """The rollout of each placed reference. Other classes only read it."""
         self.stored = StoredRows(digest, self.all.get)
-        """Read only."""
+        """The stored rows of all rollouts. Other classes only read them."""
         self.events = deque[RolloutEvent](maxlen=EVENTS_MAX)
         self.now_ms = 0
         self._registry = registry
@@ -98,23 +100,24 @@ class RolloutTable(Servers):
         self._members = members
         self._signals = signals
         self.keeps_releases = False
-        """Whether the cluster is at version 7."""
+        """Whether a history of releases is recorded, as it is from cluster version 7 on."""
         self.review = Review(agents, holders, members)
         self.recorder = Recorder(registry, self.stored, self.review)
         self._by: str | None = None
-        """Who has made the change that is being settled; None: that is not known."""
+        """The name of the user whose change is being processed, or None if that is not known."""
         self._by_name: dict[str, set[str]] = {}
         """The references of each name."""
         self._by_mark: dict[bytes, Rollout] = {}
         self._open: set[str] = set()
         """The references that name another version than the last good one."""
         self._gates: dict[str, tuple[object, ...]] = {}
-        """What :func:`_gates` said of each reference when it was last settled."""
+        """Each rollout's shared conditions, such as a halt (:func:`_gates`), as they were when it
+        was last settled."""
         self._rights = namespaces.generation
         self._is_new = True
-        """No entry has been applied since the state was loaded."""
+        """Whether no entry has been applied since the state was loaded."""
         self._dirty_names: set[str] = set()
-        """References that may name another version."""
+        """The references whose target version may have changed since the last :meth:`settle`."""
         self._dirty_placements: set[str] = set()
         self._dirty_peers: set[str] = set()
         self._dirty: set[str] = set()
@@ -126,8 +129,8 @@ class RolloutTable(Servers):
     # -- operations -------------------------------------------------------------------------------
 
     def report(self, said: ReportTurn | ReportRunning) -> bool:
-        """Returns whether the agent may begin its switch. Raises :class:`NotFound`,
-        :class:`Conflict` or :class:`LimitReached`."""
+        """Apply an agent's report, and return whether it may begin its switch. Raises
+        :class:`NotFound`, :class:`Conflict` or :class:`LimitReached`."""
         if self._holders.require(said.peer).run != said.run:
             raise Conflict(
                 f"agent {said.peer!r} has registered again with another run; nothing changed"
@@ -169,7 +172,8 @@ class RolloutTable(Servers):
             )
 
     def retry(self, name: str) -> dict[str, Any]:
-        """The reply to ``retry_rollout``, for a reference that is placed."""
+        """Clear the failures in a placed reference's rollout, and return the reply to
+        ``retry_rollout``."""
         self.settle()
         rollout = self.all[name]
         failures = [row for row in _special(rollout) if row.has_failed]
@@ -179,8 +183,8 @@ class RolloutTable(Servers):
         return {"cleared": len(failures)}
 
     def skip(self, wanted: SkipHost) -> dict[str, Any]:
-        """The reply to ``skip_host``, for a reference that is placed. Raises :class:`NotFound` or
-        :class:`Conflict`."""
+        """Let a placed reference's rollout go past a host, and return the reply to ``skip_host``.
+        Raises :class:`NotFound` or :class:`Conflict`."""
         self.settle()
         rollout = self.all[wanted.name]
         if not rollout.is_limited:
@@ -196,7 +200,8 @@ class RolloutTable(Servers):
         return {"skipped": len(lacking)}
 
     def _peers_of(self, rollout: Rollout, host: str) -> list[str]:
-        """The agents of a rollout with this host name or peer id. Raises :class:`NotFound`."""
+        """Return the agents of a rollout with this host name or peer id. Raises
+        :class:`NotFound`."""
         peers = {*rollout.rows, *self._members.all(rollout.name)}
         hosts = {peer: self._row(rollout, peer).host for peer in peers}
         if found := sorted(peer for peer in peers if host in (peer, hosts[peer])):
@@ -206,14 +211,15 @@ class RolloutTable(Servers):
         raise NotFound(f"no host of {rollout.name!r} is named {host!r}.{others} Nothing was done")
 
     def require_running(self, name: str) -> None:
-        """Before the last limit of a reference is removed. Raises :class:`Conflict` in a halt."""
+        """Raise :class:`Conflict` if the rollout is halted. Call it before removing a reference's
+        last limit."""
         self.settle()
         if (rollout := self.all[name]).is_halted:
             raise halted_keeps_limit(name, rollout.rows[rollout.verdicts[0][1]].host)
 
     def require_unfinished(self, name: str, number: int) -> None:
-        """Before an undo. Raises :class:`Conflict` unless the present release of the reference has
-        this number, and is not complete."""
+        """Raise :class:`Conflict` unless the reference's current release has this number and is not
+        complete. Call it before an undo."""
         self.settle()
         history = self.all[name].history if name in self.all else ()
         if not history or history[-1].number != number:
@@ -224,7 +230,8 @@ class RolloutTable(Servers):
             raise Conflict(f"release {number} of {name} has completed; nothing was changed")
 
     def adopt(self, rows: Iterable[HostRow], goods: Iterable[GoodRow]) -> None:
-        """Begin with what cluster version 5 has left, once all placements are known."""
+        """Take over the hosts and good versions from cluster version 5, once all placements are
+        known."""
         for good in goods:
             self.stored.put_good(self.all[good.name], good)
         for row in rows:
@@ -238,8 +245,8 @@ class RolloutTable(Servers):
         self.settle()
 
     def keep_releases(self) -> None:
-        """The cluster has reached version 7."""
-        if self.keeps_releases or not self.all:  # then the state may be about to be loaded
+        """Start recording release histories, because the cluster has reached version 7."""
+        if self.keeps_releases or not self.all:  # an empty table may be about to load a snapshot
             self.keeps_releases = True
             return
         self.settle()
@@ -252,7 +259,7 @@ class RolloutTable(Servers):
         self.settle()
 
     def written_by(self, actor: Actor | None) -> None:
-        """Call it after each write, so that a release that it has begun names the writer."""
+        """Attribute to ``actor`` any release that its write has begun. Call it after each write."""
         if self.keeps_releases and (self._dirty_names or self._dirty_placements):
             self._by = "" if actor is None else actor.name
             self.settle()
@@ -285,7 +292,7 @@ class RolloutTable(Servers):
         for name, until_ms in sorted(self.stored.awaiting.items()):
             if until_ms <= self.now_ms:
                 rollout = self.all[name]
-                assert rollout.good is not None  # it has this time
+                assert rollout.good is not None  # the deadline came from this row
                 must_wait = until_ms == RESTORED_MS and _is_open(rollout)
                 awaits_ms = self.now_ms + AWAY_MS if must_wait else 0
                 self.stored.put_good(rollout, rollout.good._replace(awaits_ms=awaits_ms))
@@ -306,7 +313,8 @@ class RolloutTable(Servers):
     # -- what happens to agents, names and placements ---------------------------------------------
 
     def agent_gone(self, peer: str) -> None:
-        """Under a limit, it keeps its turn for as long as a restart may take."""
+        """Handle the end of an agent's lease. Under a limit, its host keeps its turn for as long as
+        a restart may take."""
         agent = self._agents.get(peer)
         until_ms = self.now_ms if agent is None else agent.alive_until_ms + AWAY_MS
         for row in self.stored.of_peer(peer):
@@ -318,7 +326,8 @@ class RolloutTable(Servers):
         self.agent_changed(peer)
 
     def agent_registers(self, peer: str, run: int) -> None:
-        """Call it before the agent becomes a holder with this run."""
+        """Update the rows of an agent that has restarted. Call it before the new ``run`` is
+        registered."""
         if (holder := self._holders.get(peer)) is not None and holder.run == run:
             return
         for row in self.stored.of_peer(peer):
@@ -337,26 +346,28 @@ class RolloutTable(Servers):
         self.agent_changed(peer)
 
     def agent_is_new(self, peer: str, host: str) -> None:
-        """An unknown agent has come. It replaces those with its host name that stay silent."""
+        """Record that a new agent replaces the agents with the same host name, if they stay
+        silent."""
         if self.keeps_releases:
             for row in self.stored.of_host(host):
                 if row.peer != peer:
                     self._put(self.all[row.name], row._replace(replaced_ms=self.now_ms))
 
     def agent_changed(self, peer: str) -> None:
-        """An agent may have other placements."""
+        """Mark an agent's rows for review, because its placements may have changed."""
         self._members.changed()
         self._dirty_peers.add(peer)
 
     def hosts_retired(self) -> None:
-        """A host was drained or revoked. If it is down and gone, it counts no more."""
+        """Mark rows for review after a host was drained or revoked. If that host is down and gone,
+        it no longer counts against the limit."""
         for rollout in self.all.values():
             self._dirty_peers.update(rollout.special if self.keeps_releases else rollout.down)
         if self.keeps_releases:
             self._dirty_peers.update(agent.peer for agent in self._agents.gone())
 
     def marks_changed(self, peer: str, before: bytes, after: bytes) -> None:
-        """An agent has reported other ready marks."""
+        """Update the rollouts whose target version an agent newly reports as ready."""
         self.settle()
         for mark in sorted(_marks(after) - _marks(before)):
             if (rollout := self._by_mark.get(mark)) is not None:
@@ -377,7 +388,8 @@ class RolloutTable(Servers):
         self._dirty_placements.add(reference)
 
     def settle(self) -> None:
-        """Take in all those changes."""
+        """Bring all rollouts up to date with the pending changes of rights, names, placements and
+        agents."""
         if self._rights != self._namespaces.generation:
             self._rights = self._namespaces.generation
             self._dirty_placements.update(self.all)
@@ -478,13 +490,15 @@ class RolloutTable(Servers):
         return good is None or good.version != target.version
 
     def _wake_for_gates(self, rollout: Rollout) -> None:
-        """Assignments say whether a reference has a limit and what to keep, and may offer the last
-        good version."""
+        """Wake the agents whose assignments change with the rollout's overall state. Assignments
+        say whether the reference has a limit and what to keep, and may offer the last good
+        version."""
         if self._gates.get(rollout.name, (False, b""))[:2] != _gates(rollout)[:2]:
             self._signals.wake_placed(rollout.name)
         elif rollout.is_limited:
             for peer in self._members.all(rollout.name):
-                if (row := rollout.rows.get(peer)) is None or not row.runs:
+                row = rollout.rows.get(peer)
+                if row is None or not row.runs or (rollout.to_keep and not row.has_command):
                     self._signals.wake(peer)
 
     def _note(self, rollout: Rollout) -> None:
@@ -497,7 +511,8 @@ class RolloutTable(Servers):
     # -- rows -------------------------------------------------------------------------------------
 
     def _row(self, rollout: Rollout, peer: str) -> HostRow:
-        """Of an agent that has a row or is known."""
+        """Return an agent's row in a rollout, or a blank one. The agent must have a row or be
+        known."""
         if (row := rollout.rows.get(peer)) is not None:
             return row
         agent: AgentRow | None = self._agents.get(peer)
@@ -505,7 +520,8 @@ class RolloutTable(Servers):
         return HostRow(rollout.name, peer, agent.about.host)
 
     def _put(self, rollout: Rollout, changed: HostRow) -> None:
-        """Review a row, and store the result."""
+        """Bring a host's changed row in line with the rest of the state, store it, and signal the
+        change."""
         peer, before = changed.peer, rollout.rows.get(changed.peer)
         if self.keeps_releases and before is not None:
             self.recorder.host_changed(rollout, before, changed)
@@ -587,8 +603,12 @@ class RolloutTable(Servers):
         return found
 
     def _spared_for_releases(self, name: str) -> Collection[int]:
-        """Spare also what slow hosts are getting, but leave room for the next version: each host
-        of a large fleet may run another one, and that must not stop a trainer."""
+        """Return the versions of ``name`` that retention must keep: good ones, running ones, and
+        those that slow hosts are fetching.
+
+        The result leaves room for the next version. Each host of a large fleet may run a different
+        one, and that must not stop a publisher.
+        """
         rollouts = [self.all[reference] for reference in sorted(self._by_name.get(name, ()))]
         if not rollouts:
             return ()
@@ -604,7 +624,7 @@ class RolloutTable(Servers):
         return {*good, *[version for version in by_need if version in untagged][: max(room, 0)]}
 
     def _fetched(self, rollout: Rollout) -> Iterator[bytes]:
-        """The contents that the members of an open rollout are fetching."""
+        """Yield the contents that the members of an unfinished rollout are fetching."""
         for peer in self._members.all(rollout.name) if _is_open(rollout) else ():
             agent = self._agents.get(peer)
             reports = () if agent is None else agent.about.reports
@@ -612,7 +632,8 @@ class RolloutTable(Servers):
 
 
 def _gates(rollout: Rollout) -> tuple[object, ...]:
-    """What the reviews and the assignments of all hosts depend on."""
+    """Return the rollout-wide conditions, such as a halt, on which every host's row and assignments
+    depend."""
     fallback = rollout.good if rollout.is_stalled else None
     states = rollout.is_halted, rollout.is_stalled, rollout.goes_back
     return rollout.is_limited, rollout.to_keep, *states, fallback

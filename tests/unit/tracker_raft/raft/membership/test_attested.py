@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from test_members import FOUNDING, HERE, RAFT, config, entry, hello, known, membership, trusted
+from members_driver import FOUNDING, HERE, RAFT, config, entry, hello, known, membership, trusted
 
 from tracker_raft.config import Address, Member
 from tracker_raft.errors import BadRequest

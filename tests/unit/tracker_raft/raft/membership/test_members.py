@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 import pytest
+from members_driver import FOUNDING, HERE, RAFT, config, entry, hello, known, membership, trusted
 
-from tracker_raft.config import Address, Member, NodeConfig
 from tracker_raft.errors import BadRequest, LimitReached, NotFound, Unsupported
 from tracker_raft.raft.membership import attested
 from tracker_raft.raft.membership.configuration import (
     CLUSTER_MEMBERS_MAX,
     Configuration,
     NodeFacts,
-    bootstrap_configuration,
     is_majority,
     is_members,
     read_command,
@@ -23,49 +20,10 @@ from tracker_raft.raft.membership.members import (
     AllowedNodes,
     IndexedConfiguration,
     Membership,
-    TrustedNodes,
 )
-
-RAFT, HERE = "127.0.0.1:1", "127.0.0.1:2"
-FOUNDING = bootstrap_configuration([("n1", RAFT), ("n2", RAFT), ("n3", RAFT)])
-
-
-def known(members: Configuration) -> Configuration:
-    """With the birth of every node: ``of n1`` and so on."""
-    return members.completed(lambda node: NodeFacts(f"of {node}", RAFT, HERE))
-
 
 WITH_N4 = known(FOUNDING).with_learner("n4", "of n4", RAFT, HERE)
 WITHOUT_N3 = known(FOUNDING).without("n3")
-
-
-def config(node: str = "n1", *, joining: bool = False) -> NodeConfig:
-    here = Address("127.0.0.1", 1)
-    names = [node] if joining else ["n1", "n2", "n3"]
-    members = tuple(Member(name, here) for name in names)
-    return NodeConfig(node, Path(), members, here, here, here, joining=joining)
-
-
-def membership(node: str = "n1", storage_id: str | None = None, **settings: bool) -> Membership:
-    return Membership(config(node, **settings), storage_id or f"of {node}")
-
-
-def entry(index: int, members: Configuration) -> tuple[bytes, int, int]:
-    return members.command(), index, 1
-
-
-def hello(
-    node: str, storage_id: str | None = None, *, index: int = 0, joining: bool = False
-) -> NodeHello:
-    members = ("n1", "n2", "n3")
-    storage_id = storage_id or f"of {node}"
-    return NodeHello(
-        node, "boot", HERE, storage_id, members, index=index, joining=joining, raft=RAFT
-    )
-
-
-def trusted(allowed: AllowedNodes, **storage_ids: str) -> TrustedNodes:
-    return TrustedNodes(allowed, storage_ids, {})
 
 
 def allowed(members: Configuration, *, node: str = "n1", index: int = 5) -> AllowedNodes:

@@ -1,0 +1,98 @@
+{{/*
+The values that most charts have: labels, accounts, security contexts, volumes and affinity.
+A component is "trackers", "agents" or "backup". After 'helm upgrade --reuse-values' from 0.5.0,
+any of these values may be missing.
+*/}}
+
+{{/* The labels of an object, as JSON. Takes the root, then maps; an earlier one wins. */}}
+{{- define "p2p.labels" -}}
+{{- $root := first . }}
+{{- $version := include "p2p.tag" $root | splitList "@" | first | trunc 63 | trimAll "-_." }}
+{{- $all := dict
+  "app.kubernetes.io/name" "p2p-cluster"
+  "app.kubernetes.io/instance" $root.Release.Name
+  "app.kubernetes.io/version" $version
+  "app.kubernetes.io/managed-by" $root.Release.Service }}
+{{- range append (rest .) $root.Values.commonLabels | reverse }}
+{{- range $key, $value := . }}{{ $_ := set $all $key $value }}{{ end }}
+{{- end }}
+{{- toJson $all }}
+{{- end }}
+
+{{/* The labels of a workload. Takes the root and its name, by which the selectors find its pods. */}}
+{{- define "p2p.workloadLabels" -}}
+{{- $app := index . 1 }}
+{{- $own := dict "app.kubernetes.io/component" (trimPrefix "p2p-" $app) }}
+{{- include "p2p.labels" (concat (list (first .) (dict "app" $app)) (slice . 2) (list $own)) }}
+{{- end }}
+
+{{/* A component's account, as JSON with "name" and "create". Takes the root and the component. */}}
+{{- define "p2p.account" -}}
+{{- $root := first . }}{{ $component := last . }}
+{{- $given := (get $root.Values $component).serviceAccount | default dict }}
+{{- $hasRights := or (ne $component "agents") (include "p2p.agentsAsk" $root) }}
+{{- $create := not (empty (or $hasRights $given.name $given.annotations)) }}
+{{- if kindIs "bool" $given.create }}{{ $create = $given.create }}{{ end }}
+{{- if and (not $create) (not $given.name) $hasRights }}
+{{- fail (printf "%s.serviceAccount.create is false, so set %s.serviceAccount.name to the account that gets their rights" $component $component) }}
+{{- end }}
+{{- if and (not $create) $given.annotations }}
+{{- fail (printf "%s.serviceAccount.create is false, so put the annotations on your own account" $component) }}
+{{- end }}
+{{- $usual := ternary (printf "p2p-%s" (trimSuffix "s" $component)) "" $create }}
+{{- toJson (dict "name" ($given.name | default $usual) "create" $create "annotations" $given.annotations) }}
+{{- end }}
+
+{{- define "p2p.accountName" -}}
+{{- (include "p2p.account" . | fromJson).name }}
+{{- end }}
+
+{{/*
+A component's podSecurityContext or securityContext, as JSON. Takes the root, the component and
+that key. Helm drops a value that is null, so only the lack of "enabled" tells that the values are
+those of 0.5.0, whose pods must stay confined.
+*/}}
+{{- define "p2p.security" -}}
+{{- $root := first . }}{{ $component := index . 1 }}{{ $key := last . }}
+{{- $all := dict }}
+{{- if not (hasKey $root.Values "enabled") }}
+{{- if eq $key "securityContext" }}
+{{- $all = dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) }}
+{{- else }}
+{{- $all = dict "runAsNonRoot" true "runAsUser" 10001 "runAsGroup" 10001 "seccompProfile" (dict "type" "RuntimeDefault") }}
+{{- if eq $component "trackers" }}{{ $all = merge $all (dict "fsGroup" 10001 "fsGroupChangePolicy" "OnRootMismatch") }}{{ end }}
+{{- end }}
+{{- end }}
+{{- range $name, $value := get (get $root.Values $component) $key | default dict }}
+{{- if kindIs "invalid" $value }}{{ $_ := unset $all $name }}{{ else }}{{ $_ := set $all $name $value }}{{ end }}
+{{- end }}
+{{- toJson $all }}
+{{- end }}
+
+{{/* The runAsUser or runAsGroup of a component's containers, else the image's. Takes the same. */}}
+{{- define "p2p.runAs" -}}
+{{- $id := 10001 }}
+{{- range $key := list "podSecurityContext" "securityContext" }}
+{{- $id = include "p2p.security" (list (first $) (index $ 1) $key) | fromJson | dig (last $) $id }}
+{{- end }}
+{{- int64 $id }}
+{{- end }}
+
+{{/* More items of a list. */}}
+{{- define "p2p.items" -}}
+{{- range . }}
+- {{ toJson . }}
+{{- end }}
+{{- end }}
+
+{{/* The trackers' affinity, as JSON: the user's, and one tracker to a node. */}}
+{{- define "p2p.trackerAffinity" -}}
+{{- $all := deepCopy (.Values.trackers.affinity | default dict) }}
+{{- if not .Values.singleNode }}
+{{- $apart := $all.podAntiAffinity | default dict }}
+{{- $key := "requiredDuringSchedulingIgnoredDuringExecution" }}
+{{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (dict "app" "p2p-tracker")) }}
+{{- $_ := set $all "podAntiAffinity" (set $apart $key (append (get $apart $key | default list) $term)) }}
+{{- end }}
+{{- toJson $all }}
+{{- end }}

@@ -1,0 +1,186 @@
+"""help() and repr() explain the public API, and show no secret."""
+
+import ast
+import doctest
+import inspect
+import os
+import pydoc
+import re
+import subprocess
+import sys
+
+import pytest
+from agent_world import running_agent, socket_directory
+from public_api import FUNCTIONS, METHODS, PACKAGES, parameters
+from registries import Registry
+
+import peer
+from peer.agent.switching import Name
+from peer.api import PeerSettings
+from peer.transfer.protocol.messages import Invited, ShowTicket
+from tracker_raft import Address, BadRequest, Cluster, Reply, TrackerClient, testing
+from tracker_raft.client.calls.invitations import Invitation
+from tracker_raft.identity.authority import Authority
+from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.identity.tickets import _Own
+from tracker_raft.protocol.commands import BindOrigin, Invite
+from tracker_raft.server.owners import User
+from tracker_raft.settings.switches import NameCommand
+from tracker_raft.support.http.messages import Request, Response
+
+EVERYDAY = {
+    "Peer": "share share_each fetch open path list_files resolve wait_for_copies",
+    "TrackerClient": "lookup list files remove watch status versions tag untag set_retention place "
+    "unplace placements agents rollout wait_for_rollout retry_rollout keep copies drain join_line "
+    "bind_origin publish skip_host undo_rollout peers",
+    "Cluster": "up attach leader wait_ready kill pause resume terminate restart down",
+    "ChaosCluster": "up",
+}
+DOCUMENTED = FUNCTIONS | {"Peer": peer.Peer, "TrackerClient": TrackerClient}
+DOCUMENTED |= {
+    f"{cls}.{name}": METHODS[f"{cls}.{name}"]
+    for cls, names in EVERYDAY.items()
+    for name in names.split()
+}
+NAMES = {name: getattr(one, name) for one in PACKAGES[1:] for name in one.__all__} | {"peer": peer}
+OBJECTS = {"one": peer.Peer, "client": TrackerClient, "cluster": Cluster}
+"""The classes of the variables in examples."""
+
+
+def example_of(function):
+    return "".join(one.source for one in doctest.DocTestParser().get_examples(function.__doc__))
+
+
+def called(node):
+    match node:
+        case ast.Name(name):
+            return NAMES.get(name)
+        case ast.Attribute(ast.Name(owner), name) if owner in OBJECTS | NAMES:
+            return getattr((NAMES | OBJECTS)[owner], name)
+    return None
+
+
+@pytest.mark.parametrize("name", DOCUMENTED)
+def test_a_docstring_has_each_argument_the_result_the_errors_and_an_example(name):
+    function = DOCUMENTED[name]
+    text = inspect.getdoc(function)
+    sections = dict(re.findall(r"^(\w+):\n((?:    .*\n?)+)", text, re.MULTILINE))
+    described = re.findall(r"^    \**(\w+): ", sections["Args"], re.MULTILINE)
+    settings = set(PeerSettings.__annotations__) if "own" in described else set()
+    assert described == [one.name for one in parameters(function) if one.name not in settings]
+    assert settings <= set(re.findall(r"``(\w+)``", sections["Args"]))
+    assert ("Returns" in sections) == (inspect.signature(function).return_annotation != "None")
+    errors = re.findall(r"^    (\w+): ", sections["Raises"], re.MULTILINE)
+    assert errors
+    assert set(errors) <= {*NAMES, *peer.__all__, "AssertionError", "NotLinearizable"}
+    calls = [one for one in ast.walk(ast.parse(example_of(function))) if type(one) is ast.Call]
+    assert function in [called(call.func) for call in calls]
+    for call in calls:
+        if (target := called(call.func)) is not None:
+            keywords = {one.arg for one in call.keywords if one.arg}
+            assert keywords <= set(inspect.signature(target).parameters)
+
+
+def test_help_and_dir_show_the_real_signatures():
+    text = pydoc.plain(pydoc.render_doc(peer))
+    for name in ("share", "push", "fetch", "open", "path", "list_files", "follow"):
+        assert name in dir(peer)
+        assert re.search(rf"^    {name}\((path|name).*, down_bytes_s: 'Rate", text, re.MULTILINE)
+
+
+@pytest.mark.full
+def test_the_examples_of_the_functions_run(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "model.bin").write_bytes(b"weights " * 1000)
+    with Cluster.up(1) as cluster, TrackerClient(cluster.endpoints) as client:
+        monkeypatch.setenv("P2P_TRACKERS", ",".join(cluster.endpoints))
+        with testing.Workload(cluster) as load:
+            load.wait_for(10)
+        with (
+            socket_directory() as directory,
+            running_agent(tmp_path / "store", client, directory / "s"),
+            Registry() as registry,
+        ):
+            registry.add_artifact("org/model", "v1", {"a": b"1"})
+            monkeypatch.setenv("P2P_ORIGINS", f"oci+http://{registry.host}/")
+            given = {"client": client, "load": load, "registry": registry.host}
+            monkeypatch.setenv("P2P_AGENT", str(directory / "s"))
+            peer.push("model.bin", "models/a", deadline_s="1m")
+            for function in FUNCTIONS.values():
+                if "cluster" not in inspect.signature(function).parameters:  # not a fault
+                    exec(example_of(function), NAMES | given)
+        assert client.lookup("models/c@stable").size == 8000
+    for name in ("copy.bin", "current.bin"):
+        assert (tmp_path / name).read_bytes() == b"weights " * 1000
+
+
+# -- secrets --------------------------------------------------------------------------------------
+
+MARK = "made-up-4711"
+SECRET = MARK.encode().ljust(16, b"!")
+HERE = Address("127.0.0.1", 1)
+WALK = """
+import importlib, inspect, pkgutil, pydoc, sys
+import peer, tracker_raft
+
+for package in peer, tracker_raft:
+    found = pkgutil.walk_packages(package.__path__, f"{package.__name__}.")
+    for name in package.__name__, *(one.name for one in found if "__main__" not in one.name):
+        module = importlib.import_module(name)
+        shown = [pydoc.plain(pydoc.render_doc(module))]
+        for one in list(vars(module).values()):  # help() leaves out private names
+            for member in (one, *vars(one).values()) if inspect.isclass(one) else (one,):
+                member = getattr(member, "__func__", member)
+                if inspect.isfunction(member) and member.__module__ == name:
+                    shown.append(str(inspect.signature(member)))
+        print(name, "shows it" if sys.argv[1] in "".join(shown) else "")
+"""
+
+
+@pytest.mark.full
+def test_no_help_or_signature_shows_the_environment():
+    names = "EXAMPLE_TOKEN HF_TOKEN AWS_SECRET_ACCESS_KEY P2P_JOIN P2P_ON_SWITCH"
+    marked = os.environ | dict.fromkeys(names.split(), MARK)
+    said = subprocess.check_output([sys.executable, "-c", WALK, MARK], env=marked, text=True)
+    assert "tracker_raft.settings" in said
+    assert [line for line in said.splitlines() if "shows it" in line] == []
+
+
+HOLDERS = [
+    peer.Settings(on_switch=MARK, origins=(f"https://u:{MARK}@h/",)),
+    NameCommand("m", MARK),
+    Name("m", MARK),
+    JoinLine((HERE,), bytes(32), SECRET),
+    Authority(b"certificate", SECRET),
+    _Own(SECRET, 1, 2),
+    ShowTicket(bytes(32), SECRET),
+    Reply({"ticket": SECRET}, 1, 0, HERE, 1),
+    Invitation(HERE, SECRET),
+    Invite(("p",), str(HERE), SECRET),
+    Invited(SECRET),
+    User({}, SECRET, "key"),
+    BindOrigin("m", f"https://h/a?signature={MARK}"),
+    Request("/", {"signature": [MARK]}, target=f"/?s={MARK}", headers={"authorization": MARK}),
+    Response(302, SECRET, headers=(("Location", f"https://h/a?signature={MARK}"),)),
+]
+
+
+@pytest.mark.parametrize("holder", HOLDERS, ids=lambda one: type(one).__name__)
+def test_no_repr_shows_a_secret(holder):
+    assert MARK not in repr(holder)
+
+
+@pytest.mark.parametrize(
+    "call",
+    [
+        lambda text: TrackerClient(text),
+        lambda text: TrackerClient([text]),
+        lambda text: peer.Peer([str(HERE)], origins=text),
+        lambda text: peer.Settings.load(environment={"P2P_ORIGINS": f"{text} typo"}),
+    ],
+)
+@pytest.mark.parametrize("text", [f"https://u:{MARK}@h/", f"p2p+join://{HERE}/{'a' * 43}/{MARK}"])
+def test_no_error_repeats_a_misplaced_secret(call, text):
+    with pytest.raises(BadRequest) as raised:
+        call(text)
+    assert MARK not in str(raised.value)

@@ -1,0 +1,29 @@
+"""A download requests long runs only from a seeder that offers them."""
+
+from dataclasses import replace
+
+import pytest
+from peer_world import PIECE, QUICK, world_in
+from tuning import tune
+
+from peer.transfer.swarm import brain
+from peer.transfer.upload.connection import UploadConnection
+
+
+@pytest.mark.filterwarnings("ignore::DeprecationWarning")
+@pytest.mark.parametrize(("limit", "longest"), [({}, 32), ({"run_bytes_max": 4 * PIECE}, 4)])
+def test_runs_grow_unless_the_seeder_has_lowered_its_limit(tmp_path, limit, longest):
+    counts, serve = [], UploadConnection._serve_run
+
+    def counted(connection, number, request):
+        counts.append(request.count)
+        serve(connection, number, request)
+
+    with world_in(tmp_path) as world, pytest.MonkeyPatch.context() as patch:
+        tune(patch, lengthens_runs=True)
+        patch.setattr(brain, "long_run_bytes", lambda *_: 32 * PIECE)  # at any speed
+        patch.setattr(UploadConnection, "_serve_run", counted)
+        source = world.random_file(300.5)
+        content = world.seed(source, limits=replace(QUICK, **limit))
+        assert world.download(content).run().path.read_bytes() == source.read_bytes()
+    assert max(counts) == longest

@@ -1,0 +1,94 @@
+"""Run ruff, mypy, the layer contracts, and the unit tests of what has changed."""
+
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import click
+
+ROOT = Path(__file__).resolve().parent.parent
+UNIT = Path("tests/unit")
+PACKAGES = ("tracker_raft", "peer", "bench")
+LINT_IMPORTS = "from importlinter.cli import lint_imports_command; lint_imports_command()"
+TOOLS = {
+    "ruff check": ("-m", "ruff", "check", "."),
+    "ruff format": ("-m", "ruff", "format", "--check", "."),
+    "layer contracts": ("-c", LINT_IMPORTS, "--no-logo"),
+    "mypy": ("-m", "mypy"),
+}
+
+
+def git(*arguments):
+    done = subprocess.run(["git", *arguments], cwd=ROOT, capture_output=True, text=True)
+    if done.returncode:
+        raise click.ClickException(f"{done.stderr.strip()}. Name a commit with --since")
+    return done.stdout
+
+
+def changed_files(since):
+    """Return the files that have changed since this branch left ``since``, committed or not."""
+    changed = git("diff", "-z", "--name-only", "--no-renames", "--merge-base", since, "--")
+    new = git("ls-files", "-z", "--others", "--exclude-standard")
+    return [Path(name) for name in (changed + new).split("\0") if name]
+
+
+def affected_by(changed, sources):
+    """Return the tests for one changed file. ``sources`` maps each unit test to its text."""
+    if changed.suffix == ".md":
+        return {Path("tests/test_docs.py")}
+    if changed.name == "conftest.py":
+        return {test for test in sources if changed.parent in test.parents}
+    if changed.parent == Path("tests/drivers"):
+        return importers(changed.stem, sources)
+    if changed.parts[0] in PACKAGES:
+        module = ".".join(changed.with_suffix("").parts)
+        return mirrored(changed, sources) or importers(module, sources)
+    return {changed} & sources.keys()
+
+
+def mirrored(changed, sources):
+    """Return the unit tests in the nearest folder that mirrors a package of this file."""
+    for package in changed.parents[:-1]:
+        if found := {test for test in sources if test.parent == UNIT / package}:
+            return found
+    return set()
+
+
+def importers(module, sources):
+    statement = re.compile(rf"^(from|import) {re.escape(module)}\b", re.MULTILINE)
+    return {test for test, text in sources.items() if statement.search(text)}
+
+
+def passes(name, arguments):
+    """Run Python with these arguments. Print its verdict, and its output if it has failed."""
+    done = subprocess.run([sys.executable, *arguments], cwd=ROOT, capture_output=True, text=True)
+    print(f"{name}: FAILED\n{done.stdout}{done.stderr}" if done.returncode else f"{name}: ok")
+    return done.returncode == 0
+
+
+def unit_tests_pass(changed):
+    files = (ROOT / UNIT).rglob("test_*.py")
+    sources = {file.relative_to(ROOT): file.read_text(encoding="utf-8") for file in files}
+    tests = sorted({test for file in changed for test in affected_by(file, sources)})
+    if not tests:
+        print("unit tests: none belongs to a changed file")
+        return True
+    command = [sys.executable, "-m", "pytest", "-q", "-n", "auto", "--durations=1", *tests]
+    return subprocess.run(command, cwd=ROOT).returncode in (0, 5)  # 5: all are marked "full"
+
+
+@click.command(help=__doc__)
+@click.option("--since", default="main", show_default=True, help="The commit to compare with.")
+@click.option("--no-tests", is_flag=True, help="Run only ruff, mypy and the layer contracts.")
+def main(since, no_tests):
+    sys.stdout.reconfigure(line_buffering=True)
+    changed = [] if no_tests else changed_files(since)
+    verdicts = [passes(name, arguments) for name, arguments in TOOLS.items()]
+    if not no_tests:
+        verdicts.append(unit_tests_pass(changed))
+    sys.exit(0 if all(verdicts) else 1)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,67 @@
+"""When a push begins, commits or gives up, and what it advises."""
+
+import pytest
+
+from peer.pushing import decisions
+from peer.pushing.decisions import Step, Waiting, too_few, too_small
+from tracker_raft.client import AgentRecord, RolloutHost
+from tracker_raft.client.calls.copies import VersionCopies
+from tracker_raft.client.trust.decision import UNTRUSTED
+from tracker_raft.protocol.agents import AgentState
+from tracker_raft.protocol.placements import RolloutState
+
+
+def copies(state, message="", wanted=1):
+    host = RolloutHost("p", "gpu", state, message=message)
+    return VersionCopies(None, wanted, int(state is RolloutState.HAS), (host,), ())
+
+
+def agent(limit=None, draining=False):
+    return AgentRecord("p", "gpu", {}, 0, limit, AgentState.LIVE, 0.0, draining)
+
+
+WAITING = copies(RolloutState.WAITING)
+
+
+@pytest.mark.parametrize(
+    ("failure", "cure"),
+    [
+        ("no room for 4 GB", decisions.MORE_ROOM),
+        ("no space for /store/incoming: it has 9 bytes, 1 are free", decisions.MORE_ROOM),
+        ("cannot write /store: No space left on device", decisions.MORE_ROOM),
+        (f"{UNTRUSTED}: to admit it, run this", decisions.ADMIT),
+        ("no peer sent anything for 60 s", decisions.REACHABLE),
+        ("internal error in agent-fetch on this peer", decisions.SEE_HOSTS),
+        ("Input/output error", decisions.SEE_HOSTS),
+    ],
+)
+def test_a_failure_of_the_hosts_has_its_cure(failure, cure):
+    found = copies(RolloutState.FAILED, failure)
+    decision = Waiting(WAITING, 0).next(found, 1)
+    assert (decision.step, decision.cure) == (Step.ABORT, cure)
+    assert failure in decisions.not_held(found, decision, "m", "nothing was published")
+
+
+def test_a_time_limit_advises_a_repeat_only_while_hosts_are_at_work():
+    assert Waiting(WAITING, 0, 5).next(WAITING, 4).step is Step.WAIT
+    assert Waiting(WAITING, 0, 5).next(WAITING, 5).cure == decisions.MORE_TIME
+    old = copies(RolloutState.FAILED, "no room")
+    assert Waiting(old, 0, 5).next(old, 4).step is Step.WAIT
+    assert Waiting(old, 0, 5).next(old, 5).cure == decisions.MORE_ROOM
+
+
+def test_changed_files_are_not_committed_although_they_are_held():
+    held = copies(RolloutState.HAS)
+    assert Waiting(WAITING, 0).next(held, 1).step is Step.COMMIT
+    assert Waiting(WAITING, 0).next(held, 1, "a changed").step is Step.ABORT
+
+
+def test_drained_and_small_hosts_do_not_count():
+    assert too_few([agent(), agent(draining=True)], None, None) == ""
+    assert "--undo" in too_few([agent(), agent(draining=True)], 2, None)
+    assert too_small([agent(9), agent()], None, 10) == []
+    assert too_small([agent(9), agent(10)], 2, 10) == [agent(9)]
+
+
+def test_a_push_asks_for_its_copies_less_often_the_longer_it_waits():
+    assert [decisions.poll_s(waited_s) for waited_s in (0, 10, 3600)] == [0.05, 0.1, 0.2]

@@ -1,0 +1,27 @@
+"""The table of metrics."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from tracker_raft.admin.monitoring.metrics import METRICS
+from tracker_raft.support.http.metrics import MetricKind, documented
+
+ROOT = Path(__file__).resolve().parents[5]
+
+
+def test_the_page_has_the_same_table() -> None:
+    """Broken: an operator makes an alert of a metric that there is not, or misses one.
+
+    ``documented(METRICS)`` makes the table.
+    """
+    assert documented(METRICS) in (ROOT / "docs" / "metrics.md").read_text(encoding="utf-8")
+
+
+def test_names_follow_the_conventions() -> None:
+    """Broken: ready-made tools misread a metric."""
+    names = [one.name for one in METRICS]
+    assert len(set(names)) == len(names)
+    for one in METRICS:
+        assert (one.kind is MetricKind.COUNTER) == one.name.endswith("_total")
+        assert not one.name.endswith(("_ms", "_milliseconds", "_kb", "_mb", "_count"))

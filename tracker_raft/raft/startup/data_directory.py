@@ -1,0 +1,90 @@
+"""Locks the data directory of a tracker, and reads what it says about its cluster."""
+
+from __future__ import annotations
+
+import fcntl
+import logging
+import os
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+from tracker_raft.errors import LocalError, P2PError
+from tracker_raft.support.system.own_files import FILE_MODE, make_directories
+
+log = logging.getLogger(__name__)
+
+LOCK_NAME = "lock"
+REMOVED_NAME = "removed"
+"""File in the data directory of a removed node, with the reason."""
+
+
+@contextmanager
+def owned(directory: Path) -> Iterator[None]:
+    """Lock the data directory for this process, and create it if it does not exist.
+
+    Both the directory and a file in it are locked. The file can be deleted while it is in use, and
+    some network file systems only lock files.
+
+    Raises :class:`LocalError` if it is in use or cannot be used.
+    """
+    with ExitStack() as stack:
+        try:
+            make_directories(directory)
+            flags = os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC
+            lock = os.open(directory / LOCK_NAME, flags, FILE_MODE)
+            stack.callback(os.close, lock)
+            whole = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+            stack.callback(os.close, whole)
+        except OSError as error:
+            why = error.strerror or error
+            raise LocalError(f"data directory {directory}: {why}; nothing was started") from error
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            try:
+                fcntl.flock(whole, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                raise
+            except OSError as error:
+                log.info("only a file in data directory %s can be locked: %s", directory, error)
+        except BlockingIOError:
+            raise LocalError(
+                f"data directory {directory} is in use by another process; nothing was started. A "
+                f"tracker probably runs there already, and each tracker needs its own directory"
+            ) from None
+        yield
+
+
+def why_removed(directory: Path) -> str | None:
+    """Why the node of this directory was removed from its cluster; None if it was not."""
+    marked = directory / REMOVED_NAME
+    if not marked.exists():
+        return None
+    # A power loss may have taken the reason. The file alone counts.
+    return marked.read_text(encoding="utf-8").strip() or "this node was removed from the cluster"
+
+
+def known_cluster(data_dir: Path) -> str | None:
+    """The name of the cluster in a directory that was used before; None for a new one."""
+    # Imported here: it loads the consensus code, which is rarely needed at this point.
+    from tracker_raft.raft.log.directory import Directory
+    from tracker_raft.raft.startup.verify import identity_of
+
+    if data_dir.is_dir():
+        storage = Directory(data_dir)
+        try:
+            identity = identity_of(storage)
+        finally:
+            storage.close()
+        if identity is not None and identity.cluster:
+            return identity.cluster
+    return None
+
+
+def cluster_in(data_dir: Path) -> str | None:
+    """Return the name of the cluster in ``data_dir``, or None if the directory is new or cannot be
+    read. The tracker's start reports such an error."""
+    try:
+        return known_cluster(data_dir)
+    except (P2PError, OSError):
+        return None
