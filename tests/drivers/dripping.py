@@ -21,7 +21,9 @@ class Dripping:
     def __init__(self, url: str) -> None:
         self.target = urlsplit(url)
         self.dripped = 0
-        """Connections."""
+        """The number of connections that began to drip."""
+        self.dripping: set[socket.socket] = set()
+        """The connections that drip now."""
         self._plan: tuple[bytes, int, float] = (b"", 0, 0)
         self._lock, self.closed = threading.Lock(), threading.Event()
         self._server = ClosingServer(_Relay)
@@ -66,6 +68,7 @@ class _Relay(BaseRequestHandler):
             asking.start()
             with suppress(OSError):
                 self._answer(server)
+            self.server.relay.dripping.discard(self.request)
             with suppress(OSError):
                 self.request.shutdown(socket.SHUT_RDWR)
             asking.join()
@@ -82,6 +85,7 @@ class _Relay(BaseRequestHandler):
         relay = self.server.relay
         while data := server.recv(65536):
             if self.left is not None and len(data) > self.left and relay.begins():
+                relay.dripping.add(self.request)
                 self.request.sendall(data[: self.left])
                 rest = data[self.left :]
                 while rest and not relay.closed.wait(PAUSE_S):

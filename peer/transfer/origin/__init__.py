@@ -13,7 +13,7 @@ reading it.
   :mod:`checking`: compares complete files with their SHA-256.
 * :mod:`files`: what every kind of origin offers; :mod:`http`, :mod:`hub`, :mod:`local`, :mod:`s3`,
   :mod:`oci`, :mod:`others`: the kinds; :mod:`opening`: chooses one, and refuses what this machine
-  does not allow; :mod:`urls`: their spelling.
+  does not allow; :mod:`urls`: their spelling; :mod:`blobs`: the calls to Azure.
 * :mod:`session`: HTTP requests; :mod:`connections`: pools, proxies and the address guard;
   :mod:`address`: keeps a signed address; :mod:`waking`: cancels a request;
   :mod:`credentials`: passwords and tokens of this user.

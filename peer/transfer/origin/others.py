@@ -13,6 +13,7 @@ from functools import partial
 from inspect import iscoroutinefunction
 from typing import Any, Final
 
+from peer.transfer.origin.blobs import blobs_below, read_blob
 from peer.transfer.origin.files import (
     CORRECT_URL,
     PUSH_INSTEAD,
@@ -112,7 +113,7 @@ class FsspecOrigin:
         if self._url.startswith(_AZURE):
             files = self._files
             rows = self._patience.call(
-                lambda limit_s: in_loop(limit_s, files, _blobs_below, files, top)
+                lambda limit_s: in_loop(limit_s, files, blobs_below, files, top)
             )
         elif self._url.startswith(_GOOGLE):
             rows = self._ask("find", top, detail=True).values()
@@ -175,6 +176,8 @@ class FsspecOrigin:
         import fsspec
 
         files, options = self._files, {}
+        if self._url.startswith(_AZURE):
+            return bytes(in_loop(TIMEOUT_S, files, read_blob, files, place, start, size))
         if not files.async_impl and type(files).cat_file is fsspec.AbstractFileSystem.cat_file:
             options["cache_type"] = "none"  # it opens a file, which would read megabytes ahead
         end = start + size
@@ -214,20 +217,6 @@ class FsspecOrigin:
             with suppress(NotImplementedError):
                 version = str(self._ask("modified", place) or "")
         return OriginFile(path, int(info["size"]), version.strip('"'), place=place)
-
-
-async def _blobs_below(files: Any, top: str) -> list[dict[str, Any]]:
-    """List the blobs below ``top`` with Azure's own client. adlfs lists the marker ``a/`` as the
-    file ``a``, and nothing below a prefix that is the name of a blob too."""
-    container, _, key = top.partition("/")
-    rows = []
-    async with files.service_client.get_container_client(container=container) as client:
-        async for blob in client.list_blobs(key and f"{key}/", include=["metadata"]):
-            marks = {name.lower(): value for name, value in (blob.metadata or {}).items()}
-            if "true" not in (marks.get("hdi_isfolder"), marks.get("is_directory")):
-                name = f"{container}/{blob.name}"
-                rows.append({"name": name, "type": "file", "size": blob.size, "etag": blob.etag})
-    return rows
 
 
 def file_system(url: str) -> Any:

@@ -308,6 +308,7 @@ def test_the_listing_and_the_body_in_a_bucket_are_asked_for_again(store, monkeyp
             monkeypatch.setattr(files, "ATTEMPTS_MAX", 100)
             relay.drip(after=50_000)
             assert b"".join(read_all(origin, file, 0, file.size, at_once)) == DATA
+            wait_until(lambda: not relay.dripping, "the client closes the connections that drip")
     assert relay.dripped == 2
 
 
