@@ -414,9 +414,10 @@ def _seed(served: ServedContents, status: StatusFile, as_json: bool) -> None:
 
 
 def _print_kept(started: list[Download]) -> None:
-    for download in started:
-        if download.store is not None and (kept := download.store.what_is_kept()):
-            echo(f"stopped{kept}", err=True)
+    """Say how an interrupted ``get`` continues. ``started`` is empty if the agent was fetching."""
+    kept = [one.store.what_is_kept() for one in started if one.store is not None]
+    for ending in [*filter(None, kept)] or ["; repeat the command to continue"]:
+        echo(f"stopped{ending}", err=True)
 
 
 # -- downloads ------------------------------------------------------------------------------------

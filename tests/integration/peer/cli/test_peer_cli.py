@@ -64,6 +64,15 @@ def test_get_writes_the_last_part_of_the_name(run: Run, shared: Peer, tmp_path: 
     assert "from 1 peer, verified" in result.stdout
 
 
+def test_an_interrupted_get_without_a_partial_says_how_to_continue(run, monkeypatch):
+    def interrupted(*arguments, **options):
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(Peer, "fetch", interrupted)
+    result = run("get", "models/a")
+    assert (result.exit_code, result.stderr) == (130, "stopped; repeat the command to continue\n")
+
+
 def test_get_tells_a_script_what_it_did(run: Run, shared: Peer, tmp_path: Path) -> None:
     """Broken if --json is not one line of JSON."""
     result = run("get", "models/a", "-o", "copy", "--json", "--durable")
