@@ -69,7 +69,13 @@ class BoundRead(Job[Read | None]):
         if self.download is None:
             return Progress(0, 0, 0, 0.0)
         now = self.download.snapshot()
-        return Progress(now["bytes_done"], now["bytes_total"], len(now["peers"]), 0.0)
+        return Progress(
+            now["bytes_done"],
+            now["bytes_total"],
+            len(now["peers"]),
+            now["rate_bytes_s"],
+            reads_origin=now["reads_origin"],
+        )
 
 
 class BoundNames:

@@ -221,7 +221,7 @@ class Download:
             limits.ask_interval_s,
         )
         self._counters = counters or FetchCounters()
-        self._stalled_s = self._reported_at_s = 0.0
+        self._stalled_s = self._reported_at_s = self._rate_bytes_s = 0.0
         self._checking = False
         self._active_at_s = -math.inf
         self._hopeless_since_s: float | None = None
@@ -366,6 +366,8 @@ class Download:
                 "destination": str(self._destination),
                 "bytes_done": moment.bytes_done,
                 "bytes_total": moment.bytes_total,
+                "rate_bytes_s": self._rate_bytes_s,
+                "reads_origin": moment.reads_origin,
                 "peers": self._peers.snapshot(time.monotonic()),
                 "banned": dict(self.swarm.banned),
                 "missing": list(self.swarm.missing()),
@@ -560,7 +562,8 @@ class Download:
             turned_at_s = now_s
             if done or now_s - self._reported_at_s >= TICK_S:
                 self._reported_at_s = now_s
-                self._report(moment, meter.update(now_s, moment.bytes_done))
+                self._rate_bytes_s = meter.update(now_s, moment.bytes_done)
+                self._report(moment, self._rate_bytes_s)
             if done:
                 return
             if now_payload_bytes != payload_bytes or self._works_here():

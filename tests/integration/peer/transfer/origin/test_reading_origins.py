@@ -398,6 +398,29 @@ def test_an_agent_reads_into_its_store(world: World) -> None:
         late.fetch(NAME, world.directory / "late")
 
 
+def test_the_progress_of_an_agent_shows_the_origin_and_the_rate(world, monkeypatch):
+    go_on = threading.Event()
+
+    def hold(handler, _):
+        if handler.headers["Range"] != "bytes=0-0":
+            go_on.wait()
+        return False
+
+    monkeypatch.setattr("peer.progress.RATE_WINDOW_S", 3600)
+    world.server.answer_first = hold
+    world.client.bind_origin(NAME, world.server.url)
+    reading = BoundNames(ContentStore(world.directory / "store"), world.peer(), Scope())
+    read = reading.join(NAME)
+    try:
+        wait_until(lambda: read.progress().reads_origin, "the progress shows the origin")
+        go_on.set()
+        wait_until(read.done.done, "the file is read")
+        assert read.progress().rate_bytes_s > 0
+    finally:
+        go_on.set()
+        reading.close()
+
+
 def test_an_agent_reads_two_names_of_one_file(world: World) -> None:
     """Broken: the second name ends the reservation of the first, and removes its files."""
     names, lines = {NAME, "models/b"}, list[str]()
