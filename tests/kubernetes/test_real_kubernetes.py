@@ -178,7 +178,10 @@ def test_kubelets_pull_a_private_image_only_with_a_pull_secret(installed, cluste
         installed.kubectl(
             f"create secret docker-registry {user} --docker-server {registry.host} {login}"
         )
-        return outcomes(installed, image, cluster.nodes(), imagePullSecrets=[{"name": user}])
+        try:
+            return outcomes(installed, image, cluster.nodes(), imagePullSecrets=[{"name": user}])
+        finally:  # a later stage checks that uninstalling leaves no secret
+            installed.kubectl(f"delete secret {user}")
 
     assert pulling_as("ann") == {"Completed"}
     assert read_by_containerd(registry) == []
