@@ -55,7 +55,7 @@ from tracker_raft.cli.selection import trackers_option
 from tracker_raft.client.shortfalls import unserved
 from tracker_raft.client.trust.decision import KEY_CHARS_MIN
 from tracker_raft.errors import BadRequest, Conflict, P2PError
-from tracker_raft.protocol.commands import BATCH_FILES_MAX, check_tag
+from tracker_raft.protocol.commands import BATCH_FILES_MAX, FileRecord, check_tag
 from tracker_raft.protocol.meta import Metadata
 from tracker_raft.protocol.signatures import Signature
 from tracker_raft.support.output.printing import echo, print_table
@@ -199,16 +199,16 @@ def share(
         except KeyboardInterrupt:
             if not as_json:
                 echo("stopping")
-            _warn_of_only_copies(peer, shared)
+            _warn_of_only_copies(peer, [one.record for one in shared])
 
 
-def _warn_of_only_copies(peer: Peer, shared: list[Shared]) -> None:
-    contents = (one.record.content for one in shared)
+def _warn_of_only_copies(peer: Peer, records: list[FileRecord]) -> None:
+    contents = (one.content for one in records)
     try:
-        alone = unserved(peer.client, contents, besides=peer.id, deadline_s=LEAVING_S)
+        alone = unserved(peer.trackers, contents, besides=peer.id, deadline_s=LEAVING_S)
     except P2PError:
         return  # trackers that do not answer must not delay the end
-    if names := [one.record.versioned for one in shared if one.record.content in alone]:
+    if names := [one.versioned for one in records if one.content in alone]:
         more = f" and {len(names) - 1} more" if len(names) > 1 else ""
         echo(
             f"warning: this was the only copy of {names[0]}{more}, which nobody can fetch now. "
@@ -389,6 +389,8 @@ def get(
                 )
         if seed:
             _seed(served, status, as_json)
+            if fetched.record is not None:
+                _warn_of_only_copies(peer, [fetched.record])
 
 
 def _check_patterns(option: str, include: tuple[str, ...], seed: bool) -> None:

@@ -73,6 +73,18 @@ def test_an_interrupted_get_without_a_partial_says_how_to_continue(run, monkeypa
     assert (result.exit_code, result.stderr) == (130, "stopped; repeat the command to continue\n")
 
 
+@pytest.mark.parametrize("is_last", [True, False])
+def test_a_seeding_get_warns_when_it_stops_with_the_only_copy(run, shared, monkeypatch, is_last):
+    def interrupted(_):
+        if is_last:
+            shared.close()
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr("peer.cli.served.ServedContents.wait", interrupted)
+    result = run("get", "models/a", "--seed")
+    assert (result.exit_code, "only copy of models/a@v1" in result.stderr) == (0, is_last)
+
+
 def test_get_tells_a_script_what_it_did(run: Run, shared: Peer, tmp_path: Path) -> None:
     """Broken if --json is not one line of JSON."""
     result = run("get", "models/a", "-o", "copy", "--json", "--durable")
