@@ -77,7 +77,8 @@ class Fetcher:
         try:
             request, found = self._resolve(request)
         except NotFound:
-            if (read := self.read_origin(request, place)) is not None:
+            reuses = not request.follows and not request.options.include
+            if (read := self.read_origin(request, place, reuses=reuses)) is not None:
                 if request.seed:
                     self._publish_read(request.name, read, read.scanned(), request.on_withdrawn)
                 return replace(read.fetched, record=self._published(request, read.fetched))
@@ -222,8 +223,23 @@ class Fetcher:
         return request.resolved(found.content, found.record, Path())
 
     def path(self, request: FetchRequest) -> tuple[Path, Resolved]:
-        request, found = self._resolve(request)
+        try:
+            request, found = self._resolve(request)
+        except NotFound:
+            if not self._is_bound(request):
+                raise
+            raise NoSuchVersion(
+                f"{request.name!r} is bound to an origin and has no version yet, so it has no "
+                f"path. Let agents read it with {quoted_command('place', request.name)}, and wait "
+                f"for them with {quoted_command('rollout', request.name, '--wait')}"
+            ) from None
         return self._path(request, found), found
+
+    def _is_bound(self, request: FetchRequest) -> bool:
+        if not request.offline:
+            with suppress(P2PError):
+                return bool(self.sources.trackers.origin(request.name, deadline_s=ASK_S))
+        return False
 
     def _path(self, request: FetchRequest, found: Resolved) -> Path:
         content, record = found.content, found.record
@@ -280,17 +296,28 @@ class Fetcher:
         request: FetchRequest,
         place: Callable[[bytes], os.PathLike[str]],
         given: GivenOrigin | None = None,
+        *,
+        reuses: bool = False,
     ) -> Read | None:
+        """Fetch a name from its origin, or return None if it has none. With ``reuses``, the files
+        that another fetch has brought to the same place are accepted."""
         name, sources = request.name, self.sources
         if "@" in name or parse_content_hex(name) is not None:
             return None
         # Imported here: it loads libraries that others do not need.
         from peer.transfer.origin.fetching import BoundFetch
 
+        def check_unsigned(draft: bytes) -> None:
+            unsigned = FileRecord(name, 1, ContentId(draft), 0, 1, PIECE_BYTES_MIN)
+            self.resolver.check_unsigned(unsigned, request.signed_by)
+
+        def copy_of(draft: bytes) -> LocalCopy:
+            check_unsigned(draft)
+            return LocalCopy(Path(place(draft)), draft, None, request.stopped, request.progress)
+
         def start(content: bytes, source: PieceSource) -> Download:
             if given is None:
-                unsigned = FileRecord(name, 1, ContentId(content), 0, 1, PIECE_BYTES_MIN)
-                self.resolver.check_unsigned(unsigned, request.signed_by)
+                check_unsigned(content)
             sources.service.start()  # what is read here must reach the others
             resolved = request.resolved(content, None, Path(place(content)))
             if request.follows:
@@ -315,4 +342,5 @@ class Fetcher:
             until_s=until_s,
             timeout_s=request.stall_timeout_s if given is None else None,  # a mirror has its own
             given=given,
+            copy_of=copy_of if reuses else None,
         ).run()

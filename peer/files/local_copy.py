@@ -56,17 +56,18 @@ class LocalCopy:
             already_there=True,
         )
 
-    def wait_for_others(self) -> None:
+    def wait_for_others(self) -> bool:
         """Wait while another fetch, in any process, writes the content to the same place. One that
-        was killed holds nothing."""
+        was killed holds nothing. Returns whether there was such a fetch."""
         part, never = part_path(self.path, self.content), threading.Event()
         if not is_held(part):
-            return
+            return False
         _log.warning("%s is being fetched by another process: waiting for it", self.path)
         while is_held(part) and not self.stopped():
             if self.progress is not None:
                 self.progress(Progress(0, 0, 0, 0.0, "waiting"))
             never.wait(OTHERS_POLL_S)
+        return True
 
     def _scan(self) -> Scanned | None:
         path, record = self.path, self.record

@@ -10,7 +10,8 @@ reading it.
   :mod:`interfaces` defines what it needs of that download.
 * :mod:`draft`: the manifest of a content whose hashes are still being found out. Pure.
 * :mod:`reading`: reads the parts that this peer has claimed; :mod:`claims`: keeps the claims;
-  :mod:`checking`: compares complete files with their SHA-256.
+  :mod:`checking`: compares complete files with their SHA-256; :mod:`existing`: recognises files
+  that an earlier fetch has brought.
 * :mod:`files`: what every kind of origin offers; :mod:`http`, :mod:`hub`, :mod:`local`, :mod:`s3`,
   :mod:`oci`, :mod:`others`: the kinds; :mod:`opening`: chooses one, and refuses what this machine
   does not allow; :mod:`urls`: their spelling; :mod:`blobs`: the calls to Azure.

@@ -18,13 +18,17 @@ If the files change meanwhile, all peers begin anew, :data:`ATTEMPTS_MAX` times.
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+import os
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import replace
 from functools import partial
 from typing import Final, Protocol
 
 from peer.content.manifest import Kind, Manifest, content_id
+from peer.files.destination import is_vacant
+from peer.files.local_copy import LocalCopy
+from peer.files.partial import BeingFetched
 from peer.files.scan import Scanned
 from peer.files.store import Store
 from peer.progress import Fetched
@@ -36,6 +40,7 @@ from peer.transfer.download import time_limits
 from peer.transfer.download.downloader import TICK_S, Download
 from peer.transfer.origin.claims import LISTING_S, ClaimHolder
 from peer.transfer.origin.draft import draft_of, part_pieces_for
+from peer.transfer.origin.existing import completed, has_listed_hashes
 from peer.transfer.origin.files import (
     Origin,
     OriginChanged,
@@ -46,9 +51,9 @@ from peer.transfer.origin.files import (
 )
 from peer.transfer.origin.given import GivenOrigin
 from peer.transfer.origin.opening import open_origin
-from peer.transfer.origin.work import FinalManifest, OriginWork
+from peer.transfer.origin.work import JOIN_S, FinalManifest, OriginWork
 from tracker_raft.client import OriginState, PartClaim
-from tracker_raft.errors import NotFound, P2PError
+from tracker_raft.errors import LocalError, NotFound, P2PError
 from tracker_raft.protocol.commands import ContentId
 from tracker_raft.protocol.meta import NO_META
 from tracker_raft.support.structs import dataclass
@@ -75,14 +80,16 @@ class Read:
     manifest: Manifest
     """The final manifest of the content, with all piece hashes."""
     encoded: bytes
-    store: Store
+    store: Store | Scanned
+    """The files that were written, or those that the destination already had."""
     meta: Mapping[str, str] = NO_META
     """The metadata that was given when the name was bound to its origin."""
 
     def scanned(self) -> Scanned:
         """Return the content where it was written, to be served. Raises
         :class:`~tracker_raft.errors.LocalError`."""
-        return Scanned(self.manifest, self.store.scanned().sources, self.encoded)
+        files = self.store if isinstance(self.store, Scanned) else self.store.scanned()
+        return Scanned(self.manifest, files.sources, self.encoded)
 
 
 class BoundFetch:
@@ -91,7 +98,8 @@ class BoundFetch:
     ``allowed`` lists what this machine may read (:mod:`peer.transfer.origin.opening`). ``until_s``
     is the deadline on the monotonic clock. ``timeout_s`` is the longest time without progress, and
     with None only the origin's own limits apply. ``given`` replaces the description and the URL at
-    the trackers.
+    the trackers. ``copy_of`` returns the destination for the id of a draft. With it, the fetch
+    waits for another one to that place, and accepts files that are already there.
     """
 
     def __init__(
@@ -107,10 +115,11 @@ class BoundFetch:
         until_s: float | None = None,
         timeout_s: float | None = None,
         given: GivenOrigin | None = None,
+        copy_of: Callable[[bytes], LocalCopy] | None = None,
     ) -> None:
         self._name, self._trackers, self._peer, self._allowed = name, trackers, peer, allowed
         self._start, self._final, self._given = start, final, given
-        self._cancel = cancel or Cancel()
+        self._cancel, self._copy_of = cancel or Cancel(), copy_of
         self._until_s = math.inf if until_s is None else until_s
         self._timeout_s = max(timeout_s or math.inf, time_limits.TRACKERS_MIN_S)
 
@@ -123,7 +132,9 @@ class BoundFetch:
         for attempt in range(1, ATTEMPTS_MAX + 1):
             try:
                 state, encoded = self._described()
-                return self._fetch(state, encoded)
+                if self._copy_of is None:
+                    return self._fetch(state, encoded)
+                return self._obtain(state, encoded, self._copy_of(state.draft))
             except NotFound:
                 return None
             except OriginChanged as error:
@@ -166,6 +177,68 @@ class BoundFetch:
         content = ContentId(content_id(encoded))
         fetched = replace(fetched, content=content, bytes_read=work.bytes_read)
         return Read(fetched, store.encoded, manifest, encoded, store, state.meta)
+
+    # -- a destination that other fetches have written --------------------------------------------
+
+    def _obtain(self, state: OriginState, encoded: bytes, copy: LocalCopy) -> Read:
+        """Fetch the files, unless they are there or another process brings them."""
+        was_free = _is_free(copy)
+        while True:
+            has_waited = copy.wait_for_others()
+            if there := self._find(copy, is_new=was_free or has_waited):
+                return there
+            try:
+                return self._fetch(state, encoded)
+            except BeingFetched:  # another fetch began a moment before
+                if self._stopped():
+                    raise
+            except LocalError:
+                if not was_free or (there := self._find(copy, is_new=True)) is None:
+                    raise
+                return there  # another fetch finished a moment before
+
+    def _find(self, copy: LocalCopy, *, is_new: bool) -> Read | None:
+        """Return the result if the destination has what the origin has now. With ``is_new``, the
+        fetch that wrote it may still be reporting its last hashes."""
+        if _is_free(copy) or self._stopped():
+            return None
+        until_s = time.monotonic() + (JOIN_S if is_new else 0)
+        while (state := self._trackers.origin(self._name).origin).known < state.pieces:
+            if time.monotonic() >= until_s or self._stopped():
+                return None
+            self._cancel.wait(DESCRIBED_POLL_S)
+        if (listed := self._list_once(state)) is None:
+            return None
+        if (manifest := completed(self._trackers, self._name, listed)) is None:
+            return None
+        encoded = manifest.encode()
+        if (found := replace(copy, content=content_id(encoded)).find()) is None:
+            return None
+        there, fetched = found
+        with suppress(OSError):  # what cannot be read is no content
+            if has_listed_hashes(there, listed, state.sha256, self._stopped):
+                return Read(fetched, listed.encode(), manifest, encoded, there, state.meta)
+        return None
+
+    def _list_once(self, state: OriginState) -> Manifest | None:
+        """Return the draft of the origin's present files, or None if one attempt does not list
+        them. Peers may still have the files then."""
+
+        def give_up(_seconds: float) -> None:
+            raise OriginError(f"{state.url} does not answer")
+
+        def listed() -> Manifest:
+            with closing(open_origin(state.url, self._allowed)) as origin:
+                return draft_of(describe_all(origin, give_up, sha256=state.sha256))
+
+        left_s = min(self._timeout_s, self._until_s - time.monotonic(), LISTING_S)
+        with (
+            suppress(OriginError, Closing),
+            cancelled_after(left_s, self._cancel) as stop,
+            Scope(cancel=stop) as scope,
+        ):
+            return call_aside(scope, "origin-list", listed)
+        return None
 
     # -- the description --------------------------------------------------------------------------
 
@@ -255,3 +328,7 @@ class BoundFetch:
 
     def _stopped(self) -> bool:
         return self._cancel.is_set() or time.monotonic() >= self._until_s
+
+
+def _is_free(copy: LocalCopy) -> bool:
+    return not os.path.lexists(copy.path) or is_vacant(copy.path)
