@@ -17,7 +17,7 @@ from tracker_raft.admin.kubernetes import scaling
 from tracker_raft.admin.kubernetes.admission import admit_node, admit_tracker
 from tracker_raft.admin.kubernetes.api import KubernetesApi
 from tracker_raft.admin.kubernetes.keeper import Keeper, KeptIdentity
-from tracker_raft.admin.kubernetes.labels import copy_labels
+from tracker_raft.admin.kubernetes.labels import copy_labels, read_labels
 from tracker_raft.admin.kubernetes.servers import NodeServers, run_beside_server
 from tracker_raft.cli.common import APP, Guarded
 from tracker_raft.cli.selection import remember_cluster
@@ -223,6 +223,17 @@ def labels(file: Path, wanted: tuple[tuple[str, str], ...], once: bool, node: st
                     return
                 said = ""
             time.sleep(LABELS_S if file.exists() else RETRY_S)
+
+
+@main.command(hidden=True)
+@click.option("--node-label", "wanted", multiple=True, type=(str, str), metavar="KEY NODE_LABEL")
+@_node
+@click.argument("arguments", nargs=-1)
+def labelled(wanted: tuple[tuple[str, str], ...], node: str, arguments: tuple[str, ...]) -> None:
+    """Run p2p-cluster with ARGUMENTS and these labels of the node. The chart of 0.5.0 starts its
+    agents this way, also with a newer image."""
+    found = read_labels(KubernetesApi.of_this_pod(), node, wanted)
+    _become(*arguments, *(f"--label={label}" for label in found))
 
 
 @main.command("beside-server")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
@@ -11,12 +11,16 @@ from tracker_raft.errors import LocalError
 from tracker_raft.support.system.own_files import write_whole
 
 
+def read_labels(api: KubernetesApi, node: str, wanted: Iterable[tuple[str, str]]) -> list[str]:
+    """Return ``KEY=VALUE`` for each pair of a key and a label that the node has."""
+    found = api.node_labels(node)
+    return [f"{key}={found[name]}" for key, name in wanted if found.get(name)]
+
+
 def copy_labels(api: KubernetesApi, node: str, wanted: Mapping[str, str], file: Path) -> None:
     """Write the node's label ``wanted[key]`` as ``key``. The file stays as it is if this raises
     :class:`~tracker_raft.errors.Unavailable` or :class:`LocalError`."""
-    found = api.node_labels(node)
-    lines = (f"{key}={found[name]}\n" for key, name in wanted.items() if found.get(name))
-    content = "".join(lines).encode()
+    content = "".join(f"{label}\n" for label in read_labels(api, node, wanted.items())).encode()
     with suppress(OSError):
         if file.read_bytes() == content:
             return
