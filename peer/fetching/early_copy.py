@@ -15,6 +15,7 @@ from typing import Any, Final
 from peer.content.manifest import Manifest
 from peer.files.destination import free_bytes, part_path
 from peer.progress import Progress
+from peer.store.reserve import BLOCK_BYTES
 from peer.support.agent_socket.connection import AgentFailed
 from peer.tasks import Scope
 from peer.transfer.download.request import ResolvedRequest
@@ -24,7 +25,6 @@ FILES_MIN: Final = 1000
 LOOKS_MAX: Final = 64
 """The most times that a copy looks for newly arrived files, however long the fetch takes."""
 PAUSE_S: Final = 0.05
-_BLOCK_BYTES: Final = 4096
 
 Report = Callable[[Progress], object]
 
@@ -55,7 +55,7 @@ class EarlyCopy:
         report: Report,
     ) -> None:
         self._directory, self._report = wanted.destination.parent, report
-        self._disk_bytes = manifest.size + _BLOCK_BYTES * len(manifest.files)
+        self._disk_bytes = manifest.size + BLOCK_BYTES * len(manifest.files)
         self._moment: Progress | None = None
         self._copied: Progress | None = None
         self._next_look_bytes = 0

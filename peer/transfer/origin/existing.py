@@ -6,6 +6,7 @@ piece hashes, and those complete the draft.
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Callable
 from pathlib import Path
 
@@ -36,15 +37,18 @@ def has_listed_hashes(
     """Return whether the files have the hashes that the publisher (``sha256``) or the origin has
     given. Piece hashes do not show that, because any reader may report them."""
     for entry, source in zip(listed.files, there.sources, strict=True):
-        if not (length := len(sha256) or digest_bytes(entry)):
-            continue
-        for digest in new_hashes(length, entry.size)[: 1 if sha256 else None]:
-            with Path(source.path).open("rb") as file:
-                while not stopped() and (chunk := file.read(MIB)):
-                    digest.update(chunk)
-            found = digest.digest()
-            if (found == sha256) if sha256 else matches_digest(entry, found):
-                break
-        else:
-            return False
+        if sha256:
+            if _hashed(source.path, hashlib.sha256(), stopped) != sha256:
+                return False
+        elif length := digest_bytes(entry):
+            found = (_hashed(source.path, one, stopped) for one in new_hashes(length, entry.size))
+            if not any(matches_digest(entry, one) for one in found):
+                return False
     return True
+
+
+def _hashed(path: str, digest: hashlib._Hash, stopped: Callable[[], bool]) -> bytes:
+    with Path(path).open("rb") as file:
+        while not stopped() and (chunk := file.read(MIB)):
+            digest.update(chunk)
+    return digest.digest()
