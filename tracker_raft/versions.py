@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from typing import Final
 
-SOFTWARE: Final = "0.6.0"
+SOFTWARE: Final = "0.7.0"
 """The version number of this release."""
 OLDEST: Final = 1
 NEWEST: Final = 7
