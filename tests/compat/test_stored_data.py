@@ -13,7 +13,7 @@ from tracker_raft.versions import NEWEST
 pytestmark = [pytest.mark.full, pytest.mark.seconds(20)]
 
 SCRIPT = Path(__file__).with_name("registry_script.py")
-CLUSTER_VERSIONS = dict(zip(DATA_OF, (1, 2, 3, 4, 5, 6), strict=True))
+CLUSTER_VERSIONS = dict(zip(DATA_OF, (1, 2, 3, 4, 5, 6, 7), strict=True))
 
 
 def registry(release, directory):
