@@ -8,10 +8,11 @@ import os
 import subprocess
 import sys
 import tarfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 import pytest
 from waiting import succeeding, wait_until
@@ -74,7 +75,7 @@ class Release:
         """``home`` is the test's ``tmp_path``."""
         return cls(unpacked(commit, home.parent), home)
 
-    def _start(self, arguments, **streams) -> subprocess.Popen:
+    def _start(self, arguments, stdin=subprocess.DEVNULL, **streams) -> subprocess.Popen:
         own = {key: value for key, value in os.environ.items() if not key.startswith("P2P_")}
         own |= {key: os.environ[key] for key in INHERITED if key in os.environ}
         if self.host:
@@ -88,7 +89,7 @@ class Release:
             [self.interpreter, "-P", *map(str, arguments)],
             cwd=self.home,
             env={**own, "HOME": str(self.home), "PYTHONPATH": str(self.source)},
-            stdin=subprocess.DEVNULL,
+            stdin=stdin,
             text=True,
             **streams,
         )
@@ -126,6 +127,28 @@ class Release:
                 yield log
             finally:
                 process.terminate()
+
+    @contextmanager
+    def answering(self, script: Path, *arguments) -> Iterator[Callable[..., Any]]:
+        """A program that answers each line of JSON with another. Gives a function that asks it."""
+        log, pipe = self.home / f"{script.stem}.log", subprocess.PIPE
+        with (
+            log.open("a") as errors,
+            self._start((script, *arguments), pipe, stdout=pipe, stderr=errors) as process,
+        ):
+
+            def ask(*request):
+                print(json.dumps(request), file=process.stdin, flush=True)
+                reply = process.stdout.readline()
+                assert reply, f"{request}:\n{log.read_text()}"
+                return json.loads(reply)
+
+            try:
+                yield ask
+                process.communicate(timeout=LIMIT_S)
+                assert process.returncode == 0, log.read_text()
+            finally:
+                process.kill()
 
     def _is_registered(self, log: Path) -> bool:
         """An agent serves before that, and ``rollout --wait`` gives up without an agent."""
