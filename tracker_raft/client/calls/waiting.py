@@ -29,6 +29,8 @@ POLL_S: Final = 1.0
 POLL_S_MIN, HOSTS_PER_S = 0.2, 200
 """The shortest pause between two reads of a rollout, and the number of hosts for each second of
 pause. Small fleets are read more often, so that a wait ends soon after the last host is ready."""
+SILENT_S: Final = 3.0
+"""A wait that runs out of time blames the trackers only if they were silent for this long."""
 OUTAGE_S: Final = 300.0
 """How long the trackers may be silent before a wait without a time limit gives up."""
 
@@ -202,7 +204,9 @@ class Waiter:
             return f"the trackers have not answered for {OUTAGE_S:g} s ({outage})"
         if not self._limit.over:
             return ""
-        silent = f", and the trackers do not answer ({outage})" if outage else ""
+        # The last read gets little time, so one late answer shows no outage.
+        is_silent = not self.waits or self._clock() - self._answered_s > SILENT_S
+        silent = f", and the trackers do not answer ({outage})" if outage and is_silent else ""
         return f"not all hosts have it after {self._limit.seconds:g} s{silent}"
 
     def _given_up(self, name: str, late: str) -> RolloutFailed:

@@ -28,6 +28,7 @@ import time
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from tracker_raft.client.transport.deadline import Deadline
@@ -99,6 +100,12 @@ class TrackerConnection:
         self._on_hello = on_hello
         self._greeted = False
         self._next_id = 1
+        self._owed: set[int] = set()
+        """The ids of the pings and abandoned requests whose replies have not come yet."""
+        self.is_doubted = False
+        """Whether the connection may be used only once the tracker has sent what it owes. A slow
+        tracker will, and a new handshake would slow it further."""
+        self.doubted_s = 0.0
         self._log = wire_log()
 
     def request(
@@ -108,8 +115,9 @@ class TrackerConnection:
 
         A tracker that is silent for ``silence_s`` is pinged, and the request fails if it does not
         reply to that within the same time. A reply with id 0 refuses the connection or the frame;
-        nothing ran. Raises :class:`ConnectionLost`; the connection is then unusable. Raises
-        :class:`~tracker_raft.errors.TooLarge` before sending anything; the connection stays usable.
+        nothing ran. Raises :class:`ConnectionLost`; the connection is then unusable or doubted.
+        Raises :class:`~tracker_raft.errors.TooLarge` before sending anything; the connection stays
+        usable.
         """
         number = message.get("id") or self._take_id()
         outgoing = [{"id": number, **message}]
@@ -145,7 +153,8 @@ class TrackerConnection:
         self._sock.settimeout(0)
         while True:
             for message in self._inbox:
-                if "id" in message:
+                is_hello = message.get("id") == 0 and "ok" in message and self.is_doubted
+                if "id" in message and not is_hello and not self._is_owed(message):
                     return True  # a reply without a request
                 self._note(message)
             self._inbox.clear()
@@ -153,11 +162,28 @@ class TrackerConnection:
                 data = self._sock.recv(RECEIVE_BYTES)
                 self._inbox.extend(self._decoder.feed(data))
             except (BlockingIOError, ssl.SSLWantReadError):
+                self.is_doubted = self.is_doubted and bool(self._owed)
                 return False
             except (OSError, BadRequest):
                 return True
             if not data:
                 return True
+
+    def doubt(self) -> None:
+        """Ping the tracker on an idle connection, which rests until the answer has come."""
+        if not self.is_doubted:
+            self.is_doubted, self.doubted_s = True, time.monotonic()
+            try:
+                self._ping(Deadline(0.001))
+            except ConnectionLost:
+                self.usable = False
+
+    def _is_owed(self, message: wire.Message) -> bool:
+        return type(number := message.get("id")) is int and number in self._owed
+
+    def _abandon(self, number: int) -> None:
+        self._owed.add(number)
+        self.usable, self.is_doubted, self.doubted_s = True, True, time.monotonic()
 
     def shutdown(self) -> None:
         """Wake a thread that waits in :meth:`request`; it gets :class:`ConnectionLost`."""
@@ -196,6 +222,7 @@ class TrackerConnection:
                 return reply
             left_s = deadline.left_s()
             if left_s <= 0:
+                self._abandon(number)
                 raise ConnectionLost(f"was silent for {asked_s:.3g} s", sent=True)
             patience_s = silence_s if pinged else quiet_s
             if self._read(min(left_s, patience_s), heard):
@@ -206,6 +233,7 @@ class TrackerConnection:
             elif left_s <= patience_s:
                 continue  # the time is over, or all but
             elif pinged:
+                self._abandon(number)
                 for_s = asked_s - deadline.left_s()
                 raise ConnectionLost(
                     f"was silent for {for_s:.3g} s and answered no ping", sent=True, silent=True
@@ -226,16 +254,19 @@ class TrackerConnection:
         return None
 
     def _note(self, message: wire.Message) -> None:
-        """Process the hello and notifications of new members."""
-        if message.get("id") == 0 or "id" not in message:
+        """Process the hello, notifications of new members, and replies that nobody awaits."""
+        if self._is_owed(message):
+            self._owed.remove(message["id"])
+        elif message.get("id") == 0 or "id" not in message:
             match message.get("ok"):
                 case {"election_timeout_set_ms": int(set_ms)}:
                     self.election_timeout_s = max(set_ms / 1000, ELECTION_TIMEOUT_MIN_S)
             self._on_hello(message)
 
     def _ping(self, deadline: Deadline) -> None:
+        self._owed.add(number := self._take_id())
         try:
-            self._send(wire.encode({"id": self._take_id(), "op": "ping"}, RECEIVE_BYTES), deadline)
+            self._send(wire.encode({"id": number, "op": "ping"}, RECEIVE_BYTES), deadline)
         except ConnectionLost as lost:  # the request itself was sent before
             raise ConnectionLost(str(lost), sent=True) from lost
 
@@ -271,6 +302,8 @@ class TrackerConnection:
         return self._sock.recv(RECEIVE_BYTES)
 
 
+DOUBTED_S = 60.0
+"""How long an idle connection is kept on which the tracker owes a reply."""
 SURPLUS_S: Final = 5.0
 """A busy client keeps idle connections beyond its limit for this long."""
 
@@ -299,16 +332,30 @@ class ConnectionPool:
     def take(self, address: Address) -> TrackerConnection | None:
         """Take an open idle connection to ``address``, or return None. Hand it back with
         :meth:`give_back`."""
-        while True:
-            with self._lock:
-                idle = self._idle.get(address)
-                if not idle:
-                    return None
-                connection = idle.pop()
-                self._in_use.add(connection)
-            if not connection.is_stale():
-                return connection
-            connection.usable = False
+        doubted = list[TrackerConnection]()
+        while (connection := self._pop(address)) is not None:
+            if connection.is_stale():
+                connection.usable = False
+                self.give_back(connection)
+            elif connection.is_doubted:
+                doubted.append(connection)
+            else:
+                break
+        for one in reversed(doubted):
+            self.give_back(one)
+        return connection
+
+    def _pop(self, address: Address) -> TrackerConnection | None:
+        with self._lock:
+            if not (idle := self._idle.get(address)):
+                return None
+            self._in_use.add(connection := idle.pop())
+            return connection
+
+    def doubt(self, address: Address) -> None:
+        """Let the idle connections to an endpoint that failed rest until it answers on them."""
+        for connection in [*iter(partial(self._pop, address), None)]:
+            connection.doubt()
             self.give_back(connection)
 
     def connect(
@@ -344,6 +391,8 @@ class ConnectionPool:
             self._in_use.discard(connection)
             idle = self._idle.setdefault(connection.address, [])
             connection.idle_since_s = now_s
+            if connection.is_doubted and now_s - connection.doubted_s > DOUBTED_S:
+                connection.usable = False
             (idle if connection.usable and not self._closed else ended).append(connection)
             while len(idle) > self._config.idle_connections_max:
                 if self._in_use and now_s - idle[0].idle_since_s < SURPLUS_S:
@@ -353,7 +402,7 @@ class ConnectionPool:
             one.close()
 
     def forget(self, address: Address) -> None:
-        """Close the idle connections to an endpoint that failed."""
+        """Close the idle connections to an endpoint."""
         with self._lock:
             idle = self._idle.pop(address, [])
         for connection in idle:

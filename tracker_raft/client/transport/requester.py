@@ -336,7 +336,7 @@ class Requester:
             else:
                 call.note_lost(choice.address, str(lost), sent=lost.sent)
             self.rotation.failed(choice, self._clock())
-            self._pool.forget(choice.address)
+            self._pool.doubt(choice.address)
             return None
         except BaseException:  # release the breaker's probe in any case
             self.rotation.abandoned(choice)
