@@ -22,7 +22,7 @@ from typing import Final
 SOFTWARE: Final = "0.7.0"
 """The version number of this release."""
 OLDEST: Final = 1
-NEWEST: Final = 7
+NEWEST: Final = 8
 """This software reads logs and snapshots of cluster versions OLDEST to NEWEST."""
 SOFTWARE_SINCE: Final = {
     1: "0.1.0",
@@ -32,6 +32,7 @@ SOFTWARE_SINCE: Final = {
     5: "0.4.0",
     6: "0.5.0",
     7: "0.6.0",
+    8: "0.7.0",
 }
 """The first release that supports each cluster version."""
 

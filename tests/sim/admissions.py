@@ -34,7 +34,7 @@ Position = tuple[int, int]
 Trail = dict[Position, dict[str, Any]]
 """The rows of the audit trail, by place."""
 LEAVES_NO_TRACE = (
-    *(commands.Join, commands.Complete, commands.Leave, commands.RequestRole),
+    *(commands.Join, commands.JoinMany, commands.Complete, commands.Leave, commands.RequestRole),
     *(commands.OpenSession, commands.CloseSession, commands.RenewKey, commands.ReportAgent),
     *(commands.BeginRollover, commands.AdvanceRollover, commands.SetIdentity),
     *(commands.ClaimPart, commands.DescribeOrigin, commands.ReportPart, commands.ReleasePart),

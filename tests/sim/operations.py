@@ -65,7 +65,9 @@ def draw_write(random: Random, client: str, step: int) -> Operation:
         case 14:
             gone_ms = random.choice((0, 0, SHORT_MS))
             return commands.SetRetention(random.choice((0, 2, 4)), gone_ms, gone_ms)
-        case 15 | 16 | 17:
+        case 15:
+            return commands.JoinMany(client, ADDRESS, (content,), lease_ms=LEASE_MS)
+        case 16 | 17:
             return commands.Join(client, ADDRESS, content, lease_ms=LEASE_MS)
         case 18:
             joined = random.randint(max(0, step - 9), step)  # else it has left by now

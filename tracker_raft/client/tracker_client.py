@@ -507,6 +507,36 @@ class TrackerClient(
         )
         return self._lease(operation, deadline_s)
 
+    def join_many(
+        self,
+        peer: str,
+        address: str | Address,
+        contents: Sequence[bytes],
+        *,
+        complete: bool = False,
+        zone: str = "",
+        lease_s: Duration = 60.0,
+        continues: bool = False,
+        deadline_s: Duration | None = None,
+    ) -> tuple[float, int]:
+        """Do a :meth:`join` for up to 100 ``contents`` in one request. Returns the seconds until
+        the lease expires, and how many of the first contents were joined before a limit.
+
+        With ``continues``, it raises :class:`NotFound` instead of opening a new lease. Raises
+        :class:`Unsupported` or :class:`UnknownOperation` before cluster version 8.
+        """
+        lease_ms = milliseconds("lease_s", lease_s)
+        operation = commands.JoinMany(
+            peer, str(address), tuple(contents), complete, zone, lease_ms, continues
+        )
+
+        def read(body: dict[str, Any]) -> tuple[float, int]:
+            if self.tickets is not None:
+                learn_tickets(self.tickets, body)
+            return lease_of(body), commands.check_int("joined", body["joined"], 1, len(contents))
+
+        return read_reply(operation, self.call(operation, deadline_s=deadline_s), read)
+
     def complete(
         self, peer: str, content: bytes | str, *, deadline_s: Duration | None = None
     ) -> None:

@@ -38,6 +38,7 @@ WORDS: Final = {
     "invitations": "asking which peers want a connection",
     "invite": "asking a peer to connect",
     "join": "announcing this peer",
+    "join_many": "announcing this peer",
     "keep": "setting the number of copies",
     "keys": "listing the certificates",
     "leave": "withdrawing this peer",

@@ -26,6 +26,8 @@ from tracker_raft.protocol.roles import READER
 
 _LIMITS = MachineLimits()
 ADDRESS_BYTES_MAX = 262
+JOINED_MAX = 100
+"""The most swarms that one operation joins, which takes a tracker about 5 ms."""
 INVITED_MAX = 32
 """The most peers that one operation can invite to connect."""
 TOKEN_BYTES = 16
@@ -55,6 +57,36 @@ class Join(Operation):
         check_bool("complete", self.complete)
         check_text("zone", self.zone, LABEL_BYTES_MAX)
         check_int("lease_ms", self.lease_ms, _LIMITS.lease_ttl_min_ms, _LIMITS.lease_ttl_max_ms)
+
+
+@write("join_many", since=8, role=READER, names=None, phrase=None)
+class JoinMany(Operation):
+    """Do a ``join`` for each of ``contents``, in order, until one meets a limit.
+
+    Reply: ``{"lease_ms": int, "joined": int}``; ``limit_reached`` if none was joined. With
+    ``continues`` it opens no new lease, which would lack the peer's other contents: ``not_found``.
+    """
+
+    peer: str
+    address: str
+    contents: tuple[bytes, ...]
+    complete: bool = False
+    zone: str = ""
+    lease_ms: int = 60_000
+    continues: bool = False
+
+    def __post_init__(self) -> None:
+        contents = self.contents
+        if not isinstance(contents, list | tuple) or not 1 <= len(contents) <= JOINED_MAX:
+            raise BadRequest(
+                f"contents is {type(contents).__name__}, expected 1 to {JOINED_MAX} content ids"
+            )
+        check_bool("continues", self.continues)
+        self.joins()  # each checks its fields
+
+    def joins(self) -> list[Join]:
+        rest = self.complete, self.zone, self.lease_ms
+        return [Join(self.peer, self.address, content, *rest) for content in self.contents]
 
 
 @write("complete", since=1, role=READER, names=None, phrase=None)

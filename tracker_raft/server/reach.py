@@ -23,13 +23,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from dataclasses import replace
+from functools import lru_cache
 from itertools import islice
 from typing import Any, Final
 
 from tracker_raft.config import Address
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol.agents import REPORTS_MAX, AgentReport, FetchState, ReportAgent
-from tracker_raft.protocol.commands import Join
+from tracker_raft.protocol.commands import Join, JoinMany
 from tracker_raft.support.net import own_addresses
 
 HOSTS_MAX: Final = 64
@@ -47,6 +48,7 @@ def is_here(host: str) -> bool:
     return own_addresses.is_own(number) if number else own_addresses.is_own_name(host)
 
 
+@lru_cache(maxsize=16_384)  # each reply names up to 200 addresses
 def _is_on_loopback(address: str) -> bool:
     return own_addresses.says_loopback(Address.logged(address).host)
 
@@ -69,7 +71,7 @@ class Reach:
         """Whether the tracker listens on more than loopback, so that these checks apply. If this is
         false, the caller must skip the other methods."""
 
-    def join(self, wanted: Join, is_near: bool) -> Join:
+    def join(self, wanted: Join | JoinMany, is_near: bool) -> Join | JoinMany:
         """Return the join to log, marked as partial if other hosts cannot reach the agent."""
         if wanted.complete and self._is_cut_off(wanted.peer, wanted.address, is_near):
             return replace(wanted, complete=False)

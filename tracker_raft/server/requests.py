@@ -22,6 +22,7 @@ from tracker_raft.config import Address, MachineLimits, WireLimits
 from tracker_raft.errors import (
     BadRequest,
     Busy,
+    LimitReached,
     NoLeader,
     NotFound,
     P2PError,
@@ -311,8 +312,8 @@ class Requests:
                 f"target is {operation.target}, expected {numbers[0]}: a session can only close "
                 f"itself; nothing was closed"
             )
-        if isinstance(operation, commands.Join):
-            self._count_join(operation, request.connection)
+        if isinstance(operation, commands.Join | commands.JoinMany):
+            operation = self._admitted_joins(operation, request.connection)
             request = request._replace(answer=partial(self._joined, request.answer))
             if self._reach.applies:
                 operation = self._reach.join(operation, request.connection.is_near)
@@ -426,6 +427,29 @@ class Requests:
         packed = pack_operation(0, 0, 0, logged)
         self._replica.submit(packed, deadline_s, opened, op=operation.op)
         connection.opening += 1
+
+    def _admitted_joins(
+        self, wanted: commands.Join | commands.JoinMany, connection: ClientConnection
+    ) -> commands.Join | commands.JoinMany:
+        """Return the part of ``wanted`` that fits the client's share. Raises :class:`LimitReached`
+        if none does, and :class:`NotFound` if the peer must join all its swarms again."""
+        if isinstance(wanted, commands.Join):
+            self._count_join(wanted, connection)
+            return wanted
+        if wanted.continues:
+            self._require_counted(wanted.peer, connection)
+        for count, one in enumerate(wanted.joins()):
+            try:
+                self._count_join(one, connection)
+            except LimitReached:
+                if not count:
+                    raise
+                return replace(wanted, contents=wanted.contents[:count])
+        return wanted
+
+    def _require_counted(self, peer: str, connection: ClientConnection) -> None:
+        if self._reach.applies and self._reach.must_join_again(peer, connection.is_near):
+            raise NotFound(f"the copies of peer {peer!r} can count again; join again")
 
     def _count_join(self, wanted: commands.Join, connection: ClientConnection) -> None:
         """Count a new swarm membership against the client's share. Raises :class:`LimitReached`."""
@@ -542,8 +566,7 @@ class Requests:
         left_ms = self._replica.machine.lease_left_ms(peer)
         if left_ms is None:
             raise NotFound(f"peer {peer!r} has no lease here; join again")
-        if self._reach.applies and self._reach.must_join_again(peer, request.connection.is_near):
-            raise NotFound(f"the copies of peer {peer!r} can count again; join again")
+        self._require_counted(peer, request.connection)
         if not self._must_lapse(peer, request.connection):
             self._renewals.add(peer)
         request.answer({"ok": {"lease_ms": left_ms, **self._for_tickets()}}, NOWHERE)

@@ -1,5 +1,8 @@
 """Handles the operations that record and list the peers that serve a content. Pure."""
 
+from contextlib import suppress
+
+from tracker_raft.errors import LimitReached
 from tracker_raft.machine.access.namespaces import View
 from tracker_raft.machine.handlers.dispatch import Call, handler
 from tracker_raft.machine.tables import Tables
@@ -12,6 +15,19 @@ def join(op: ops.Join, tables: Tables, call: Call) -> Reply:
     joined = tables.swarm.join(op, call.time_ms)
     tables.unseeded.forget(op.content)
     return joined
+
+
+@handler
+def join_many(op: ops.JoinMany, tables: Tables, call: Call) -> Reply:
+    if op.continues:
+        tables.swarm.require_lease(op.peer, call.time_ms)
+    first, *others = op.joins()
+    reply = {**join(first, tables, call), "joined": 1}
+    with suppress(LimitReached):
+        for one in others:
+            join(one, tables, call)
+            reply["joined"] += 1
+    return reply
 
 
 @handler

@@ -147,6 +147,12 @@ class SwarmTable(TimedPart):
             self._promote(lease, wanted.content)
         return {"lease_ms": lease.ttl_ms}
 
+    def require_lease(self, peer: str, now_ms: int) -> None:
+        """Raise :class:`NotFound` unless ``peer`` has a lease that has not expired."""
+        lease = self._leases.get(peer)
+        if lease is None or lease.expires_ms <= now_ms:
+            raise NotFound(f"peer {peer!r} has no lease here; join again")
+
     def complete(self, wanted: Complete) -> dict[str, Any]:
         """Record that a peer now has all of a content. Raises :class:`NotFound` when the peer has
         not joined, or its lease has expired."""

@@ -57,6 +57,7 @@ GOOD: Final[dict[str, Any]] = {
     "complete": True,
     "content": bytes(32),
     "contents": bytes(64),
+    "continues": False,
     "copies": 1,
     "deadline_ms": 40,
     "digest": bytes(32),
