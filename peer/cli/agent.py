@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -56,6 +57,9 @@ rarely change a store."""
 LIMIT_MIN = 1_000_000
 """The smallest ``--limit``, in bytes. A smaller store is not worth an agent, so the user has
 forgotten the unit."""
+SWITCH_S = 0.02
+"""A thread that waits for the interpreter lock wakes at this interval. With Python's 5 ms, the
+waiting threads of an agent that lacks CPU time use up most of what it gets."""
 
 
 def _labels(context: click.Context, option: click.Parameter, value: tuple[str, ...]) -> Any:
@@ -288,6 +292,7 @@ def _run(
     except BadRequest as error:
         raise click.UsageError(str(error)) from None
     raise_limit()
+    sys.setswitchinterval(SWITCH_S)
     contents = ContentStore(store, limit_bytes=limit, reserve=reserve)
     reserved, whole = contents.reserve_bytes(), contents.disk.total_bytes(contents.directory)
     if reserved >= whole > 0:

@@ -30,12 +30,21 @@ that it runs again only when it is woken."""
 
 RETRY_S: Final = 2.0
 """The pause before a loop repeats a step that has raised an exception."""
+LATENESS_FACTOR: Final = 20
+STRETCH_MAX: Final = 4
+STRETCHED_MAX_S: Final = 10.0
 
 _log = logging.getLogger(__name__)
 
 
 class Closing(LocalError):
     """The scope is closed, and starts nothing."""
+
+
+def stretched(pause_s: float, late_s: float) -> float:
+    """Return the pause of a poll whose last timer came ``late_s`` late. A process that lacks CPU
+    time polls less often, or polling would use up what it gets."""
+    return max(pause_s, min(LATENESS_FACTOR * late_s, STRETCH_MAX * pause_s, STRETCHED_MAX_S))
 
 
 class Loop:
@@ -48,6 +57,7 @@ class Loop:
         self._step, self._now_s = step, runner.now_s
         self._changed = threading.Condition()
         self._problem = ""
+        self._late_s = 0.0
 
     def wake(self, within_s: float = 0.0) -> None:
         """Make the step run within ``within_s``, even if it is running now. Any thread may call
@@ -72,7 +82,7 @@ class Loop:
         except Exception as error:  # noqa: BLE001  # the next call may work
             BOUNDARY.met(self.name, error)
         if pause_s is not None:
-            self.wake(pause_s)
+            self.wake(stretched(pause_s, self._late_s))
 
     def run(self) -> None:
         """Repeat the step in this thread until the loop is cancelled."""
@@ -82,8 +92,10 @@ class Loop:
 
     def _wait(self) -> bool:
         with self._changed:
+            self._late_s = 0.0
             while not self.cancel.is_set() and (left_s := self.due_s - self._now_s()) > 0:
                 self._changed.wait(min(left_s, threading.TIMEOUT_MAX))
+                self._late_s = self._now_s() - self.due_s
         return not self.cancel.is_set()
 
     def __repr__(self) -> str:

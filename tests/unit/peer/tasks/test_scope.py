@@ -8,7 +8,7 @@ from virtual_runner import VirtualRunner
 from waiting import LIMIT_S
 
 from peer.tasks import Cancel, Job, Jobs, Pool, Scope, Slots, result_of
-from peer.tasks.scope import RETRY_S, Closing
+from peer.tasks.scope import RETRY_S, Closing, stretched
 from tracker_raft.errors import Busy, Internal, NotFound
 
 
@@ -187,3 +187,11 @@ def test_a_pool_keeps_its_limit_and_finishes_what_it_has_accepted():
     assert not any(one.is_alive() for one in threads)
     with pytest.raises(Closing):
         pool.submit(print)
+
+
+@pytest.mark.parametrize(
+    ("pause_s", "late_s", "expected_s"),
+    [(2, 0.001, 2), (2, 0.25, 5), (2, 60, 8), (5, 60, 10), (20, 60, 20), (0, 60, 0)],
+)
+def test_a_late_process_polls_less_often_but_renews_its_leases_in_time(pause_s, late_s, expected_s):
+    assert stretched(pause_s, late_s) == expected_s
