@@ -15,6 +15,7 @@ import errno
 import hashlib
 import stat
 from collections.abc import Collection
+from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
@@ -30,6 +31,7 @@ CUT_BYTES: Final = 160
 for the hash and the longest tag."""
 
 
+@lru_cache(maxsize=2048)  # each pass of the agent asks for every placed name
 def link_of(reference: str) -> str:
     """Return the relative path of the link for ``reference``, in the form with ``@`` that collides
     with no other name. Raises :class:`BadRequest`."""

@@ -42,6 +42,8 @@ from tracker_raft.errors import LocalError, NotFound
 from tracker_raft.protocol.commands import parse_content_hex
 
 LINKED: Final = "linked"
+SYNCED_ENTRIES_MAX: Final = 16
+"""A path with up to this many files and directories is synced entry by entry."""
 WATCHED_FILES_MAX: Final = 256
 """The most files of a version, the largest ones, that the quick check of its path examines for
 writes. The store looks after the others."""
@@ -103,9 +105,20 @@ class VersionPaths:
             if stamp is None or not self._holds(stamp, entry, place):
                 self._durable.pop(content, None)
                 stamp = self._provide(content, place)
-                self._disk.sync_all(place.parent)
+                self._sync(place, stamp)
                 self._durable[content] = stamp
         return len(stamp.watched)
+
+    def _sync(self, place: Path, stamp: _Stamp) -> None:
+        """Sync a path. A sync of the file system would wait for every large file that is arriving,
+        so it serves only for many entries, and the first time for the directories above."""
+        if not self._durable or len(stamp.watched) > SYNCED_ENTRIES_MAX:
+            self._disk.sync_all(place.parent)
+            return
+        for path in stamp.watched:
+            self._disk.sync(inside(place, path))
+        for directory in place.parents[:3]:  # the agent creates them again if they are deleted
+            self._disk.sync(directory)
 
     def date_after(self, content: bytes, before: bytes) -> None:
         """Make the files of ``content`` look newer than those of ``before`` that they replace. Call
