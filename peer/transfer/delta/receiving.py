@@ -4,6 +4,7 @@ Rules
 -----
 * **Probe**: one connection asks for the outlines of a few pieces from all over the content, and
   only samples of the base are indexed. If they have too little in common, all pieces come plain.
+  While no peer has enough pieces for a probe, as many runs from anywhere decide.
 * **The index begins empty**: a large download reads no samples while its pieces resemble the bytes
   at their old places.
 * **The index is paid for**: between related versions, each byte that is not found lets it grow by
@@ -37,6 +38,7 @@ from peer.transfer.delta.outline import Chunk, average_bytes
 from peer.transfer.delta.parts import apply_patch, bytes_of, reference_into, reference_of
 from peer.transfer.delta.sending import WORKERS, DeltaSender
 from peer.transfer.delta.xor_patch import is_xor_patch, patch_in_place
+from peer.transfer.swarm.picker import block_pieces
 from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.support.system import real_time as time
 
@@ -50,9 +52,6 @@ PROBES_MIN: Final = 4
 PROBES_MAX: Final = 16
 PROBE_WAIT_S: Final = 1.0
 """The longest that other connections wait while one probes whether deltas are of use."""
-UNPROBED_MAX: Final = 64
-"""The number of outlined pieces that decide whether deltas are of use, while no peer has enough
-pieces for a probe."""
 RELATED: Final = 1 / 32
 """The fraction of the probed bytes that must be equal or similar in the base for deltas to be
 used."""
@@ -95,6 +94,7 @@ class DeltaReceiver:
         self._is_small = self._missing.count <= 2 * PROBES_MIN
         """Whether so few pieces are missing that a probe would take as long as the outlines of
         all."""
+        self._unprobed_max = self._probes * block_pieces(self._pieces)
         self._lock = threading.Lock()
         """The lock that guards the counters."""
         self._reading = threading.Lock()
@@ -102,7 +102,8 @@ class DeltaReceiver:
         self._buffers = Buffers(WORKERS)
         self._probe: threading.Event | None = None
         self._probed = False
-        self._seen = self._common_bytes = self._similar_bytes = self._saved_bytes = 0
+        self._seen = Ranges()
+        self._common_bytes = self._similar_bytes = self._saved_bytes = 0
         self._last_shift: int | None = None
         """The distance from a position in the content's joined files to the same bytes in the base,
         in the piece that was planned last."""
@@ -138,7 +139,10 @@ class DeltaReceiver:
     def _is_of_use(self) -> bool:
         if self._missing_bytes < MISSING_BYTES_MIN:
             return False
-        return self._is_related or (not self._probed and self._seen < UNPROBED_MAX)
+        if self._previous and self._previous.manifest.size < RELATED * self._missing_bytes:
+            return False
+        is_undecided = not self._probed and self._seen.count < self._unprobed_max
+        return self._is_related or self._is_small or is_undecided
 
     def suits(self, peer: str, run: Run) -> bool:
         """Return whether to ask ``peer`` for the outline of ``run`` rather than for its bytes."""
@@ -236,7 +240,7 @@ class DeltaReceiver:
                 indexed = index.bytes_read
                 plan = plan_piece(chunks, self._base.read, index, guesses)
         with self._lock:
-            self._seen += 1
+            self._seen.add(span.piece, span.piece + 1)
             self._common_bytes += bytes_of(plan.here) + plan.similar_bytes
         if self._is_related and plan.unexplained_bytes:
             with self._reading:
