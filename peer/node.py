@@ -53,6 +53,7 @@ from peer.transfer.announce.publishing import (
 from peer.transfer.announce.service import SharingService
 from peer.transfer.announce.tracker_location import TrackerLocation
 from peer.transfer.download.downloader import Download, DownloadOptions
+from peer.transfer.download.pool import PeerPool
 from peer.transfer.download.request import FetchRequest
 from peer.transfer.protocol.replies import asked_text
 from peer.transfer.protocol.tls import PeerTls
@@ -240,6 +241,7 @@ class Peer(
             self._service,
             self._fetches,
             host,
+            PeerPool(limits, tls),
         )
         self._fetcher = Fetcher(self._resolver, sources, weakly(self.publish_read))
         self._openers: dict[int, Opener] = {}
@@ -1109,6 +1111,7 @@ class Peer(
             opener.release()
         self._service.close()
         self.scope.close()
+        self.sources.pool.close()
         self._close_trackers()
 
     def _close_trackers(self) -> None:

@@ -102,6 +102,10 @@ class ForeignClient(TrackerClient):
         caller's own client."""
         return iter(())
 
+    def join_many(self, *_: object, **__: object) -> NoReturn:
+        """Refuse, so that the wrapped client sees each ``join``."""
+        raise UnknownOperation(f"the client {self.kind} joins one swarm at a time")
+
     @property
     def configured(self) -> tuple[Address, ...]:
         """The tracker addresses that the wrapped client was configured with. An empty result means

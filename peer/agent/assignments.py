@@ -23,6 +23,7 @@ from tracker_raft.client.results import Assignment, Turn
 from tracker_raft.errors import NotFound, P2PError, Unavailable
 from tracker_raft.protocol.commands import FileRecord, ready_mark
 from tracker_raft.protocol.placed_repos import is_repo
+from tracker_raft.protocol.turns import SwitchState
 
 POLL_S: Final = 30.0
 REFUSED_POLL_S: Final = 3.0
@@ -35,6 +36,9 @@ STAGED_POLL_S: Final = 1.0
 """The interval at which the agent checks whether an assigned, staged version has been committed."""
 GAP_S: Final = 0.5
 """The shortest time between two requests for assignments, unless the first one had a new answer."""
+GAP_PER_NAME_S: Final = 0.005
+"""The pause after a new answer, for each name in it. Any change of one name makes the trackers send
+all, so many changes must share an answer. A host that waits for a turn does not pause."""
 
 _log = logging.getLogger(__name__)
 
@@ -135,7 +139,11 @@ class AssignmentWatch:
         self._on_revision(found.copies_revision)
         self._on_assigned(self._verified(found, answered_s))
         self._seen = found.revision
-        return 0.0 if self._seen != before else max(0.0, now_s + GAP_S - answered_s)
+        if self._seen == before:
+            return max(0.0, now_s + GAP_S - answered_s)
+        awaits_turn = any(one.turn.state is SwitchState.QUEUED for one in found.assignments)
+        pause_s = 0.0 if awaits_turn else len(found.assignments) * GAP_PER_NAME_S
+        return max(0.0, answered_s + pause_s - self._now_s())
 
     def _follow_staged(self, _now_s: float) -> float | None:
         for name in sorted(self._staged.copy()):

@@ -34,6 +34,8 @@ ROOM_S: Final = 10.0
 """The loop measures the store's room at this interval while nothing else changes."""
 GAP_S: Final = 0.05
 """A change waits this long, so that several changes share one report."""
+GATHER_S: Final = 1.0
+"""While more is about to change, a report that loses no copy waits up to this long."""
 UNLISTED_S: Final = 30.0
 """A content has failed if its swarm does not list this host for this long."""
 UNLISTED: Final = "the files are here, but the trackers do not list this host as a seeder"
@@ -46,6 +48,7 @@ class _Offer(NamedTuple):
     ready: Mapping[bytes, bytes]
     complete: Collection[str]
     awaited: Set[bytes]
+    expects_more: bool = False
 
 
 class CopyReports:
@@ -80,6 +83,8 @@ class CopyReports:
         """The time since which each content's swarm has not listed this host."""
         self._long_unlisted: frozenset[bytes] = frozenset()
         self._measure_at_s = 0.0
+        self._send_at_s: float | None = None
+        """The time until which the present changes may wait for more."""
         wakeups.copies.attach(scope.every("agent-copies", self._step, first_s=None), GAP_S)
 
     def seen(self, revision: int) -> None:
@@ -89,14 +94,20 @@ class CopyReports:
             self._wakeups.copies.set()
 
     def offer(
-        self, ready: Mapping[bytes, bytes], complete: Collection[str], awaited: Set[bytes]
+        self,
+        ready: Mapping[bytes, bytes],
+        complete: Collection[str],
+        awaited: Set[bytes],
+        *,
+        expects_more: bool = False,
     ) -> None:
         """Set what the next reports say.
 
         ``ready`` maps marks to contents, and a mark is reported only while its content counts.
         ``complete`` has the ready names without a version. ``awaited`` contents are reported first.
+        ``expects_more`` says that tasks are about to end, and another call will follow.
         """
-        before, self._offer = self._offer, _Offer(ready, complete, awaited)
+        before, self._offer = self._offer, _Offer(ready, complete, awaited, expects_more)
         if self._offer != before:
             self._wakeups.copies.set()
 
@@ -117,7 +128,7 @@ class CopyReports:
             self._revision = None
         self._handled = seen
         try:
-            return GAP_S if self._report(now_s) else LOOK_S
+            return GAP_S if self._report(now_s) else self._pause_s(now_s)
         except Conflict:
             return GAP_S
         except NotFound:  # the heartbeat registers it again
@@ -125,6 +136,13 @@ class CopyReports:
         except P2PError as error:
             _log.info("cannot report the stored copies: %s", error)
             return RETRY_S
+
+    def _pause_s(self, now_s: float) -> float:
+        """Return the time until the next look. A content that was just served is listed soon."""
+        pause_s = LOOK_S if self._send_at_s is None else self._send_at_s - now_s
+        if self._unlisted_s:
+            pause_s = min(pause_s, now_s - max(self._unlisted_s.values()))
+        return max(pause_s, GAP_S)
 
     def _report(self, now_s: float) -> bool:
         """Send one report if one is due. Return whether the counted copies have changed, because
@@ -140,6 +158,11 @@ class CopyReports:
         marks = {mark for mark, content in offer.ready.items() if content in held}
         ready = b"".join(sorted(marks.union(ready_mark(one, None) for one in offer.complete)))
         is_same = said is not None and ready == said[1] and not added and not lost
+        if offer.expects_more and said is not None and not (is_same or lost or again):
+            self._send_at_s = self._send_at_s or now_s + GATHER_S
+            if now_s < self._send_at_s:
+                return False
+        self._send_at_s = None
         if is_same and not measures:
             return False
         room = self._room_bytes()

@@ -79,6 +79,8 @@ class Courses:
     ) -> _Taken:
         if before is None or not _continues(before.duty, newest):
             return _Taken(newest, next_course(None, Seen(newest.record.version)))
+        if before.duty is newest and not before.course.is_lagging:
+            return before  # the usual case, for hundreds of names in each pass
         duty, content = before.duty, before.duty.record.content
         is_refused = bool(duty.refusal) or duty.mark in assigned.distrusted
         seen = Seen(

@@ -22,8 +22,9 @@ from peer.store import ContentStore
 from peer.tasks import Job, Jobs, Scope
 from peer.trackers import Trackers
 from peer.transfer.download.downloader import Cancelled, Download
+from peer.transfer.protocol.replies import checked_record
 from tracker_raft.errors import LocalError, NotFound, P2PError
-from tracker_raft.protocol.commands import ContentId
+from tracker_raft.protocol.commands import ContentId, FileRecord
 from tracker_raft.protocol.failure_phrases import NO_ROOM
 from tracker_raft.support.output.units import size
 
@@ -36,10 +37,18 @@ _log = logging.getLogger(__name__)
 class ContentFetch(Job[Fetched]):
     """A job that fetches one content into the store. Any thread may use it."""
 
-    def __init__(self, content: bytes, name: str, work: Callable[[ContentFetch], Fetched]) -> None:
+    def __init__(
+        self,
+        content: bytes,
+        name: str,
+        work: Callable[[ContentFetch], Fetched],
+        record: FileRecord | None = None,
+    ) -> None:
         super().__init__()
         self.content = content
         self.name = name
+        self.record = record
+        """The trackers' record of the content, if it is known."""
         self.moment = Progress(0, 0, 0, 0.0)
         self.hashing: Progress | None = None
         """The progress of hashing the files that the store already has. None means that no hashing
@@ -60,6 +69,11 @@ class ContentFetch(Job[Fetched]):
         """How long the download has been silent (:attr:`Download.silent_s`). It is infinite before
         the download begins."""
         return math.inf if self._download is None else self._download.silent_s
+
+    @property
+    def is_sourceless(self) -> bool:
+        """Whether the download has looked for a source, and has none, not even a busy one."""
+        return self._download is not None and not self._download.expects_data
 
     def began(self, download: Download) -> None:
         self._download = download
@@ -103,17 +117,19 @@ class Fetches:
             scope, "agent-fetch", limit=FETCHES_MAX, what="fetches"
         )
 
-    def check_right(self, content: bytes) -> None:
-        """Raise :class:`NotFound` if the agent may read no name of ``content``.
+    def check_right(self, content: bytes) -> FileRecord | None:
+        """Raise :class:`NotFound` if the agent may read no name of ``content``. Return its record,
+        if that had to be looked up.
 
         In a cluster with identity, peers would refuse such a content, and a download would search
         for a while before it failed.
         """
         if self._trackers.identity is not None:
             try:
-                self._trackers.lookup(content)
+                return checked_record(self._trackers.lookup(content), content.hex())
             except NotFound:
                 raise NotFound("the agent may read no name with this content id") from None
+        return None
 
     def is_running(self, content: bytes) -> bool:
         return self._jobs.get(content) is not None
@@ -125,10 +141,13 @@ class Fetches:
     def running(self) -> list[ContentFetch]:
         return self._jobs.running()
 
-    def join(self, content: bytes, name: str = "") -> ContentFetch:
+    def join(
+        self, content: bytes, name: str = "", record: FileRecord | None = None
+    ) -> ContentFetch:
         """Join the running fetch of ``content``, or start one. ``name`` is the name that the caller
-        asked for. Match each call with one of :meth:`leave`. Raises :class:`Busy`."""
-        return self._jobs.join(content, partial(ContentFetch, content, name, self._run))
+        asked for, and ``record`` is given if the trackers have assigned it. Match each call with
+        one of :meth:`leave`. Raises :class:`Busy`."""
+        return self._jobs.join(content, partial(ContentFetch, content, name, self._run, record))
 
     def leave(self, fetch: ContentFetch, *, linger_s: float = 0.0) -> None:
         """Record that one caller no longer needs ``fetch``, which goes on for at least
@@ -139,7 +158,7 @@ class Fetches:
 
     def _run(self, fetch: ContentFetch) -> Fetched:
         try:
-            self.check_right(fetch.content)
+            fetch.record = fetch.record or self.check_right(fetch.content)
             with self._serving.arriving(fetch.content):
                 fetched = self._fetch(fetch)
         except P2PError as error:

@@ -32,6 +32,9 @@ LEASE_S: Final = 60.0
 REPORTS_PER_LEASE: Final = 3
 NEWS_S: Final = 2.0
 """The interval between two reports of progress."""
+NEWS_CALLS: Final = 20
+"""The interval is at least this many times as long as the last report took, so that busy trackers
+get fewer."""
 FAILURE_S: Final = 0.2
 """The delay before a new failure, or the end of one, is reported. Changes within that time share
 one report."""
@@ -82,7 +85,7 @@ class Heartbeat:
         self._registered_until_s = 0.0
         """The time until which the agent's lease and registration certainly last. 0 means that it
         never registered."""
-        self._losses = 0
+        self._losses, self._took_s = 0, 0.0
         self._reports: Sequence[AgentReport] = []
         self._sent_s: dict[bytes, float] = {}
         """When each failure was last in a report."""
@@ -132,7 +135,8 @@ class Heartbeat:
             reports = [*first.values(), *(one for one in self.said if one.content not in first)]
             before, self._reports = self._reports, reports
         if reports != before:
-            self._loop.wake(NEWS_S if failures_of(reports) == failures_of(before) else FAILURE_S)
+            is_progress = failures_of(reports) == failures_of(before)
+            self._loop.wake(max(NEWS_S, NEWS_CALLS * self._took_s) if is_progress else FAILURE_S)
 
     def relabel(self, labels: Mapping[str, str]) -> None:
         self._labels = dict(labels)
@@ -174,6 +178,7 @@ class Heartbeat:
         reports, losses = self._reports, self._losses
         try:
             sent = self._report(reports, now_s)
+            self._took_s = self._scope.now_s() - now_s
             with self._lock:
                 is_news = not self.is_heard and losses == self._losses
                 self.is_heard |= is_news

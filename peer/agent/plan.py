@@ -18,11 +18,14 @@ Rules
   without a fetch.
 * A failed task is retried after a growing pause, or at once when its cause may have gone.
 * If slow or absent trackers end a fetch, the fetch is delayed and is not reported as failed.
-* A fetch that has no source, or a slow one, keeps no other fetch waiting.
+* A fetch that has no source, or a slow one, keeps no other fetch waiting. One that waits for a
+  busy source or for this host's budget keeps its place, because more fetches would not help.
+* Small versions have places of their own, so that large ones do not hold them up.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Container, Iterable, Mapping, Sequence, Set
 from dataclasses import field, replace
 from enum import Enum, auto
@@ -44,9 +47,9 @@ LOCAL_RETRY_S: Final = 10.0
 DELAY_S: Final = 2.0
 """A fetch that the trackers have held up begins again after this time."""
 AT_ONCE_MAX: Final = 4
-"""The agent fetches this many assigned contents at once. Local programs do not wait for them."""
-SILENT_AFTER_S: Final = 0.25
-"""A fetch that has no peer after this time no longer counts against :data:`AT_ONCE_MAX`."""
+"""The agent fetches this many small assigned contents at once, and as many large ones. Local
+programs do not wait for them."""
+SMALL_BYTES: Final = 16 * 1024 * 1024
 GIVE_WAY_S: Final = 2.0
 """The time after which a fetch without a peer fails, if all slots are taken and other fetches may
 be waiting."""
@@ -121,21 +124,14 @@ class Running(NamedTuple):
     age_s: float
     moment: Progress | None = None
     """This is the current progress of a fetch. Other tasks have none."""
-
-    @property
-    def is_silent(self) -> bool:
-        """Return whether this is a fetch that has no peer and receives nothing."""
-        one = self.moment
-        return one is not None and one.phase == "fetching" and not (one.peers or one.rate_bytes_s)
+    is_sourceless: bool = False
+    """Whether this is a fetch that has found no source."""
 
     @property
     def is_idle(self) -> bool:
         """Return whether this is a fetch that keeps neither the network nor the disk busy."""
-        if self.moment is None or self.age_s < SILENT_AFTER_S:
-            return False
-        is_stuck = self.age_s >= GIVE_WAY_S and not self.moment.rate_bytes_s
-        is_slow = self.age_s > SLOW_AFTER_S and self.moment.rate_bytes_s < SLOW_BYTES_S
-        return self.is_silent or is_slow or (is_stuck and self.moment.phase == "fetching")
+        is_slow = self.moment is not None and self.moment.rate_bytes_s < SLOW_BYTES_S
+        return self.is_sourceless or (is_slow and self.age_s > SLOW_AFTER_S)
 
 
 class Unfinished(Protocol):
@@ -332,16 +328,21 @@ def _schedule(seen: Observed, into: Plan) -> None:
     into.begin += writes[: max(WRITES_MAX - len(writing), 0)]
 
     fetching = {t: one for t, one in seen.running.items() if one.moment and t in into.needed}
-    fetches = [task for task in due if task.action is Action.FETCH]
-    free = max(AT_ONCE_MAX - sum(not one.is_idle for one in fetching.values()), 0)
+    small = {one.record.content for one in seen.duties if one.record.size <= SMALL_BYTES}
+    taken = Counter(task.content in small for task, one in fetching.items() if not one.is_idle)
+    fetches = list[Task]()
+    for task in due:
+        if task.action is Action.FETCH and taken[is_small := task.content in small] < AT_ONCE_MAX:
+            taken[is_small] += 1
+            fetches.append(task)
     left = max(AT_ONCE_MAX + SLOW_MAX - len(fetching), 0)
-    untried = sum(task not in seen.failures for task in fetches[:free])
-    silent = [t for t, one in fetching.items() if one.is_silent and one.age_s >= GIVE_WAY_S]
+    untried = sum(task not in seen.failures for task in fetches)
+    silent = [t for t, one in fetching.items() if one.is_sourceless and one.age_s >= GIVE_WAY_S]
     # The trackers assign more kept versions only once these are here or have failed.
     into.give_way = [] if left else [task for task in silent if task not in seen.failures]
     others = [task for task in silent if task not in into.give_way]
     into.give_way += others[: max(untried - left - len(into.give_way), 0)]
-    into.begin += fetches[: min(free, left + len(into.give_way))]
+    into.begin += fetches[: left + len(into.give_way)]
 
 
 def _reports(

@@ -14,8 +14,7 @@ def previous_version(store: ContentStore, name: str) -> Scanned | None:
     bare = name.partition("@")[0]
     if not bare:
         return None
-    versions = [
-        one for one in store.contents() if any(had.partition("@")[0] == bare for had in one.names)
-    ]
+    stored = store.snapshot().stored.values()
+    versions = [one for one in stored for had in one.names if had.partition("@")[0] == bare]
     best = max(versions, key=lambda one: (name in one.names, one.placed, one.used_s), default=None)
     return None if best is None else store.find(best.content)

@@ -29,7 +29,6 @@ from peer.agent.interfaces import Origins
 from peer.agent.paths import PlacedPaths
 from peer.agent.plan import (
     LOCAL_RETRY_S,
-    SILENT_AFTER_S,
     Action,
     Duty,
     Failure,
@@ -64,6 +63,8 @@ LOOK_S: Final = 2.0
 """An idle loop polls the store at this interval, because other processes change it too."""
 PROGRESS_S: Final = 1.0
 """The loop reads the progress of running tasks at this interval."""
+WAITING_S: Final = 0.25
+"""While tasks wait, the loop looks for fetches without a source at this interval."""
 SOURCELESS_S: Final = 10.0
 """A lagging host gives up a superseded version whose fetch has had no peer for this long."""
 NO_SOURCE: Final = f"{NO_PEER} serves this version; the agent fetches others first and retries"
@@ -78,9 +79,14 @@ class _Begun:
     fetch: ContentFetch | None = None
 
     def is_sourceless(self, now_s: float) -> bool:
-        if self.fetch is None or not Running(now_s - self.at_s, self.fetch.moment).is_silent:
+        if self.fetch is None or not self.fetch.is_sourceless:
             return False
         return min(now_s - self.at_s, self.fetch.silent_s) >= SOURCELESS_S
+
+    def running(self, now_s: float) -> Running:
+        if self.fetch is None:
+            return Running(now_s - self.at_s)
+        return Running(now_s - self.at_s, self.fetch.moment, self.fetch.is_sourceless)
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,7 +178,7 @@ class Reconciler:
         if decided.is_settled and not self._problems and parts.switches.is_idle:
             self._revision = snapshot.revision
         are_waiting = self._begun and len(decided.needed) > len(self._begun)
-        return SILENT_AFTER_S if are_waiting else PROGRESS_S if self._begun else LOOK_S
+        return WAITING_S if are_waiting else PROGRESS_S if self._begun else LOOK_S
 
     # -- collect ----------------------------------------------------------------------------------
 
@@ -222,7 +228,7 @@ class Reconciler:
                 self._on_event(f"{task.reference or f'content {task.content.hex()[:16]}'}: {error}")
         elif isinstance(error, NoSource) and task.content in memory.repairs.keys() - memory.lost:
             # Only a running fetch serves the good pieces, which another damaged copy may need.
-            failure = replace(failure, retry_at_s=now_s + SILENT_AFTER_S)
+            failure = replace(failure, retry_at_s=now_s + WAITING_S)
         if task.content in memory.repairs:
             with self._trying("look up a damaged version"):
                 self._scope.spawn("agent-lookup", partial(self._look_up, task.content))
@@ -270,10 +276,7 @@ class Reconciler:
         uncounted = parts.copies.obstacles()
         excused = self._excused(uncounted)
         obstacles = {content: why for content, why in uncounted.items() if content not in excused}
-        running = {
-            task: Running(now_s - one.at_s, None if one.fetch is None else one.fetch.moment)
-            for task, one in self._begun.items()
-        }
+        running = {task: one.running(now_s) for task, one in self._begun.items()}
         return Observed(
             now_s=now_s,
             duties=duties,
@@ -368,7 +371,8 @@ class Reconciler:
 
     def _begin(self, task: Task, name: str, duties: Mapping[bytes, Duty], now_s: float) -> _Begun:
         if task.action is Action.FETCH:
-            fetch = self._parts.fetches.join(task.content, name)
+            records = (one.record for one in duties.values() if one.record.content == task.content)
+            fetch = self._parts.fetches.join(task.content, name, next(records, None))
             return _Begun(fetch.done, now_s, fetch)
         if task.action is Action.SYNC:
             work = partial(self._sync, task.content)
@@ -412,7 +416,9 @@ class Reconciler:
             reports += (failure_report(mark_of(one), no_mirror_for(one)) for one in assigned.repos)
         awaited = {one.record.content for one in (assigned.duties if assigned else ())}
         parts.serving.prefer(awaited)
-        parts.copies.offer(decided.ready, complete, awaited)
+        begun_s = max((one.at_s for one in self._begun.values()), default=-math.inf)
+        expects_more = self._scope.now_s() - begun_s < LOOK_S
+        parts.copies.offer(decided.ready, complete, awaited, expects_more=expects_more)
         said = {one.content for one in decided.reports}
         switching = {o.content: o for o in parts.switches.reports if o.content not in said}.values()
         parts.heartbeat.say([*decided.reports, *switching, *reports])

@@ -24,6 +24,8 @@ from tracker_raft.errors import NotFound, OutcomeUnknown, P2PError, Unavailable
 LOOK_S: Final = 2.0
 """The interval at which the loop compares the store with what is served, and retries failures."""
 TASKS_MAX: Final = 4
+TOGETHER_MIN: Final = 2
+"""While this many contents arrive or wait, they are announced together."""
 PRIVATE_MARK: Final = "-private"
 """The suffix of the name ``oci://REGISTRY/REPO#HEX`` that marks a private image layer, which was
 stored to be shared."""
@@ -210,7 +212,8 @@ class StoreServing:
             self._serve(scanned, content)
 
     def _serve(self, scanned: Scanned, content: bytes) -> None:
-        self._transfers.serve(scanned, partial(self._withdrawn, content))
+        are_many = len(self._due) + len(self._arriving) >= TOGETHER_MIN
+        self._transfers.serve(scanned, partial(self._withdrawn, content), later=are_many)
         with self._changed:
             if content not in self._suspects:
                 self._served.add(content)

@@ -51,6 +51,7 @@ class PeerTransfers:
             cancel=fetch.cancel,
             progress=fetch.report,
             on_start=fetch.began,
+            known=fetch.record,
         )
         return self._fetcher.fetch(request)
 
@@ -61,8 +62,10 @@ class PeerTransfers:
             if fetch.cancel.wait(OTHERS_POLL_S):
                 raise Cancelled("cancelled before anything was fetched")
 
-    def serve(self, scanned: Scanned, on_withdrawn: Callable[[str], object]) -> None:
-        self._peer.serve(scanned, on_withdrawn)
+    def serve(
+        self, scanned: Scanned, on_withdrawn: Callable[[str], object], *, later: bool = False
+    ) -> None:
+        self._fetcher.sources.service.serve(scanned, on_withdrawn, later=later)
 
     def withdraw(self, content: bytes) -> None:
         self._peer.withdraw(content)

@@ -53,6 +53,7 @@ class Host:
         self._linking_agent = next((one for one in (agent, bypassed) if one != NO_AGENT), None)
         self.own: ContentStore | None = None
         """The store of this peer, if it is the agent."""
+        self._last_bindings: tuple[Path, Bindings] | None = None
         self._unrecorded: dict[str, Binding] = {}
         """The trackers' answers that could not be written to any disk, by reference."""
         self._lapsed: dict[str, tuple[bool, float]] = {}
@@ -64,7 +65,11 @@ class Host:
         return find_store(self._agent) if self.own is None else self.own.directory
 
     def _bindings(self) -> Bindings | None:
-        return None if (directory := self._directory()) is None else Bindings(directory, self._disk)
+        if (directory := self._directory()) is None:
+            return None
+        if (last := self._last_bindings) is None or last[0] != directory:
+            last = self._last_bindings = directory, Bindings(directory, self._disk)
+        return last[1]
 
     @property
     def _disk(self) -> Disk:

@@ -205,7 +205,7 @@ class Resolver:
         may_be_local = not _needs_trackers(request)
         if request.offline or (may_be_local and self._host.store_with(content) is not None):
             return Resolved(asked, content, self._host.record_of(content), is_local=True)
-        return Resolved(asked, content, self.record_of(request, content))
+        return Resolved(asked, content, request.known or self.record_of(request, content))
 
     def record_of(self, request: FetchRequest, content: bytes) -> FileRecord | None:
         """Return the trackers' record of a content id, or None if no name has that content."""

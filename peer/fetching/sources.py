@@ -23,6 +23,7 @@ from peer.transfer.download.downloader import Download
 from peer.transfer.download.interfaces import PieceSource, TrackerView
 from peer.transfer.download.neighbours import Neighbours
 from peer.transfer.download.partial_service import PartialService
+from peer.transfer.download.pool import PeerPool
 from peer.transfer.download.request import FetchRequest, ResolvedRequest
 from peer.transfer.download.time_limits import carried_over, for_agent
 from peer.transfer.protocol.tls import PeerTls
@@ -53,6 +54,7 @@ class Sources:
     service: SharingService
     counters: FetchCounters
     host: Host
+    pool: PeerPool
 
     def choose(self, request: ResolvedRequest) -> AgentFetch | Download:
         """Return the transfer for ``request``: a copy from the agent's store, or a download from
@@ -141,7 +143,13 @@ class Sources:
         peer = _guest_of(self.peer) if is_guest else self.peer
         own, service, neighbours = PeerRecord(peer, "", False, self.settings.zone), None, None
         if running is not None:
-            service = PartialService(content, running.seeder, running.lease, seed=request.seed)
+            service = PartialService(
+                content,
+                running.seeder,
+                running.lease,
+                seed=request.seed,
+                will_move=request.will_move,
+            )
             own = replace(own, address=str(running.address))
             if takes_turns:
                 local = str(local_address(running.seeder.address))
@@ -155,6 +163,7 @@ class Sources:
                 record.manifest_bytes if record else None,
                 self.location.any_local,
                 partial(may_read, self.trackers),
+                record.size / record.piece_bytes if record and record.piece_bytes else 1.0,
             ),
             own,
             request.options,
@@ -166,6 +175,7 @@ class Sources:
             cancel=request.cancel,
             counters=self.counters,
             source=source,
+            pool=self.pool.of_this_process(),
         )
         if request.on_start is not None:
             request.on_start(download)

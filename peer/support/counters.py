@@ -6,7 +6,7 @@ import threading
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import astuple
+from dataclasses import fields
 from typing import Final, Protocol
 
 from tracker_raft.errors import P2PError
@@ -42,7 +42,9 @@ class DownloadCounts:
         return self.same_zone_bytes + self.other_bytes
 
     def __add__(self, other: DownloadCounts) -> DownloadCounts:
-        return DownloadCounts(*(a + b for a, b in zip(astuple(self), astuple(other), strict=True)))
+        return DownloadCounts(
+            *(getattr(self, o.name) + getattr(other, o.name) for o in fields(self))
+        )
 
 
 class CountedDownload(Protocol):

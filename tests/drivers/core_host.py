@@ -58,8 +58,12 @@ class Host:
         arriving.close()
         return Fetched(into, fetch.content, 0, 0.0, 0)
 
-    def serve(self, scanned, on_withdrawn):
-        self.lease.join(content_id(scanned.manifest.encode()), complete=True)
+    def serve(self, scanned, on_withdrawn, *, later=False):
+        content = content_id(scanned.manifest.encode())
+        if later:
+            self.lease.join_later(content)
+        else:
+            self.lease.join(content, complete=True)
 
     def verify(self, record, reference, *, earlier=False):
         self.verified.append(reference)

@@ -144,6 +144,10 @@ class Tickets:
         time_ms, learned_s = self._time
         return time_ms + (self._clock() - learned_s) * 1000 > until_ms + LEEWAY_MS
 
+    def has_good_signer(self, ticket: bytes) -> bool:
+        """Return whether the tracker that signed a checked ticket is still not revoked."""
+        return key_id(_HEAD.unpack_from(ticket)[1]) in self._signers
+
     def check(self, ticket: bytes, content: bytes, holder: str) -> int | None:
         """Verify that ``ticket`` lets ``holder`` fetch ``content``. Return its expiry in the
         cluster's time, or None if it is invalid."""

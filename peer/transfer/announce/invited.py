@@ -11,7 +11,7 @@ Rules
   valid reply.
 * At most :data:`CONNECTING_MAX` connections are being established at a time,
   :data:`CONNECTING_HOST_MAX` of them to one host, and no more often than
-  :class:`~peer.transfer.swarm.reach.Dials` allows.
+  :mod:`~peer.transfer.swarm.budget` allows downloads to dial.
 * An established connection is served like an incoming one, within the same limits.
 """
 
@@ -24,12 +24,13 @@ from collections import Counter
 from collections.abc import Callable
 from functools import partial
 
-from peer.limits import HELLO_TIMEOUT_S, PEER_PROTOCOL_VERSION
+from peer.limits import HELLO_TIMEOUT_S
 from peer.support.boundary import BOUNDARY
 from peer.tasks import Scope
 from peer.transfer.protocol import messages
 from peer.transfer.protocol.connection import PeerConnection
-from peer.transfer.protocol.messages import Hello, Invited
+from peer.transfer.protocol.messages import Invited
+from peer.transfer.swarm.budget import DIALS_BURST, DIALS_PER_S, TokenBucket
 from peer.transfer.swarm.reach import Dials, not_to_be_dialled
 from peer.transfer.upload.seeder import Seeder
 from tracker_raft.client.calls.invitations import Invitation, InvitationStream
@@ -64,7 +65,7 @@ class InvitationListener:
         self._seeder = seeder
         self._open_feed = open_feed
         self._trackers_local = trackers_local
-        self._dials = Dials()
+        self._dials, self._rate = Dials(), TokenBucket(DIALS_BURST, DIALS_PER_S)
         self._lock = threading.Lock()
         self._hosts: Counter[str] = Counter()
         """Connections that are being established, by host."""
@@ -108,7 +109,7 @@ class InvitationListener:
         with self._lock:
             if self._hosts.total() >= CONNECTING_MAX or self._hosts[host] >= CONNECTING_HOST_MAX:
                 return
-            if not self._dials.may(address, address, now_s) or not self._dials.take(now_s):
+            if not self._dials.may(address, address, now_s) or not self._rate.take(now_s):
                 return
             self._dials.began(address, address)
             self._hosts[host] += 1
@@ -149,15 +150,10 @@ class InvitationListener:
             undo.callback(link.close)
             if self._seeder.tls is not None:
                 link.identify(self._seeder.tls)
-            ask = partial(_ask, link)
-            messages.parse_hello(ask(0, Hello(PEER_PROTOCOL_VERSION, self._seeder.peer)))
-            ask(1, Invited(invitation.token))
+            link.greet(self._seeder.peer)
+            link.send(messages.encode_request(1, Invited(invitation.token)))
+            messages.parse_reply(1, link.receive_frame())
             with self._lock:  # not after `close`, for the seeder is closed then
                 if not self._scope.cancel.is_set():
                     self._seeder.serve(link.release())
                     undo.pop_all()
-
-
-def _ask(link: PeerConnection, number: int, operation: Hello | Invited) -> messages.Result:
-    link.send(messages.encode_request(number, operation))
-    return messages.parse_reply(number, link.receive_frame())

@@ -1,21 +1,25 @@
 """Keeps this peer listed by the trackers: one lease, renewed by one loop.
 
 Unavailable trackers are retried until they answer. A lease that they have dropped meanwhile is
-opened again with every content that this peer serves, however often that is interrupted.
+opened again with every content that this peer serves, however often that is interrupted. Many
+contents share one request.
 """
 
 from __future__ import annotations
 
 import contextlib
 import logging
+import math
 import threading
 from collections.abc import Sequence
+from functools import partial
 from itertools import islice
 from typing import Final
 
 from peer.tasks import Loop, Scope, interrupted_by
-from peer.trackers import Trackers
-from tracker_raft.errors import NotFound, P2PError
+from peer.trackers import Trackers, adapted
+from tracker_raft.errors import NotFound, P2PError, UnknownOperation, Unsupported
+from tracker_raft.protocol.swarm import JOINED_MAX
 
 LEASE_S: Final = 60.0
 GRANTED_S_MIN: Final = 1.0
@@ -28,7 +32,11 @@ valid."""
 RETRY_S: Final = 1.0
 CALL_DEADLINE_S: Final = 5.0
 LEAVE_DEADLINE_S: Final = 1.0
-JOINS_MAX: Final = 100
+GATHER_S: Final = 0.25
+"""The time for which :meth:`PeerLease.join_later` collects contents."""
+OLD_TRACKERS_S: Final = 60.0
+"""The time after which a peer tries ``join_many`` again at trackers that did not support it."""
+JOINS_MAX: Final = JOINED_MAX
 """The most swarms that the peer joins again, or leaves, between two renewals of its lease."""
 
 _log = logging.getLogger(__name__)
@@ -48,7 +56,7 @@ class PeerLease:
         lease_s: float = LEASE_S,
     ) -> None:
         self._scope = Scope() if scope is None else scope.child()
-        self._trackers = trackers
+        self._trackers = adapted(trackers)
         self._peer = peer
         self._address = self._listed_at = address
         """The address to announce, and the address that the last join sent to the trackers."""
@@ -59,7 +67,8 @@ class PeerLease:
         self._lock = threading.Lock()
         self._contents: dict[bytes, bool] = {}
         self._unlisted: dict[bytes, None] = {}
-        """The served contents whose swarms must be joined again, because the lease was lost."""
+        """The served contents whose swarms the loop must join, as after a lost lease."""
+        self._joins_singly_until_s = -math.inf
         self._stale: set[bytes] = set()
         """Swarms that may still list this peer, although it has left them."""
         self._loop: Loop | None = None
@@ -74,16 +83,29 @@ class PeerLease:
         with self._lock:
             if self._contents.get(content) is complete and content not in self._unlisted:
                 return
-        self._join(content, complete)
+        self._join([content], complete)
         with self._lock:
             self._contents[content] = complete
             self._unlisted.pop(content, None)
             if complete:  # else the swarm must first forget that it was
                 self._stale.discard(content)
-            if self._loop is None:
-                self._loop = self._scope.every("peer-lease", self._step, first_s=self._pause_s)
+            loop = self._running_loop()
             if self._unlisted or self._listed_at != self._address:
-                self._loop.wake()
+                loop.wake()
+
+    def join_later(self, content: bytes) -> None:
+        """Announce soon, together with others, that this peer serves all of ``content``. Until then
+        it is :meth:`unlisted`."""
+        with self._lock:
+            if not self._contents.get(content):
+                self._contents[content], self._unlisted[content] = True, None
+                self._stale.discard(content)
+                self._running_loop().wake(RETRY_S if self._problem else GATHER_S)
+
+    def _running_loop(self) -> Loop:
+        if self._loop is None:
+            self._loop = self._scope.every("peer-lease", self._step, first_s=self._pause_s)
+        return self._loop
 
     def leave(self, content: bytes) -> None:
         """Stop announcing ``content``, within a second. Unavailable trackers are notified
@@ -159,8 +181,45 @@ class PeerLease:
     def _has_ended(self) -> bool:
         return self._scope.now_s() - self._renewed_s >= self._granted_s
 
-    def _join(self, content: bytes, complete: bool) -> None:
-        """Join the swarm of ``content`` at the trackers.
+    def _join(self, contents: Sequence[bytes], complete: bool) -> Sequence[bytes]:
+        """Join the swarms of the first ``contents``, at least one, and return those."""
+        asked_s, address = self._scope.now_s(), self._address
+        granted_s, count = self._join_many(contents, address, complete) or (
+            self._join_one(contents[0], address, complete),
+            1,
+        )
+        with self._lock:
+            self._listed_at = address
+            if self._has_ended():  # the join took that long
+                self._lose_all()
+            self._granted(granted_s, asked_s)
+        return contents[:count]
+
+    def _join_many(
+        self, contents: Sequence[bytes], address: str, complete: bool
+    ) -> tuple[float, int] | None:
+        """Return the granted time and the number of joined swarms, or None for older trackers."""
+        if self._scope.now_s() < self._joins_singly_until_s:
+            return None
+        join = partial(
+            self._trackers.join_many,
+            *(self._peer, address, contents),
+            complete=complete,
+            zone=self._zone,
+            lease_s=self._lease_s,
+        )
+        try:
+            return join(continues=len(self._contents) > len(self._unlisted))
+        except NotFound:
+            with self._lock:
+                self._lose_all()
+            return join()
+        except (Unsupported, UnknownOperation):
+            self._joins_singly_until_s = self._scope.now_s() + OLD_TRACKERS_S
+            return None
+
+    def _join_one(self, content: bytes, address: str, complete: bool) -> float:
+        """Join one swarm before cluster version 8, and return the granted time.
 
         If the lease has expired, a join silently opens a new one that lacks the other contents. So
         the lease is renewed first, unless a tracker has just confirmed it.
@@ -168,20 +227,9 @@ class PeerLease:
         is_old = self._scope.now_s() - self._renewed_s > min(RETRY_S, self._pause_s)
         if self._contents and is_old:
             self._renew(deadline_s=None)  # with the patience of the join
-        asked_s, address = self._scope.now_s(), self._address
-        granted_s = self._trackers.join(
-            self._peer,
-            address,
-            content,
-            complete=complete,
-            zone=self._zone,
-            lease_s=self._lease_s,
+        return self._trackers.join(
+            self._peer, address, content, complete=complete, zone=self._zone, lease_s=self._lease_s
         )
-        with self._lock:
-            self._listed_at = address
-            if self._has_ended():  # the join took that long
-                self._lose_all()
-            self._granted(granted_s, asked_s)
 
     def _renew(self, deadline_s: float | None = CALL_DEADLINE_S) -> None:
         asked_s = self._scope.now_s()
@@ -214,7 +262,8 @@ class PeerLease:
     def _step(self, now_s: float) -> float:
         self._tried_s = now_s
         try:
-            self._renew()
+            if self._problem or not self._unlisted:  # else the join renews the lease
+                self._renew()
             self._join_again()
             self._announce_move()
             for content in sorted(self._stale.copy())[:JOINS_MAX]:
@@ -235,20 +284,19 @@ class PeerLease:
             if self._listed_at == self._address or not self._contents:
                 return
             content, complete = next(iter(self._contents.items()))
-        self._join(content, complete)
+        self._join([content], complete)
         if content not in self._contents:  # this join may have overtaken its leave
             self.leave(content)
 
     def _join_again(self) -> None:
+        """Send one request for the unlisted contents that have waited longest."""
         with self._lock:
-            due = [*islice(self._unlisted, JOINS_MAX)]
-        for content in due:
-            with self._lock:
-                if self._scope.cancel.is_set() or content not in self._unlisted:
-                    continue
-                complete = self._contents[content]
-                self._unlisted[content] = self._unlisted.pop(content)  # last, if it is refused
-            self._join(content, complete)
+            if not (first := [*islice(self._unlisted, JOINS_MAX)]):
+                return
+            complete = self._contents[first[0]]
+            due = [content for content in first if self._contents[content] is complete]
+            self._unlisted[due[0]] = self._unlisted.pop(due[0])  # last, if it is refused
+        for content in self._join(due, complete):
             with self._lock:
                 by_now = self._contents.get(content)
                 if by_now is complete:

@@ -268,24 +268,31 @@ class SharingService:
         *,
         will_move: bool = False,
         holder: Hashable = None,
+        later: bool = False,
     ) -> SharedFiles:
         """Serve and announce a complete content. After an error it is not served, unless it was
-        before. With ``will_move`` the files are not monitored, and the caller must soon serve them
-        again or withdraw them.
+        before. With ``will_move`` the files are neither monitored nor announced, and the caller
+        must soon serve them again or withdraw them. With ``later`` it does not wait for the
+        trackers (:meth:`PeerLease.join_later`).
 
         The content is served until each ``holder`` has called :meth:`release`. None stands for the
         peer itself. A holder that serves a content again replaces its own earlier files.
         """
         self.start()  # fail before the manifest is encoded
         content = (MovingFiles if will_move else SharedFiles)(scanned, self._open_files)
-        self.serve_content(content, on_withdrawn, holder)
+        self.serve_content(content, on_withdrawn, holder, later=later)
         return content
 
     def serve_content(
-        self, content: Content, on_withdrawn: Withdrawn | None = None, holder: Hashable = None
+        self,
+        content: Content,
+        on_withdrawn: Withdrawn | None = None,
+        holder: Hashable = None,
+        *,
+        later: bool = False,
     ) -> None:
         """Serve and announce a complete content of any kind, by the rules of :meth:`serve`."""
-        lease = self.start().lease
+        running = self.start()
         with self._holding:
             holds = self._holds.setdefault(content.id, {})
             before = holds.pop(holder, None)
@@ -293,9 +300,14 @@ class SharingService:
                 on_withdrawn = before.on_withdrawn
             holds[holder] = _Hold(content, on_withdrawn)
             self._serve_held(content.id)
+        running.seeder.announcements.drop_finished()
+        if running.lease is None or isinstance(content, MovingFiles):
+            return
         try:
-            if lease is not None:
-                lease.join(content.id, complete=True)
+            if later:
+                running.lease.join_later(content.id)
+            else:
+                running.lease.join(content.id, complete=True)
         except BaseException:
             if before is None:
                 self.release(content.id, holder)

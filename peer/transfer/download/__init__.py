@@ -1,13 +1,14 @@
 """Downloads one content from other peers, as :mod:`peer.transfer.swarm` decides.
 
 This package adds the sockets, threads and files to those pure decisions. A *download* obtains the
-wanted pieces of one content. It *dials* a peer to open a *connection*, whose thread receives the
-pieces and has :meth:`peer.files.store.Store.put` verify and write them. A *neighbour* is another
-fetch of the same content on this machine.
+wanted pieces of one content. It borrows each *connection* from the *pool*, which *dials* the peer
+if none is idle. A thread receives the pieces and has :meth:`peer.files.store.Store.put` verify and
+write them. A *neighbour* is another fetch of the same content on this machine.
 
 * :mod:`.request` describes what a caller asks for.
 * :mod:`.downloader` runs one download. Read it first.
 * :mod:`.connections` starts and ends the connections, and :mod:`.connection` runs one of them.
+* :mod:`.pool` keeps the connections that all downloads of one peer share.
 * :mod:`.outcome` says what the end of a connection shows about its peer.
 * :mod:`.peer_table` chooses the peers to dial, and :mod:`.peer_search` asks the trackers for more.
 * :mod:`.inviting` asks peers behind a router to connect to this one.

@@ -17,14 +17,16 @@ import itertools
 import select
 from collections import deque
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING
 
 from peer.content.pieces import Run, Span, batches
 from peer.content.ranges import Ranges
 from peer.files.store import Store
-from peer.limits import DELTA_BYTES_MAX, PEER_PROTOCOL_VERSION, RUN_BYTES_MAX, PeerLimits
+from peer.limits import DELTA_BYTES_MAX, RUN_BYTES_MAX
 from peer.support.file_buffer import file_buffer
+from peer.tasks import Cancel as CancelToken
+from peer.transfer.download.pool import PeerLoan, Target
 from peer.transfer.download.task import Task
 from peer.transfer.protocol import messages
 from peer.transfer.protocol.connection import AddressCheck, Lost, PeerConnection, allow_all
@@ -35,7 +37,6 @@ from peer.transfer.protocol.messages import (
     GetPieces,
     Greeting,
     Have,
-    Hello,
     Pass,
     ShowTicket,
 )
@@ -48,8 +49,8 @@ from peer.transfer.swarm.decisions import (
     RequestRun,
     Wait,
 )
+from peer.transfer.swarm.lending import Loan
 from peer.transfer.swarm.rates import BATCH_BYTES_MAX, distance
-from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Busy, NotFound
 from tracker_raft.protocol.commands import Operation, PeerRecord
 from tracker_raft.support.structs import dataclass
@@ -70,6 +71,8 @@ EARLY_BITMAP_BYTES = 4096
 16,000 ranges."""
 EARLY_RUNS_MAX = 16_384
 """The most runs of pieces that a peer may announce before the manifest has arrived."""
+OLD_NEWS_MAX = 4096
+"""The most announcements that may be left from the previous use of a connection."""
 MANIFEST_STEP_BYTES = 1024 * 1024
 """The step by which a manifest's buffer grows. Memory is allocated as the bytes arrive, not by the
 announced size."""
@@ -95,23 +98,30 @@ class _Pending:
 
 
 class DownloadConnection:
-    """A connection to one peer, from :meth:`open` to :meth:`close`; one thread uses it."""
+    """A borrowed connection to one peer, from :meth:`open` to :meth:`close`; one thread uses it."""
 
     def __init__(
         self,
         task: Task,
         record: PeerRecord,
-        limits: PeerLimits,
         link: PeerConnection | None = None,
     ) -> None:
         """Prepare a connection to the peer ``record``. ``link`` is given if that peer was invited
         and has already connected."""
         self._task = task
         self._record = record
-        self._limits = limits
         self.peer = record.peer
         self._link = link
-        self.was_invited = link is not None
+        target = Target(task.own.peer, record.peer, record.address)
+        self.loan: PeerLoan = Loan(id(task), target, connection=link)
+        self._unwanted = CancelToken()
+        """Ends the wait for the pool."""
+        self._is_clean = True
+        """Whether no reply is outstanding, so that another download could use the connection."""
+        self._is_blocked = False
+        """Whether the thread is in a call that waits for the peer."""
+        self.is_transferring = False
+        """Whether the thread may write to the store. It is set under the download's lock."""
         self._pending: deque[_Pending] = deque()
         self._number = 0
         self._buffer = memoryview(bytearray(0))
@@ -132,9 +142,8 @@ class DownloadConnection:
         """The addresses that were dialled for this connection."""
         self._waker: syscalls.Waker | None = None
         self._retired = False
-        self.dialled_at_s = time.monotonic()
         self.greeted = False
-        """Whether the peer sent a valid hello."""
+        """Whether the peer has said which pieces it has."""
         self.distance = 1
         """The factor by which a long round trip multiplies the requests in flight. See
         :func:`~peer.transfer.swarm.rates.distance`."""
@@ -162,50 +171,62 @@ class DownloadConnection:
         """Whether the peer is on this machine."""
         return self._link is not None and self._link.stays_here
 
+    @property
+    def was_invited(self) -> bool:
+        return self._link is not None and self._link.was_invited
+
+    @property
+    def is_established(self) -> bool:
+        """Whether the peer has accepted the connection, and shown the right certificate if any."""
+        link = self.loan.connection
+        if link is None or self._task.tls is None:
+            return link is not None
+        return link.principal is not None and self.peer.endswith(link.principal.peer_suffix)
+
+    @property
+    def may_be_stale(self) -> bool:
+        """Whether the connection was idle in the pool, and the peer has not answered since."""
+        link = self.loan.connection
+        return link is not None and link.was_used and not self._is_clean and not self.greeted
+
     def open(self, allowed: AddressCheck = allow_all) -> None:
-        """Connect, unless the peer did. Raises :class:`Lost`,
-        :class:`~peer.transfer.protocol.connection.NotDialled`, and :class:`BadRequest` for an
-        invalid address."""
-        if self._link is not None:
-            return
-        limits = self._limits
-        self._link = PeerConnection.connect(
-            Address.parse(self._record.address),
-            connect_timeout_s=limits.connect_timeout_s,
-            progress_timeout_s=limits.progress_timeout_s,
-            progress_bytes_min=limits.progress_bytes_min,
-            allowed=allowed,
-        )
-        if self._task.tls is not None:
-            other = self._link.identify(self._task.tls)
-            if not self.peer.endswith(other.peer_suffix):
-                # Whatever it does would be held against the peer whose name it uses.
-                raise Lost(f"is not there: the address belongs to {other}")
-
-    def greet(self) -> Greeting:
-        """Exchange hellos, and ask for the peer's pieces and its announcements.
-
-        Until the peer has sent a valid hello, it gets no data that others chose: another kind of
-        server might take a content id for a command.
-
-        Raises :class:`Lost`, :class:`~peer.transfer.protocol.messages.Answered`,
-        :class:`BadRequest`.
-        """
-        hello = Hello(PEER_PROTOCOL_VERSION, self._task.own.peer)
-        begun_s = time.monotonic()
-        self._send(messages.encode_request(0, hello))
-        self._features = messages.parse_hello(messages.parse_reply(0, self._frame()))
-        greeted_s = time.monotonic()
+        """Borrow a connection. Raises the errors of :meth:`PeerPool.borrow`, and
+        :class:`BadRequest` for an invalid address."""
+        try:
+            self._link = self._task.pool.borrow(self.loan, allowed, self._unwanted, self._recall)
+        except Lost:
+            self._is_clean = False
+            raise
+        self._features = self._link.features
         # Within one machine there is no link to share, and waiting costs more than it gains.
         self._takes_turns = "turns" in self._features and not self.stays_here
-        self.greeted = True
-        own = self._task.own
+
+    def greet(self) -> Greeting:
+        """Ask for the peer's pieces and its announcements. Raises :class:`Lost`,
+        :class:`~peer.transfer.protocol.messages.Answered` and :class:`BadRequest`."""
+        own, link, begun_s = self._task.own, self._connected(), time.monotonic()
         zone = own.zone if own.address else ""
-        have = Have(self._task.content, follow=True, address=own.address, zone=zone)
-        answer = messages.parse_have(self._ask(have), self._task.pieces_max)
+        self._is_clean = False
+        self._request_now(Have(self._task.content, follow=True, address=own.address, zone=zone))
+        reply = self._first_reply()
+        self._is_clean = "error" in reply and reply.get("id") == self._number
+        result = messages.parse_reply(self._number, reply)
         if not self.stays_here:  # there, a late answer only shows a busy machine
-            round_trip_s = min(greeted_s - begun_s, time.monotonic() - greeted_s)
-            self.distance = distance(round_trip_s, self._task.swarm.tuning)
+            link.round_trip_s = min(link.round_trip_s, time.monotonic() - begun_s)
+            self.distance = distance(link.round_trip_s, self._task.swarm.tuning)
+        greeting = self._greeting(messages.parse_have(result, self._task.pieces_max))
+        self._is_clean = True
+        return greeting
+
+    def _first_reply(self) -> messages.Result:
+        """Receive a reply, after the announcements that were meant for the previous download."""
+        link = self._connected()
+        for _ in range(OLD_NEWS_MAX if link.was_used else 0):
+            if "news" not in (message := link.receive_frame()):
+                return message
+        return self._frame()
+
+    def _greeting(self, answer: messages.HaveAnswer) -> Greeting:
         if answer.complete:
             return Greeting(None, answer.start, answer.exchanged)
         bitmap = bytearray(answer.bitmap_bytes)
@@ -234,6 +255,7 @@ class DownloadConnection:
         Raises :class:`Lost`, :class:`Answered`, :class:`BadRequest`, :class:`LocalError`;
         undelivered pieces are then free again.
         """
+        self._is_clean = False
         try:
             while not self._task.stopped:
                 if self._early_bitmap and self._task.store is not None:
@@ -245,14 +267,16 @@ class DownloadConnection:
                 if self._pending:
                     self._receive_run()
                 elif self._retired:
-                    return
+                    break
                 elif isinstance(decision, RequestManifest):
                     self._fetch_manifest()
                 elif isinstance(decision, Wait):
                     self._wait(decision.again_s)
                 elif isinstance(decision, Done | GiveUp | Disconnect):
                     self.rested = isinstance(decision, Disconnect)
-                    return
+                    break
+            # The peer reads no request while this connection waits in its queue.
+            self._is_clean = not self._pending and not self._queued
         finally:
             with self._task.changed:
                 for pending in self._pending:
@@ -272,19 +296,26 @@ class DownloadConnection:
         """Make the connection end after its outstanding requests. The caller holds the download's
         lock."""
         self._retired = True
+        self._unwanted.set()
         if self in self._task.waiting:
             self.wake()
 
+    def _recall(self) -> None:
+        with self._task.changed:
+            self.retire()
+
     def abort(self) -> None:
         """Break the connection, so that its thread ends. Any thread may call it."""
-        link = self._link
-        if link is not None:
-            link.abort()
+        self._unwanted.set()
+        self._task.pool.abort(self.loan)
 
-    @property
-    def is_open(self) -> bool:
-        """Whether the connection was ever established."""
-        return self._link is not None
+    def stop(self) -> None:
+        """Make the thread end after the download has stopped, and keep the connection whole unless
+        it is in the middle of a transfer."""
+        self._unwanted.set()
+        self._task.pool.abandon(self.loan)
+        if self.is_transferring and self._is_blocked:
+            self.abort()
 
     def wake(self) -> None:
         """Wake the idle connection, so that it asks the swarm what to do. The caller holds the
@@ -293,10 +324,9 @@ class DownloadConnection:
             self._waker.wake()
 
     def close(self) -> None:
-        """Close the socket. Call this after :meth:`transfer`, when no other thread wakes the
-        connection."""
-        if self._link is not None:
-            self._link.close()
+        """Give the connection back. Call this after :meth:`transfer`, when no other thread wakes
+        the connection."""
+        self._task.pool.give_back(self.loan, is_clean=self._is_clean)
         if self._waker is not None:
             self._waker.close()
             self._waker = None
@@ -400,8 +430,8 @@ class DownloadConnection:
         ready = {fd for fd, _ in poll.poll(0 if link.pending else seconds * 1000)}
         if self._waker.fileno() in ready:
             self._waker.clear()
-        if link.pending or link.fileno() in ready:
-            message = link.receive_frame()
+        if not self._task.stopped and (link.pending or link.fileno() in ready):
+            message = self._receive_frame()
             if not self._take_announcement(message):
                 messages.parse_reply(0, message)  # raises an error that ends the connection
                 raise BadRequest("sent a reply without a request")
@@ -409,7 +439,8 @@ class DownloadConnection:
     def _fetch_manifest(self) -> None:
         self.asked = True
         try:
-            result = self._ask(GetManifest(self._task.content))
+            self._request_now(GetManifest(self._task.content))
+            result = messages.parse_reply(self._number, self._frame())
             size = self._task.manifest_size(result.get("bytes"))
             encoded = bytearray()
             while len(encoded) < size:
@@ -525,8 +556,9 @@ class DownloadConnection:
         for start in range(0, len(view), step or 1):
             part = view[start : start + step]
             self._task.down.wait(len(part), self._task.pause)
-            for size in self._connected().receive_parts(part):
-                self.bytes_payload += size
+            with self._blocking() as link:
+                for size in link.receive_parts(part):
+                    self.bytes_payload += size
         self._is_slow = time.monotonic() - began_s > SLOW_S
 
     def _report(self, run: Run, first: int, count: int, size: int) -> None:
@@ -643,11 +675,10 @@ class DownloadConnection:
 
     # -- frames -----------------------------------------------------------------------------------
 
-    def _ask(self, operation: Operation) -> messages.Result:
+    def _request_now(self, operation: Operation) -> None:
         self._number += 1
         ticket = self._new_ticket(self._task.content)
         self._send(ticket + messages.encode_request(self._number, operation))
-        return messages.parse_reply(self._number, self._frame())
 
     def _new_ticket(self, content: bytes) -> bytes:
         """Return the frame that shows the ticket for a content, or empty bytes if the peer has seen
@@ -678,12 +709,30 @@ class DownloadConnection:
             raise Lost("is not connected")
         return self._link
 
+    @contextmanager
+    def _blocking(self) -> Iterator[PeerConnection]:
+        """Mark a call that may wait for the peer. Either :meth:`stop` sees the mark, or this sees
+        that the download has stopped."""
+        self._is_blocked = True
+        try:
+            if self.is_transferring and self._task.stopped:
+                raise Lost("was left: the download has ended")
+            yield self._connected()
+        finally:
+            self._is_blocked = False
+
     def _send(self, data: bytes) -> None:
-        self._connected().send(data)
+        with self._blocking() as link:
+            link.allow(self._task.pool.budget.grace_s(time.monotonic()))
+            link.send(data)
+
+    def _receive_frame(self) -> messages.Result:
+        with self._blocking() as link:
+            return link.receive_frame()
 
     def _frame(self) -> messages.Result:
         """Receive the next reply frame, and process any announcements that come before it."""
-        while self._take_announcement(message := self._connected().receive_frame()):
+        while self._take_announcement(message := self._receive_frame()):
             pass
         return message
 
@@ -711,7 +760,8 @@ class DownloadConnection:
         return True
 
     def _receive(self, view: memoryview) -> None:
-        self._connected().receive_into(view)
+        with self._blocking() as link:
+            link.receive_into(view)
 
     def __repr__(self) -> str:
         return f"<DownloadConnection {self.peer} at {self.address}, {len(self._pending)} pending>"

@@ -1,4 +1,4 @@
-"""The connections of one download, each a thread of its own.
+"""The connections of one download, each borrowed from the pool by a thread of its own.
 
 :class:`~peer.transfer.download.peer_table.PeerTable` decides whom to dial. All tables are guarded
 by the lock of the download, ``task.changed``.
@@ -13,23 +13,24 @@ from functools import partial
 
 from peer.limits import PeerLimits, Tuning
 from peer.support.counters import DownloadCounts
+from peer.tasks.scope import Closing
 from peer.transfer.download.connection import DownloadConnection
 from peer.transfer.download.outcome import Outcome
 from peer.transfer.download.peer_table import Entry, PeerTable
+from peer.transfer.download.pool import AddressInUse
 from peer.transfer.download.task import Task
 from peer.transfer.protocol.channel import Channel
 from peer.transfer.protocol.connection import Lost, PeerConnection
+from peer.transfer.protocol.messages import Answered
 from peer.transfer.swarm import widening
 from peer.transfer.swarm.known_peers import FRUITLESS_MAX
+from peer.transfer.swarm.need import Need
 from peer.transfer.swarm.reach import not_to_be_dialled
 from tracker_raft.config import Address
 from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.support.system import real_time as time
 
 THREADS_MAX = 256
-JOIN_S = 0.1
-"""The total time that a stopping download waits for threads that are still connecting. They notice
-the stop before they do anything else."""
 
 
 class DownloadConnections:
@@ -50,6 +51,7 @@ class DownloadConnections:
         self._added: set[DownloadConnection] = set()
         """The extra connections beyond the usual number per peer. A peer need not accept them."""
         self._cores = _cores()
+        self.need = Need(limits.fetch_peers_max)
         self._ended_counts = DownloadCounts()
         """The summed counters of the connections that have ended."""
         self._rechoose_at_s = time.monotonic() + limits.rechoose_s
@@ -61,17 +63,19 @@ class DownloadConnections:
         peers = self.peers
         candidates, usable = peers.usable(now_s)
         usual = _connections_wanted(usable, self._task.swarm.tuning) if self._task.store else 1
-        places = peers.free_places(now_s, any_payload=self._ended_counts.received_bytes > 0)
-        places = min(places, THREADS_MAX - len(self._threads))
-        for entry in peers.choose(candidates, places, now_s):
+        usual = max(min(usual, self.need.connections // max(usable, 1)), 1)
+        chosen = peers.choose(candidates, self.need.peers, now_s)
+        for entry in chosen[: max(THREADS_MAX - len(self._threads), 0)]:
             self._start(entry, usable)
         for one in candidates:
             entry = peers[one.peer]
             connections = entry.connections
             if any(connection.was_invited for connection in connections):
                 continue  # the peer cannot be dialled: this connection is all there is
-            wanted = self._widen(entry, usual, usable, now_s) if connections else usual
-            while connections and len(connections) < wanted and now_s >= entry.retry_at_s:
+            if not any(connection.greeted for connection in connections):
+                continue
+            wanted = self._widen(entry, usual, usable, now_s)
+            while len(connections) < wanted and now_s >= entry.retry_at_s:
                 started = self._start(entry, usable)
                 if len(connections) > usual:
                     self._added.add(started)
@@ -80,13 +84,13 @@ class DownloadConnections:
                 for connection in list(connections)[wanted:]:
                     connection.retire()
         waiting = [one for one in candidates if not one.connected]
-        if waiting and places <= 0:
+        if waiting and not chosen:
             for entry in peers.busy(len(waiting), now_s):
                 for connection in entry.connections:
                     connection.retire()
         if now_s >= self._rechoose_at_s:
             self._rechoose_at_s = now_s + self._limits.rechoose_s
-            if waiting and places <= 0 and (released := peers.release(waiting, now_s)) is not None:
+            if waiting and peers.has_all_places and (released := peers.release(waiting, now_s)):
                 for connection in released.connections:
                     connection.abort()
 
@@ -134,7 +138,7 @@ class DownloadConnections:
     ) -> DownloadConnection:
         """Start a connection to a peer in a new thread. ``peers`` is the number of usable peers. If
         there are many, one connection carries all requests to each."""
-        connection = DownloadConnection(self._task, entry.record, self._limits, link)
+        connection = DownloadConnection(self._task, entry.record, link)
         if link is None:
             self._note_dial(connection, entry.record.address)
         # Requests sent ahead, so that all connections to a peer together keep its limit.
@@ -179,6 +183,7 @@ class DownloadConnections:
                 progress_timeout_s=limits.progress_timeout_s,
                 progress_bytes_min=limits.progress_bytes_min,
             )
+            link.was_invited = True
             entry.invitations, entry.invite_at_s = 1, 0.0  # invite again at once if this one breaks
             try:
                 self._start(entry, len(self.peers), link)
@@ -192,10 +197,10 @@ class DownloadConnections:
         with self._task.changed:
             threads = dict(self._threads)
         for connection in threads:
-            connection.abort()
-        until_s = time.monotonic() + JOIN_S
+            connection.stop()
         for connection, thread in threads.items():
-            thread.join(None if connection.is_open else max(until_s - time.monotonic(), 0.0))
+            if connection.is_transferring:  # the others only complete their dial for the pool
+                thread.join()
 
     def _check_address(
         self, entry: Entry, connection: DownloadConnection, host: str, port: int
@@ -211,7 +216,7 @@ class DownloadConnections:
         with self._task.changed:
             if address not in connection.places:
                 if not self.peers.dials.may(address, connection.peer, time.monotonic()):
-                    raise Lost("is at the address of another peer")
+                    raise AddressInUse("is at the address of another peer")
                 self._note_dial(connection, address)
         return ""
 
@@ -220,11 +225,17 @@ class DownloadConnections:
         outcome = Outcome()
         try:
             connection.open(partial(self._check_address, entry, connection))
-            if not self._task.stopped and self._greet(entry, connection, outcome):
+            if not self._task.stopped and self._greet(entry, connection):
                 connection.transfer(depth * connection.distance)
+        except Closing:
+            pass  # it was no longer wanted when the pool had room
         except LocalError as error:
             self._task.fail(error)
         except Exception as error:  # noqa: BLE001  # whatever one connection raises ends that one
+            if connection.may_be_stale and isinstance(error, Lost | Answered):
+                self._task.pool.forget(connection.loan.target)  # the next pass dials
+                return
+            outcome.fruitless = connection.is_established and not connection.greeted
             outcome.judge(error, asked=connection.asked)
             if connection.ask_for_new_ticket(error):
                 outcome.refused, outcome.doubts_ticket = False, connection.has_shown_ticket
@@ -237,24 +248,26 @@ class DownloadConnections:
                 self._ended(entry, connection, outcome)
                 self._task.wake()
 
-    def _greet(self, entry: Entry, connection: DownloadConnection, outcome: Outcome) -> bool:
-        """Exchange hellos with a peer. Return False if the download has reached its limit of peers
-        meanwhile."""
-        outcome.fruitless = True
+    def _greet(self, entry: Entry, connection: DownloadConnection) -> bool:
+        """Learn what a peer has. Return False if the download has stopped or reached its limit of
+        peers meanwhile."""
         greeting = connection.greet()
-        outcome.fruitless = False
         with self._task.changed:
+            connection.greeted, entry.is_busy = True, False
             entry.answered = entry.answered or not connection.was_invited
+            if self._task.stopped:
+                return False
             if self.peers.is_full(entry):
                 self.peers.rest(entry, time.monotonic())
                 return False
+            connection.is_transferring = True
             local = connection.stays_here
             self._task.swarm.connected(
                 entry.peer, greeting.has, start_at=greeting.start_at, distance=connection.distance
             )
-            if greeting.exchanged:
-                for record in greeting.exchanged:
-                    self.peers.learn_from_peer(record, named_locally=local)
+            for record in greeting.exchanged:
+                self.peers.learn_from_peer(record, named_locally=local)
+            if self.need.connections > 1 or greeting.has is not None:
                 self._task.changed.notify_all()
         return True
 
@@ -266,7 +279,7 @@ class DownloadConnections:
         self._threads.pop(connection, None)
         self._ended_counts += _counts(connection)
         entry.bytes_received += connection.bytes_verified
-        if not entry.connections:
+        if not any(other.greeted for other in entry.connections):
             self._task.swarm.lost(entry.peer)
             self._widenings.pop(entry.peer, None)
         if connection in self._added:
@@ -283,6 +296,8 @@ class DownloadConnections:
         for address in connection.places:
             peers.dials.ended(address, now_s, failed=failed, fruitless=fruitless)
         if trouble:
+            entry.is_busy = outcome.is_busy
+            entry.answered = entry.answered or outcome.is_busy
             peers.broke(entry, trouble, now_s, fruitless=fruitless)
             entry.retry_at_s = max(entry.retry_at_s, now_s + outcome.retry_s)
         elif connection.rested and not connection.missed_work:

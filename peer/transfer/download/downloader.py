@@ -11,10 +11,11 @@ swarm and the tables. Pieces are not handled under it.
 Every wait has a limit. A peer that sends too little is disconnected, retried with back-off, and
 given up after some fruitless connections. A download without a byte of content for
 ``stall_timeout_s`` fails and says what is missing; it fails after ``Tuning.grace_s`` if every
-known peer was given up and the trackers name no other.
+known peer was given up and the trackers name no other. Waiting for a busy peer or for the pool
+is no stall.
 
 A download with a :class:`~peer.transfer.download.partial_service.PartialService` serves its pieces
-while it runs, and is announced with its first piece.
+while it runs.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ from peer.files.destination import FreeBytes, check_destination, exists, free_by
 from peer.files.resume import LocalPieces, RepairablePieces, manifest_to_repair
 from peer.files.scan import Scanned
 from peer.files.store import Store
-from peer.files.writeback import write_back
+from peer.files.writeback import STEP_BYTES, write_back
 from peer.files.written import WrittenVersions
 from peer.limits import PeerLimits
 from peer.progress import Fetched, Progress, RateMeter
@@ -52,17 +53,18 @@ from peer.transfer.download.interfaces import PieceSource, TrackerView
 from peer.transfer.download.neighbours import Neighbours
 from peer.transfer.download.partial_service import PartialService
 from peer.transfer.download.peer_search import PeerSearch
-from peer.transfer.download.peer_table import PeerTable
+from peer.transfer.download.peer_table import Outlook, PeerTable
+from peer.transfer.download.pool import PeerPool
 from peer.transfer.download.task import IdleConnection
 from peer.transfer.download.time_limits import MORE_TIME
 from peer.transfer.protocol import messages
 from peer.transfer.protocol.tls import PeerTls
 from peer.transfer.swarm.brain import Swarm
+from peer.transfer.swarm.need import PIECES_PER_PEER
 from peer.transfer.swarm.peer_selection import (
-    AnsweringFirst,
-    NearFirst,
     PeerSelection,
     UcbSelection,
+    layered,
 )
 from tracker_raft.errors import BadRequest, Busy, P2PError, Unavailable
 from tracker_raft.protocol import failure_phrases
@@ -84,6 +86,9 @@ TURN_S_MAX = 1.0
 means that the process was stopped or the machine suspended, and did not listen."""
 STALL_S = 1.0
 """The time for which all peers must be silent before the download counts as stalled."""
+BUSY_STALLS = 20
+"""A download waits for busy peers for this many stall time-outs, because a peer can say so for
+ever."""
 TROUBLES_SHOWN_MAX = 5
 LISTEN = "with --insecure, peers behind a router could connect to this machine"
 NO_PEER = (
@@ -157,6 +162,8 @@ class Download:
     ended = False
     """Whether :meth:`run` has returned, or raised :attr:`error`."""
     error: BaseException | None = None
+    expects_data = True
+    """Whether the download has a source or may soon have one, however slow the fleet is."""
     deltas: DeltaReceiver | None = None
     _copies: Copies | None = None
     _failure: P2PError | None = None
@@ -182,6 +189,7 @@ class Download:
         random_source: random.Random | None = None,
         source: PieceSource | None = None,
         cancel: Cancel | None = None,
+        pool: PeerPool | None = None,
     ) -> None:
         """Prepare the download of ``content`` to ``destination``.
 
@@ -189,11 +197,14 @@ class Download:
         identity, with which it uses only peers of its cluster. ``neighbours`` are the other fetches
         of the content on this machine, and None means that the network is used at once. ``source``
         brings pieces that no peer has. ``progress`` is called in the thread of :meth:`run`, about
-        ten times a second. Setting ``cancel`` acts as :meth:`cancel`.
+        ten times a second. Setting ``cancel`` acts as :meth:`cancel`. ``pool`` lends the
+        connections, and None means that the download has a pool of its own.
         """
         limits, chance = limits or PeerLimits(), random_source or random.Random()
         self.content, self.own, self.tls = content, own, tls
         self._scope, self._cancel = Scope(), cancel or Cancel()
+        self.pool, self._owns_pool = pool or PeerPool(limits, tls), pool is None
+        self._pieces_expected = trackers.pieces
         lock = threading.RLock()
         self.changed = threading.Condition(lock)
         self.arrived = threading.Condition(lock)
@@ -207,9 +218,9 @@ class Download:
         self._service = service or PartialService(content)
         self._neighbours, self._progress, self._source = neighbours, progress, source
         far_min = self.swarm.tuning.far_peers_min
-        selection = AnsweringFirst(NearFirst(selection or UcbSelection(chance), far_min))
+        selection = layered(selection or UcbSelection(chance), far_min)
         places = limits.fetch_peers_max
-        self._peers = PeerTable(own, self.swarm, selection, places, chance, neighbours)
+        self._peers = PeerTable(own, self.swarm, selection, places, chance, self.pool, neighbours)
         self._connections = DownloadConnections(self, self._peers, limits, trackers.are_local)
         self._search = PeerSearch(
             self._scope,
@@ -218,7 +229,7 @@ class Download:
             trackers.find_peers,
             self._service,
             neighbours,
-            limits.ask_interval_s,
+            limits,
         )
         self._counters = counters or FetchCounters()
         self._stalled_s = self._reported_at_s = self._rate_bytes_s = 0.0
@@ -233,8 +244,8 @@ class Download:
 
     @property
     def silent_s(self) -> float:
-        """The time since a peer sent a byte, or this machine worked on the files; infinite until
-        then. Any thread may read it."""
+        """The time since a peer sent a byte or was busy, or this machine worked on the files;
+        infinite until then. Any thread may read it."""
         return 0.0 if self.stopped else time.monotonic() - self._active_at_s
 
     @property
@@ -258,6 +269,8 @@ class Download:
             self.error = error
             raise
         finally:
+            if self._owns_pool:
+                self.pool.close()
             with self.changed:
                 self.ended = True
                 self.arrived.notify_all()
@@ -268,7 +281,7 @@ class Download:
         check_destination(self._destination, update=self._options.update, keeps=keeps)
         started_s = time.monotonic()
         seconds = None
-        self._service.begin(self._scope, self._learn, self._connections.take_in)
+        self._service.begin(self._scope, self.pool, self._learn, self._connections.take_in)
         if self._source is not None and (encoded := self._source.encoded):
             self.describe(bytearray(encoded))
         elif known := manifest_to_repair(self._options.local, self.content):
@@ -403,6 +416,12 @@ class Download:
             return self.store.manifest.pieces.count
         return messages.pieces_within(self._manifest_bytes)
 
+    @property
+    def is_worth_announcing(self) -> bool:
+        # One that needs a single peer ends before anybody could learn of it.
+        pieces = self._pieces_expected if self.store is None else self.pieces_max
+        return self._source is not None or (pieces > 1 and self._connections.need.connections > 1)
+
     def manifest_size(self, announced: object) -> int:
         return messages.manifest_bytes(announced, self._manifest_bytes)
 
@@ -466,7 +485,8 @@ class Download:
                 if copies is not None and copies.start(here):
                     self._copies = copies
                 # An agent syncs what arrives in its store.
-                if self._options.durable or isinstance(self._options.local, RepairablePieces):
+                syncs = self._options.durable or isinstance(self._options.local, RepairablePieces)
+                if syncs and manifest.size > STEP_BYTES:
                     self._scope.spawn(
                         "peer-writeback", lambda: write_back(store, self._scope.cancel)
                     )
@@ -536,7 +556,7 @@ class Download:
         verified. Raises the error that ended the download."""
         alive_at_s = self._reported_at_s = turned_at_s = time.monotonic()
         alive_at_s -= self._options.silent_s
-        payload_bytes = 0
+        payload_bytes, busy_s, outlook = 0, 0.0, Outlook.SOURCE
         while True:
             with self.changed:
                 if self._manifest_alone is not None:
@@ -544,11 +564,7 @@ class Download:
                 if self._failure is not None:
                     raise self._failure
                 if not self.swarm.done:
-                    now_s = time.monotonic()
-                    self._connections.connect(now_s)
-                    self._service.invite(partial(self._peers.unreached, now_s))
-                    self._search.wake()  # a neighbour ends without a notification
-                    self.changed.wait(self._tick_s())
+                    outlook = self._look_and_wait()
                 done = self.swarm.done and self._failure is None
                 moment = self._moment()
                 now_payload_bytes = self._connections.payload_bytes
@@ -559,6 +575,9 @@ class Download:
                 self._stalled_s += now_s - turned_at_s
                 if self._copies is not None and moment.peers and self.unavailable():
                     self._copies.request(0, self.pieces_max)  # peers may have only the duplicates
+            if outlook is Outlook.BUSY:
+                busy_s += min(now_s - turned_at_s, TURN_S_MAX)
+                alive_at_s = self._active_at_s = now_s
             turned_at_s = now_s
             if done or now_s - self._reported_at_s >= TICK_S:
                 self._reported_at_s = now_s
@@ -569,23 +588,53 @@ class Download:
             if now_payload_bytes != payload_bytes or self._works_here():
                 self._active_at_s = now_s
             if now_payload_bytes != payload_bytes or self._works():
-                payload_bytes, alive_at_s = now_payload_bytes, now_s
+                payload_bytes, alive_at_s, busy_s = now_payload_bytes, now_s, 0.0
             if now_s - alive_at_s > self._limits.progress_timeout_s:
                 self._peers.uses_network = (
                     True  # the process that uses the network delivers nothing
                 )
             self._check_deadline(now_s)
+            if busy_s > BUSY_STALLS * self._limits.stall_timeout_s:
+                raise Busy(f"the peers stay busy, so try later: {self._what_is_missing(busy_s)}")
             if hopeless or now_s - alive_at_s > self._limits.stall_timeout_s:
                 error = NoSource(self._what_is_missing(now_s - alive_at_s))
                 error.timed_out = not hopeless
                 raise error
 
+    def _look_and_wait(self) -> Outlook:
+        """Connect to the peers that are needed now, and wait for an event or the next pass."""
+        now_s, budget = time.monotonic(), self.pool.budget
+        pieces = self._pieces_needed() if self._search.has_asked else 0.0
+        self._connections.need.update(pieces, now_s, budget.patience_s(now_s))
+        self.swarm.delay_s = budget.delay_s(now_s)
+        self._connections.connect(now_s)
+        self._service.invite(partial(self._peers.unreached, now_s))
+        self._search.wake()  # a neighbour ends without a notification
+        outlook = Outlook.BUSY if self._search.is_held_back else self._peers.outlook(now_s)
+        is_hopeful = outlook is not Outlook.NOTHING or not self._search.has_asked
+        self.expects_data = is_hopeful or self._works_here()
+        self.changed.wait(tick_s := self._tick_s())
+        woken_s = time.monotonic()
+        budget.delayed(woken_s - now_s - tick_s, woken_s)
+        return outlook
+
+    def _pieces_needed(self) -> float:
+        """Return how much the download wants from peers now, in whole pieces."""
+        is_demand, store = isinstance(self._source, Demand), self.store
+        if store is None:
+            is_partial = is_demand or self._options.only_manifest or self._options.include
+            return 1.0 if is_partial else max(self._pieces_expected, 1.0)
+        if self._source is not None and not is_demand:
+            # Any peer may have read any piece at the origin, and must learn of this one's pieces.
+            return (store.manifest.pieces.count + 1) * PIECES_PER_PEER
+        left = (store.selected.size - self.swarm.bytes_verified) / store.manifest.piece_bytes
+        return min(left, self.swarm.requestable)
+
     def _tick_s(self) -> float:
         """Return the pause until the supervising loop's next pass. Every pass looks at all known
         peers, which is wasted while few pieces arrive."""
-        if not self.swarm.in_crowd:
-            return TICK_S
-        return max(TICK_S, min(self.swarm.piece_s, SLOW_TICK_S))
+        crowd_s = min(self.swarm.piece_s, SLOW_TICK_S) if self.swarm.in_crowd else 0.0
+        return max(TICK_S, crowd_s, min(self.swarm.delay_s, TURN_S_MAX))
 
     def _check_deadline(self, now_s: float) -> None:
         if self._options.until_s is not None and now_s >= self._options.until_s:

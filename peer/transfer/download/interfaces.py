@@ -32,6 +32,8 @@ class TrackerView:
     may_read: Callable[[bytes], bool] = lambda content: False
     """A function that returns whether this peer may read another content, and if so obtains a
     ticket for it. It may raise :class:`~tracker_raft.errors.P2PError`."""
+    pieces: float = 1.0
+    """The size of the content in whole pieces, as far as it is known before the manifest."""
 
 
 class PieceSource(Protocol):

@@ -16,7 +16,9 @@ from functools import partial
 from peer.support.boundary import BOUNDARY
 from peer.tasks import Scope, interrupted_by
 from peer.transfer.download.interfaces import Announcer, PieceServer
+from peer.transfer.download.pool import PeerPool
 from peer.transfer.protocol.channel import Channel
+from peer.transfer.swarm.known_peers import INVITE_S
 from tracker_raft.errors import P2PError, UnknownOperation
 from tracker_raft.protocol.commands import TOKEN_BYTES
 
@@ -30,11 +32,12 @@ class Inviter:
     def __init__(
         self,
         scope: Scope,
+        pool: PeerPool,
         lease: Announcer,
         seeder: PieceServer,
         take: Callable[[str, Channel], object],
     ) -> None:
-        self._scope = scope
+        self._scope, self._pool = scope, pool
         self._lease = lease
         self._seeder = seeder
         self._token = secrets.token_bytes(TOKEN_BYTES)
@@ -57,6 +60,7 @@ class Inviter:
 
     def _ask(self, peers: Sequence[str]) -> None:
         try:
+            self._scope.cancel.wait(self._pool.repeat_in_s(INVITE_S))
             with interrupted_by(self._scope.cancel):
                 self._lease.invite(peers, self._token)
         except UnknownOperation:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from peer.support.boundary import BOUNDARY
 from peer.transfer.protocol.connection import Lost, NotDialled
 from peer.transfer.protocol.messages import Answered
-from tracker_raft.errors import BadRequest, Unavailable
+from tracker_raft.errors import BadRequest, Busy, Unavailable
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.descriptors import SHORT
 
@@ -25,6 +25,8 @@ class Outcome:
     doubts_ticket: bool = False
     """Whether the peer may have rejected a ticket only because it does not know the signing tracker
     yet."""
+    is_busy: bool = False
+    """Whether the peer is alive, and has no room for this connection now."""
     retry_s: float = 0.0
     """The pause that the peer asked for before the next attempt."""
 
@@ -37,6 +39,7 @@ class Outcome:
                 self.fruitless = self.fruitless or asked
             case Answered():
                 self.fruitless = self.refused = not isinstance(error.error, Unavailable)
+                self.is_busy = isinstance(error.error, Busy)
                 self.retry_s = error.error.retry_after_s or 0.0
             case NotDialled():
                 self.refused = True

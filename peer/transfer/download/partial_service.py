@@ -12,6 +12,7 @@ from peer.tasks import Scope, interrupted_by
 from peer.transfer.delta.sending import DeltaSender
 from peer.transfer.download.interfaces import Announcer, PieceServer
 from peer.transfer.download.inviting import Inviter
+from peer.transfer.download.pool import PeerPool
 from peer.transfer.protocol.channel import Channel
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import PeerRecord
@@ -26,7 +27,7 @@ class PartialService:
 
     Without a ``seeder`` it does nothing. ``lease`` announces the content to the trackers. Without
     it, only peers that already know this one find the content. ``seed`` keeps serving once the
-    content is complete.
+    content is complete, and announces that unless the caller ``will_move`` the files first.
 
     A peer may have several downloads of one content. The one that was added last is served, and the
     others change nothing when they gain pieces or end.
@@ -41,11 +42,12 @@ class PartialService:
         lease: Announcer | None = None,
         *,
         seed: bool = False,
+        will_move: bool = False,
     ) -> None:
         self._content = content
         self._seeder = seeder
         self._lease = lease
-        self._seed = seed
+        self._seed, self._will_move = seed, will_move
         self._announced = False
         self._may_be_known = False
         """Whether the trackers may list this download. Even an interrupted announcement may have
@@ -72,6 +74,7 @@ class PartialService:
     def begin(
         self,
         scope: Scope,
+        pool: PeerPool,
         on_peer: Callable[[PeerRecord, bool], object],
         take_in: Callable[[str, Channel], object],
     ) -> None:
@@ -83,7 +86,7 @@ class PartialService:
         if self._seeder is not None:
             self._seeder.expect(self._content, on_peer)
             if self._lease is not None:
-                self._inviter = Inviter(scope, self._lease, self._seeder, take_in)
+                self._inviter = Inviter(scope, pool, self._lease, self._seeder, take_in)
 
     def add(self, store: Store, here: Ranges, knows: Callable[[str], Ranges]) -> None:
         """Serve the pieces ``here`` from ``store``. ``knows`` returns the pieces that a given peer
@@ -133,7 +136,7 @@ class PartialService:
         if self._seeder is None:
             return
         if self._seed and not failed and store is not None and store.complete:
-            if self._lease is not None:
+            if self._lease is not None and not self._will_move:
                 with contextlib.suppress(P2PError):
                     self._lease.join(self._content, complete=True)
             return

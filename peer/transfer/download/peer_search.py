@@ -1,10 +1,14 @@
 """The loop of a download that talks to the trackers: it looks for peers and announces this one.
 
-Trackers that are away cost the download nothing but further peers.
+Trackers that are away cost the download nothing but further peers. A download asks once, and again
+only while it lacks peers, or after a long pause.
 """
 
 from __future__ import annotations
 
+import math
+
+from peer.limits import PeerLimits
 from peer.support.boundary import BOUNDARY
 from peer.tasks import Loop, Scope
 from peer.tasks.foreign import call_aside
@@ -12,15 +16,17 @@ from peer.transfer.download.connections import DownloadConnections
 from peer.transfer.download.interfaces import FindPeers
 from peer.transfer.download.neighbours import Neighbours
 from peer.transfer.download.partial_service import PartialService
+from peer.transfer.download.peer_table import Outlook
 from peer.transfer.download.task import Task
+from peer.transfer.swarm.budget import ANSWER_S
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import PeerRecord
 from tracker_raft.support.backoff import backoff_s
 
-ENOUGH_PEERS = 8
-SKIPS_MAX = 3
-"""The most tracker requests in a row that a download skips while it receives data and knows enough
-peers."""
+SERVED_INTERVALS = 4
+"""A download that has enough peers asks for more after this many of its longest intervals."""
+REPEATS_PER_STALL = 3
+"""However many downloads share the budget, each may ask this often within its stall time-out."""
 
 
 class PeerSearch:
@@ -35,7 +41,7 @@ class PeerSearch:
         find_peers: FindPeers,
         service: PartialService,
         neighbours: Neighbours | None,
-        ask_interval_s: float,
+        limits: PeerLimits,
     ) -> None:
         self._scope = scope
         self._task = task
@@ -44,7 +50,7 @@ class PeerSearch:
         self._find_peers = find_peers
         self._service = service
         self._neighbours = neighbours
-        self._ask_interval_s = ask_interval_s
+        self._limits = limits
         self.trouble = ""
         """The reason why the last request for peers failed, or "" if it succeeded."""
         self.asked_at_s = -1.0
@@ -53,9 +59,13 @@ class PeerSearch:
         """The search loop while it sleeps, and otherwise None. The lock of the download guards
         it."""
         self._loop: Loop
-        self._turns = self._retries = self._skips = 0
-        self._payload_bytes = 0
-        """The number of bytes that the download had received at the previous pass of the search."""
+        self.has_asked = False
+        """Whether the first request for peers has ended."""
+        self.is_held_back = False
+        """Whether the first request for peers waits for those of other downloads."""
+        self._retries = 0
+        self._repeat_at_s: float | None = None
+        """The time that the budget has reserved for the next request."""
         self._announce_at_s = 0.0
         """The earliest time at which a new piece causes another attempt after a failed
         announcement."""
@@ -76,13 +86,12 @@ class PeerSearch:
         with task.changed:
             self._idle = None
         min_s = task.swarm.tuning.ask_interval_min_s
-        interval_s = backoff_s(self._retries, min_s, self._ask_interval_s)
-        if self._turns and (self._can_announce() or self._is_among_others()):
+        interval_s = backoff_s(self._retries, min_s, self._limits.ask_interval_s)
+        if self.has_asked and (self._can_announce() or self._is_among_others()):
             self._announce_at_s = now_s + interval_s
             call_aside(self._scope, "fetch-announce", self._service.announce)
-        self._turns += 1
         # Each answer names a part of a large swarm, and no known peer has sent anything.
-        self._retries += self._skips_request() or not self._ask(now_s)
+        self._retries += not (self._is_due(now_s) and self._ask(now_s))
         with task.changed:
             wants_network = self._peers.wants_network
         if wants_network and not task.stopped:
@@ -91,26 +100,47 @@ class PeerSearch:
             task.changed.notify_all()
             self._idle = self._loop
             self.wake()
-        return interval_s
+        return min(interval_s, (self._repeat_at_s or math.inf) - now_s)
 
-    def _skips_request(self) -> bool:
-        with self._task.changed:
-            before, self._payload_bytes = self._payload_bytes, self._connections.payload_bytes
-            is_served = self._payload_bytes != before and len(self._peers) >= ENOUGH_PEERS
-        self._skips = self._skips + 1 if is_served and self._skips < SKIPS_MAX else 0
-        return self._skips > 0
+    def _is_due(self, now_s: float) -> bool:
+        """Return whether to ask for peers now."""
+        if not self.has_asked:
+            return True
+        if self._repeat_at_s is None and self._wants_answer(now_s):
+            wait_max_s = self._limits.stall_timeout_s / REPEATS_PER_STALL
+            self._repeat_at_s = now_s + self._task.pool.repeat_in_s(wait_max_s)
+        if self._repeat_at_s is None or now_s < self._repeat_at_s:
+            return False
+        self._repeat_at_s = None
+        return True
+
+    def _wants_answer(self, now_s: float) -> bool:
+        task, since_s = self._task, now_s - self.asked_at_s
+        if task.tls is not None and task.tls.tickets.is_due(task.content):
+            return True
+        if since_s >= SERVED_INTERVALS * self._limits.ask_interval_s:
+            return True
+        with task.changed:
+            outlook = self._peers.outlook(now_s)
+            is_short = self._peers.lacks_peers or outlook is Outlook.BUSY
+        # An answer is worth no more than the dials that it allows, so a slow host asks less often.
+        pause_s = task.pool.budget.patience_s(now_s) - ANSWER_S
+        return outlook is Outlook.NOTHING or (is_short and since_s >= pause_s)
 
     def _ask(self, started_s: float) -> bool:
         """Ask the trackers for peers. Return whether asking again soon may find more."""
         try:
-            records = call_aside(self._scope, "fetch-ask", self._find)
+            self.is_held_back = not self.has_asked
+            with self._task.pool.asking(self._scope.cancel):
+                self.is_held_back = False
+                records = call_aside(self._scope, "fetch-ask", self._find)
             trouble = ""
         except P2PError as error:
             records, trouble = [], str(error)
         with self._task.changed:
             if self._task.stopped:
                 return False  # the interruption is no trouble of the trackers
-            self.trouble = trouble
+            self.trouble, self.has_asked = trouble, True
             if not trouble:
                 self.asked_at_s = started_s
             return self._peers.add(records) and not self._connections.payload_bytes
@@ -143,13 +173,16 @@ class PeerSearch:
         already connected when its first piece arrives."""
         with self._task.changed:
             known = self._peers.uses_network and len(self._peers) > 0
-        return known and not self._service.is_announced
+        return known and self._is_worth_announcing()
 
     def _can_announce(self) -> bool:
         """Return whether there is something to serve that the trackers do not know of."""
         task = self._task
         return (
-            not self._service.is_announced
+            self._is_worth_announcing()
             and task.store is not None
             and (task.swarm.bytes_verified > 0 or task.store.served.count > 0)
         )
+
+    def _is_worth_announcing(self) -> bool:
+        return not self._service.is_announced and self._task.is_worth_announcing

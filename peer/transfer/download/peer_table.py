@@ -7,37 +7,36 @@ lock of the download.
 from __future__ import annotations
 
 import random
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
+from dataclasses import replace
+from enum import Enum, auto
 from typing import Any
 
 from peer.transfer.download.connection import DownloadConnection
 from peer.transfer.download.neighbours import Neighbours
+from peer.transfer.download.pool import PeerPool, Target
 from peer.transfer.swarm.brain import Swarm
 from peer.transfer.swarm.known_peers import KnownPeer, KnownPeers
 from peer.transfer.swarm.peer_selection import Candidate, PeerSelection
 from peer.transfer.swarm.reach import Dials
 from tracker_raft.protocol.commands import INVITED_MAX, PeerRecord
 
-UNANSWERED_S = 0.25
-"""The time after which a dialled peer that has sent no hello stops counting against the peer
-limit."""
-ANSWERING_S = 5.0
-"""The time allowed for a hello if the peer has accepted the connection and another peer is
-connected. The peer is probably busy, and more dials and invitations would only add to the swarm's
-load."""
 DIALLED_MAX = 64
 """The most peers that are dialled at a time, in a swarm where many do not answer."""
+DIALS_PER_SILENT = 3
+"""A download without a source dials this many more peers for each one that is silent."""
 
 Entry = KnownPeer[DownloadConnection]
 
 
-def _is_overdue(entry: Entry, now_s: float, *, has_company: bool) -> bool:
-    """Return whether a dialled peer should have sent its hello by now."""
-    for connection in entry.connections:
-        patience_s = ANSWERING_S if has_company and connection.is_open else UNANSWERED_S
-        if now_s - connection.dialled_at_s >= patience_s:
-            return True
-    return False
+class Outlook(Enum):
+    """What a download can expect of its peers."""
+
+    SOURCE = auto()
+    """A peer can send what is missing, or a dial is under way and not overdue."""
+    BUSY = auto()
+    """Data will come once a peer or this host's pool has room."""
+    NOTHING = auto()
 
 
 class PeerTable(KnownPeers[DownloadConnection]):
@@ -50,6 +49,7 @@ class PeerTable(KnownPeers[DownloadConnection]):
         selection: PeerSelection,
         places_max: int,
         random_source: random.Random,
+        pool: PeerPool,
         neighbours: Neighbours | None = None,
     ) -> None:
         """Create an empty table. ``places_max`` is the most peers to be connected to at a time.
@@ -58,11 +58,16 @@ class PeerTable(KnownPeers[DownloadConnection]):
         super().__init__(own.peer, own.zone, random_source, swarm.tuning)
         self._swarm = swarm
         self._selection = selection
+        self._pool = pool
         self._places_max = places_max
         self._neighbours = neighbours
         self.uses_network = neighbours is None
         """Whether peers on other machines may be dialled yet."""
         self.dials = Dials(swarm.tuning)
+        self.lacks_peers = True
+        """Whether :meth:`choose` last had more places than promising peers."""
+        self.has_all_places = False
+        """Whether :meth:`choose` last found as many peers connected as any download may have."""
 
     # -- learning ---------------------------------------------------------------------------------
 
@@ -98,35 +103,64 @@ class PeerTable(KnownPeers[DownloadConnection]):
             found.append(one)
         return found, len(self) - len(useless)
 
-    def choose(self, candidates: list[Candidate], places: int, now_s: float) -> Iterator[Entry]:
-        """Yield the peers to dial now, up to ``places``, as often as :class:`Dials` allows."""
-        for peer in self._selection.choose(candidates, places) if places > 0 else ():
-            if not self.dials.take(now_s):
-                return
-            yield self[peer]
+    def choose(self, candidates: list[Candidate], wanted: int, now_s: float) -> list[Entry]:
+        """Return the peers to connect to now, for a download that needs ``wanted`` of them.
 
-    def free_places(self, now_s: float, *, any_payload: bool) -> int:
-        """Return how many peers may be dialled now.
-
-        A peer that does not answer at once holds no place. Until content arrives, each silent peer
-        allows one more dial, so hundreds of dead peers hide a live one for a second or two.
+        An overdue peer holds no place. Peers that have nothing do not keep out a complete one.
+        While there is no source, each silent peer allows more dials, so hundreds of dead peers hide
+        a live one for a few periods of patience.
         """
         held = dialled = silent = 0
-        has_company = self._has_company()
         for entry in self:
             if any(connection.greeted for connection in entry.connections):
                 held += 1
-            elif entry.connections:
-                if _is_overdue(entry, now_s, has_company=has_company):
-                    silent += 1
-                else:
-                    dialled += 1
-            elif entry.silent:
-                silent += 1
-        free = self._places_max - held
-        if free <= 0:
-            return 0
-        return (free if any_payload else min(free + silent, DIALLED_MAX)) - dialled
+            elif entry.connections and not self._is_overdue(entry, now_s):
+                dialled += 1
+            else:
+                silent += bool(entry.connections) or entry.silent
+        # The first answer names the others that fetch, so that not all dial the same few seeders.
+        is_first = not held and not any(entry.failures for entry in self)
+        places = (1 if is_first else wanted) - held - dialled
+        if held < self._places_max and not any(self._swarm.sources(now_s)):
+            if places <= 0 and not silent:
+                candidates = [one for one in candidates if one.complete or one.connected]
+            places = max(places, min(1 + DIALS_PER_SILENT * silent, DIALLED_MAX) - dialled)
+        self.has_all_places = held >= self._places_max
+        untried = sum(not one.connected and not one.silent for one in candidates)
+        self.lacks_peers = untried < places
+        if places <= 0:
+            return []
+        idle = self._pool.idle_targets()
+        candidates = [
+            replace(one, pooled=True)
+            if Target(self._own_peer, one.peer, self[one.peer].record.address) in idle
+            else one
+            for one in candidates
+        ]
+        return [self[peer] for peer in self._selection.choose(candidates, places)]
+
+    def outlook(self, now_s: float) -> Outlook:
+        """Return what the download can expect of the peers that it knows."""
+        ready, busy = self._swarm.sources(now_s)
+        if ready:
+            return Outlook.SOURCE
+        if busy or any(entry.is_busy and not self.useless(entry) for entry in self):
+            return Outlook.BUSY
+        # Retries do not count, or a dead peer would keep the hope alive.
+        loans = [
+            one.loan
+            for entry in self
+            if not entry.failures and not self._is_overdue(entry, now_s)
+            for one in entry.connections
+            if not one.greeted
+        ]
+        if any(one.is_held_back for one in loans):
+            return Outlook.BUSY
+        return Outlook.SOURCE if loans else Outlook.NOTHING
+
+    def _is_overdue(self, entry: Entry, now_s: float) -> bool:
+        """Return whether a dialled peer should have answered by now."""
+        return any(one.loan.is_overdue(self._pool.budget, now_s) for one in entry.connections)
 
     def release(self, waiting: list[Candidate], now_s: float) -> Entry | None:
         """Choose a connected peer to drop in favour of a ``waiting`` one, or return None to keep
@@ -173,7 +207,6 @@ class PeerTable(KnownPeers[DownloadConnection]):
         """Return peers that do not answer and are to be invited now
         (:mod:`peer.transfer.download.inviting`)."""
         found: list[str] = []
-        has_company = self._has_company()
         for entry in self:
             if len(found) == INVITED_MAX:
                 break
@@ -181,16 +214,17 @@ class PeerTable(KnownPeers[DownloadConnection]):
                 connection.greeted or connection.was_invited for connection in entry.connections
             ):
                 continue
-            waited = _is_overdue(entry, now_s, has_company=has_company)
+            # A peer that accepts connections is not behind a router, and is invited only once its
+            # handshake has failed.
+            is_accepted = any(
+                (one.loan.behind or one.loan).is_accepted for one in entry.connections
+            )
+            waited = not is_accepted and self._is_overdue(entry, now_s)
             if not (waited or entry.silent) or self.useless(entry) is not None:
                 continue
             if self.invite(entry, now_s):
                 found.append(entry.peer)
         return found
-
-    def _has_company(self) -> bool:
-        """Return whether some peer has sent its hello and is still connected."""
-        return any(connection.greeted for entry in self for connection in entry.connections)
 
     @property
     def wants_network(self) -> bool:

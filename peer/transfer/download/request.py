@@ -48,7 +48,7 @@ class FetchRequest:
     file."""
     known: FileRecord | None = None
     """The verified version that ``name`` just resolved to. It is used if retention has dropped it
-    since."""
+    since, and saves the look-up of a content id."""
 
     def __post_init__(self) -> None:
         """Reject empty texts and options that contradict each other. An empty text usually comes

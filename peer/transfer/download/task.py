@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from peer.files.store import Store
 from peer.support.throttle import Throttle
+from peer.transfer.download.pool import PeerPool
 from peer.transfer.protocol.tls import PeerTls
 from peer.transfer.swarm.brain import Swarm
 from tracker_raft.errors import P2PError
@@ -45,6 +46,14 @@ class Task(Protocol):
 
     @property
     def down(self) -> Throttle: ...
+
+    @property
+    def pool(self) -> PeerPool: ...
+
+    @property
+    def is_worth_announcing(self) -> bool:
+        """Whether other peers may gain from this download before it is complete."""
+
     @property
     def own(self) -> PeerRecord:
         """The record of this peer. Its address is empty if it serves nobody."""

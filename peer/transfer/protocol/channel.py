@@ -82,6 +82,8 @@ class Channel:
         self.connection = connection
         """The TCP socket. With TLS, nothing may be sent or received on it directly."""
         self.principal = principal
+        self.context: ssl.SSLContext | None = None
+        """The TLS context that accepted the other end's certificate."""
 
     def set_timeouts(self, receive_s: float, send_s: float) -> None:
         """Limit the time of each call that receives or sends."""
@@ -148,7 +150,15 @@ class Channel:
     def moved(self) -> Channel:
         """Move the connection into a new channel for another owner, and return that. This one is
         closed."""
-        return type(self)(self._taken(), self.principal)
+        moved = self._around(self._taken())
+        moved.context = self.context
+        return moved
+
+    def _around(self, connection: socket.socket) -> Channel:
+        return type(self)(connection, self.principal)
+
+    def rest(self) -> None:
+        """Free the buffers, because the connection may be idle for long."""
 
     def _taken(self) -> socket.socket:
         return socket.socket(fileno=self.connection.detach())
@@ -330,9 +340,12 @@ class TlsChannel(Channel):
             raise ConnectionAbortedError("this connection was closed")
         return self._secure
 
-    def moved(self) -> Channel:
+    def _around(self, connection: socket.socket) -> Channel:
         assert self.principal is not None
-        return TlsChannel(self._taken(), self._secure, self.principal)
+        return TlsChannel(connection, self._secure, self.principal)
+
+    def rest(self) -> None:
+        self._buffer = memoryview(b"")
 
     def close(self) -> None:
         self.abort()  # so that nobody holds the lock for long

@@ -7,15 +7,17 @@ import socket
 import ssl
 from collections.abc import Callable, Iterator
 
-from peer.limits import FRAME_BYTES_MAX, HELLO_TIMEOUT_S
+from peer.limits import FRAME_BYTES_MAX, HELLO_TIMEOUT_S, PEER_PROTOCOL_VERSION
+from peer.transfer.protocol import messages
 from peer.transfer.protocol.channel import Channel, in_the_clear
 from peer.transfer.protocol.tls import PeerTls
 from tracker_raft.config import Address, is_loopback
-from tracker_raft.errors import Forbidden, Unavailable
+from tracker_raft.errors import Busy, Forbidden, Unavailable
 from tracker_raft.identity.principal import Principal
 from tracker_raft.protocol import wire
 from tracker_raft.support.net import blocking_tls, dialling
 from tracker_raft.support.net.least_rate import Lag
+from tracker_raft.support.net.own_addresses import is_own
 from tracker_raft.support.net.same_machine import stays_here
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system import syscalls
@@ -92,9 +94,19 @@ class PeerConnection:
         """Take ownership of ``channel``, and set its time limits."""
         channel.set_timeouts(progress_timeout_s, progress_timeout_s)
         self._channel = channel
-        self._timeout_s = progress_timeout_s
+        self._usual_s = self._timeout_s = progress_timeout_s
         self._least_bytes_s = max(progress_bytes_min, 1) / progress_timeout_s
         self._header = memoryview(bytearray(wire.HEADER_BYTES))
+        self._is_aborted = False
+        self.stays_here = channel.stays_here
+        """Whether the peer is on this machine."""
+        self.features: frozenset[str] = frozenset()
+        """What the peer has offered in its hello."""
+        self.round_trip_s = 0.0
+        self.was_invited = False
+        """Whether the peer has opened the connection, because it cannot be dialled."""
+        self.was_used = False
+        """Whether an earlier download has used the connection."""
 
     @classmethod
     def connect(
@@ -114,20 +126,68 @@ class PeerConnection:
             progress_bytes_min=progress_bytes_min,
         )
 
+    def allow(self, grace_s: float) -> None:
+        """Give the peer ``grace_s`` beyond the usual time limits, in whole seconds."""
+        if (timeout_s := self._usual_s + int(grace_s)) != self._timeout_s:
+            self._timeout_s = timeout_s
+            self._channel.set_timeouts(timeout_s, timeout_s)
+
     def identify(self, tls: PeerTls) -> Principal:
         """Do the TLS handshake on a new connection, and return the other side's identity. Raises
-        :class:`Lost`."""
+        :class:`Lost`, and :class:`~peer.transfer.protocol.messages.Answered` if it is busy."""
+        timeout_s = HELLO_TIMEOUT_S + self._timeout_s - self._usual_s
         try:
-            self._channel = tls.open(self._channel, HELLO_TIMEOUT_S)
+            self._channel = tls.open(self._channel, timeout_s)
         except TimeoutError:
-            raise Lost(f"showed no certificate within {HELLO_TIMEOUT_S:g} s") from None
+            raise Lost(f"showed no certificate within {timeout_s:g} s") from None
         except OSError as error:
             raise Lost(f"showed no certificate: {error.strerror or error}") from error
+        except Busy as error:
+            raise messages.Answered(error) from error
         except Forbidden as error:
             raise Lost(str(error)) from error
         self._channel.set_timeouts(self._timeout_s, self._timeout_s)
         assert self._channel.principal is not None
         return self._channel.principal
+
+    def greet(self, own: str) -> None:
+        """Exchange hellos as the peer ``own``.
+
+        Until the other side has sent a valid hello, it gets no data that others chose: another kind
+        of server might take a content id for a command. Raises :class:`Lost`,
+        :class:`~peer.transfer.protocol.messages.Answered` and :class:`BadRequest`.
+        """
+        begun_s = time.monotonic()
+        self.send(messages.encode_request(0, messages.Hello(PEER_PROTOCOL_VERSION, own)))
+        self.features = messages.parse_hello(messages.parse_reply(0, self.receive_frame()))
+        self.round_trip_s = time.monotonic() - begun_s
+
+    def end_use(self) -> bool:
+        """Release the connection at the peer, and return whether it may be used again.
+
+        A peer without that feature would keep announcing, and would not give the connection's place
+        to a newcomer.
+        """
+        if self._is_aborted or "release" not in self.features:
+            return False
+        self.was_used, frame = True, messages.encode_request(0, messages.Release())
+        try:
+            return self._channel.send_now(frame) == len(frame)
+        except OSError:
+            return False
+
+    def check_for_reuse(self, tls: PeerTls | None, allowed: AddressCheck) -> None:
+        """Apply the checks of a new connection to an idle one. Raises :class:`Lost` and
+        :class:`NotDialled`."""
+        try:
+            own = self._channel.connection.getsockname()[0]
+            host, port = self._channel.connection.getpeername()[:2]
+        except OSError as error:
+            raise _broken(error) from error
+        if not is_own(own) or (tls is not None and not tls.is_current(self._channel)):
+            raise Lost("was connected with an earlier address or identity of this peer")
+        if not self.was_invited and (reason := allowed(host, port)):
+            raise NotDialled(f"cannot be dialled at {Address(host, port)}: {host} {reason}")
 
     def send(self, data: bytes) -> None:
         try:
@@ -178,11 +238,6 @@ class PeerConnection:
         """The identity of the other side, or None if none was asked for."""
         return self._channel.principal
 
-    @property
-    def stays_here(self) -> bool:
-        """Whether the peer is on this machine."""
-        return self._channel.stays_here
-
     def release(self) -> Channel:
         """Hand the connection to another owner. This object must not be used afterwards."""
         return self._channel
@@ -199,6 +254,7 @@ class PeerConnection:
     def abort(self) -> None:
         """Shut the connection down, so that every running or later call fails. Any thread may call
         it."""
+        self._is_aborted = True
         self._channel.abort()
 
     def close(self) -> None:

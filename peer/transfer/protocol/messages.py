@@ -202,6 +202,17 @@ class Pass(Operation):
 
 
 @dataclass(frozen=True, slots=True)
+class Release(Operation):
+    """Ends the sender's present use of the connection, which stays open for another content.
+
+    It has no reply. The other side stops its announcements, frees the slot and the turn, and
+    forgets the tickets. It may close the connection until the next request comes.
+    """
+
+    op: ClassVar[str] = "release"
+
+
+@dataclass(frozen=True, slots=True)
 class Cancel(Operation):
     """Cancels requests of this connection.
 
@@ -258,7 +269,7 @@ BY_OPERATION: dict[str, type[Operation]] = {
     cls.op: cls
     for cls in (
         *(Hello, GetManifest, Have, GetPieces, GetOutline, GetDelta),
-        *(Pass, Cancel, ShowTicket, Invited),
+        *(Pass, Release, Cancel, ShowTicket, Invited),
     )
 }
 
@@ -440,6 +451,9 @@ class Answered(P2PError):
         "."""
         super().__init__(f"{before}answered {error.code}: {str(error)[:ERROR_CHARS_MAX]}")
         self.error = error
+
+    def __copy__(self) -> Answered:
+        return Answered(self.error)
 
 
 def parse_reply(number: int, message: Mapping[str, Any]) -> Result:

@@ -10,8 +10,11 @@ In the clear, both end TLS again, and the same TCP connection goes on, with piec
 
 from __future__ import annotations
 
+import socket
+import ssl
+
 from peer.transfer.protocol.channel import Channel, TlsChannel, in_the_clear
-from tracker_raft.errors import BadRequest, Forbidden
+from tracker_raft.errors import BadRequest, Busy, Forbidden
 from tracker_raft.identity.credentials import Credentials, Trust
 from tracker_raft.identity.principal import Principal
 from tracker_raft.identity.tickets import Tickets
@@ -19,9 +22,12 @@ from tracker_raft.settings import PieceEncryption
 from tracker_raft.support.net import blocking_tls
 from tracker_raft.support.net.local_users import LocalUsers
 from tracker_raft.support.net.same_machine import CLEAR, ends_tls, offers
+from tracker_raft.support.system import forks
 from tracker_raft.support.system import real_time as time
 
 EVERYBODY = Trust.CLIENTS, Trust.TRACKERS
+TLS_BUSY = bytes.fromhex("15030300020250")
+"""The fatal TLS alert ``internal_error``, with which a busy peer refuses before the handshake."""
 
 
 class PeerTls:
@@ -63,17 +69,36 @@ class PeerTls:
 
         ``accepted`` says that the other side opened the connection. Any thread may abort
         ``channel`` meanwhile. After an error the caller closes it. Raises :class:`Forbidden` if one
-        side does not accept the other, and :class:`OSError`.
+        side does not accept the other, :class:`Busy`, and :class:`OSError`.
         """
-        until_s = time.monotonic() + timeout_s
         # Asked for each connection: the authorities may have changed.
         make = self._credentials.server if accepted else self._credentials.client
         context = make(*EVERYBODY, offers=self._offers(channel, accepted=accepted))
-        connection = channel.connection
+        opened = self._shake_hands(channel.connection, context, timeout_s, accepted=accepted)
+        opened.context = context
+        return opened
+
+    def is_current(self, channel: Channel) -> bool:
+        """Return whether this peer still trusts the authorities by which it opened ``channel``."""
+        return channel.context is not None and self._credentials.is_current(channel.context)
+
+    def _shake_hands(
+        self,
+        connection: socket.socket,
+        context: ssl.SSLContext,
+        timeout_s: float,
+        *,
+        accepted: bool,
+    ) -> Channel:
+        until_s = time.monotonic() + timeout_s
         try:
             # TLS works on a duplicate, so `connection` stays valid for other threads.
             secure, principal = blocking_tls.handshake(
-                connection.dup(), context, timeout_s, Principal.of, server_side=accepted
+                forks.register(connection.dup()),
+                context,
+                timeout_s,
+                Principal.of,
+                server_side=accepted,
             )
             if not ends_tls(secure):
                 return TlsChannel(connection, secure, principal)
@@ -82,6 +107,8 @@ class PeerTls:
         except BadRequest as error:
             raise Forbidden(f"has an invalid certificate: {error}") from error
         except OSError as error:
+            if not accepted and getattr(error, "reason", "") == "TLSV1_ALERT_INTERNAL_ERROR":
+                raise Busy("it takes no more connections now") from error
             if refusal := blocking_tls.refusal(error):
                 raise Forbidden(refusal) from error
             raise

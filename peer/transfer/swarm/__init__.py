@@ -15,6 +15,8 @@ peer would deliver late, and in the *endgame* it requests the last pieces a seco
 * :mod:`.requests` records what each peer was asked for, and :mod:`.rates` measures its speed.
 * :mod:`.stealing` decides about stealing and the endgame.
 * :mod:`.known_peers` remembers the peers, and :mod:`.peer_selection` chooses those to connect to.
-* :mod:`.widening` decides how many connections each of them gets.
+* :mod:`.need` decides how many peers a download uses, and :mod:`.widening` how many connections
+  each of them gets.
+* :mod:`.lending` shares the connections among downloads, within the :mod:`.budget` of their host.
 * :mod:`.reach` decides which addresses may be dialled, and how often.
 """

@@ -132,6 +132,9 @@ class Swarm:
         self._piece_time = PieceTime()
         self._given_up: dict[str, str] = {}
         self._banned: dict[str, str] = {}
+        self.delay_s = 0.0
+        """The time that any answer may take on this host now (:mod:`peer.transfer.swarm.budget`).
+        No piece is expected sooner."""
         self.bytes_verified = 0
         """The total size of the wanted pieces that are verified."""
         self.pieces_stolen = 0
@@ -390,6 +393,19 @@ class Swarm:
         """Return the connected peers that accept no requests now."""
         return [peer for peer, state in self._peers.items() if now_s < state.busy_until_s]
 
+    def sources(self, now_s: float) -> tuple[int, int]:
+        """Count the connected peers that have the manifest or a missing piece: those that can send
+        now, and those that serve others first."""
+        missing = None if self._pieces is None else self.missing()
+        are_busy = [
+            state.queued or now_s < state.busy_until_s
+            for state in self._peers.values()
+            if state.has is None
+            or state.outstanding
+            or (state.has if missing is None else state.has.overlap(missing))
+        ]
+        return are_busy.count(False), are_busy.count(True)
+
     def unneeded(self, peer: str, run: Run) -> bool:
         """Return whether a requested run is no longer needed from ``peer``."""
         state = self._peers.get(peer)
@@ -415,7 +431,7 @@ class Swarm:
     @property
     def piece_s(self) -> float:
         """How long a piece usually takes to arrive."""
-        return self._piece_time.usual_s
+        return max(self._piece_time.usual_s, self.delay_s)
 
     @property
     def done(self) -> bool:
@@ -473,7 +489,7 @@ class Swarm:
         if known is None or not asked.is_crowded or self._preferred:
             return True
         crowded = [one.rate for one in self._peers.values() if one.is_crowded and one.outstanding]
-        slow_s = max(DELIVERING_S, DELIVERING_PIECES * self._piece_time.usual_s)
+        slow_s = max(DELIVERING_S, DELIVERING_PIECES * self.piece_s)
         delivering = sum(
             rate.silent_s(now_s) < slow_s and (rate.bytes_s(now_s) or 0.0) * MUCH_FASTER >= known
             for rate in crowded
@@ -515,7 +531,7 @@ class Swarm:
         """Return a request that takes over pieces from a slow peer, or else one that asks for a
         late piece a second time. Return None if neither is worth it."""
         around = StealContext(
-            self._peers, peer, self._verified, pieces, now_s, self.tuning, self._piece_time.usual_s
+            self._peers, peer, self._verified, pieces, now_s, self.tuning, self.piece_s
         )
         request = steal(around, run_bytes(self._peers[peer].rate.bytes_s(now_s), self.tuning))
         if request is not None:
@@ -539,10 +555,10 @@ class Swarm:
             for request in other.outstanding
         ):
             return self._look_again()
-        return Wait(min(idle_close_s, 1.0))
+        return Wait(min(idle_close_s, max(1.0, 2 * self.delay_s)))
 
     def _look_again(self) -> Wait:
-        return Wait(max(LOOK_AGAIN_S, LOOK_AGAIN_PIECES * self._piece_time.usual_s))
+        return Wait(max(LOOK_AGAIN_S, LOOK_AGAIN_PIECES * self.piece_s))
 
     # -- queries -----------------------------------------------------------------------------------
 
@@ -567,6 +583,13 @@ class Swarm:
         short."""
         piece_bytes = self._pieces.piece_bytes if self._pieces else 0
         return (self._wanted.count - self._verified.count) * piece_bytes
+
+    @property
+    def requestable(self) -> int:
+        """The number of missing pieces that are not withheld."""
+        if not self._withheld:
+            return self._wanted.count - self._verified.count
+        return self.missing().minus(self._withheld).count
 
     def missing(self) -> Ranges:
         """Return the wanted pieces that are not verified; empty until the manifest has arrived."""

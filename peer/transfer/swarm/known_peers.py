@@ -70,6 +70,8 @@ class KnownPeer(Generic[Connection]):
     """The peer's delivery rate when it last had requests."""
     answered: bool = False
     """Whether the peer has sent a valid hello from its present address."""
+    is_busy: bool = False
+    """Whether the peer had no room for this download when it last answered."""
     named_locally: bool | None = None
     """Whether the peer that reported this one is on this machine. None means that the trackers
     reported it."""
@@ -138,6 +140,7 @@ class KnownPeers(Generic[Connection]):
             near,
             known_peer.rate_bytes_s,
             known_peer.silent,
+            known_peer.record.complete,
         )
 
     def candidates(self, useless: Collection[str], now_s: float) -> list[Candidate]:
@@ -182,6 +185,7 @@ class KnownPeers(Generic[Connection]):
 
     def leave_busy(self, known_peer: KnownPeer[Connection], now_s: float) -> None:
         """Schedule an early retry of a busy peer that is dropped in favour of an untried one."""
+        known_peer.is_busy = True
         known_peer.retry_at_s = now_s + BUSY_REST_S * self._random.uniform(1.0, 2.0)
 
     def invite(self, known_peer: KnownPeer[Connection], now_s: float) -> bool:

@@ -5,8 +5,8 @@ so a selection only assigns places: a download holds at most ``fetch_peers_max``
 of a selection stay connected until :meth:`PeerSelection.release`.
 
 :class:`UcbSelection` is the default. ``bench/swarm_sim`` compares it with others, with the results
-in ``docs/internals/swarms.md``. :class:`AnsweringFirst` and :class:`NearFirst` wrap any
-selection.
+in ``docs/internals/swarms.md``. :class:`AnsweringFirst`, :class:`NearFirst` and
+:class:`ReadyFirst` wrap any selection, and :func:`layered` puts them in order.
 """
 
 from __future__ import annotations
@@ -40,6 +40,10 @@ class Candidate:
     """The peer's delivery rate when it last had requests, or None if it never had any."""
     silent: bool = False
     """Whether the peer was dialled and has never answered."""
+    complete: bool = False
+    """Whether the trackers list the peer with all pieces."""
+    pooled: bool = False
+    """Whether an idle connection to the peer is open."""
 
 
 class PeerSelection(Protocol):
@@ -132,8 +136,8 @@ class AnsweringFirst:
 
 
 class NearFirst:
-    """Prefers peers of the own zone. ``far_min`` places are reserved for other zones, so that no
-    zone is cut off from pieces that only others have."""
+    """Prefers peers of the own zone. ``far_min`` places, but at most half, are reserved for other
+    zones, so that no zone is cut off from pieces that only others have."""
 
     def __init__(
         self, selection: PeerSelection, far_min: int = DEFAULT_TUNING.far_peers_min
@@ -145,7 +149,8 @@ class NearFirst:
         far = [one for one in candidates if not one.near]
         near = [one for one in candidates if one.near]
         far_connected = sum(one.connected for one in far)
-        for_far = min(max(self._far_min - far_connected, 0), places)
+        reserved = min(self._far_min, (places + sum(one.connected for one in candidates)) // 2)
+        for_far = min(max(reserved - far_connected, 0), places)
         chosen = self._selection.choose(far, for_far) if far and for_far else []
         chosen = self._selection.choose(near, places - len(chosen)) + chosen
         if len(chosen) < places and far:
@@ -155,3 +160,34 @@ class NearFirst:
 
     def release(self, connected: Sequence[Candidate], waiting: Sequence[Candidate]) -> str | None:
         return self._selection.release(connected, waiting)
+
+
+class ReadyFirst:
+    """Takes one peer that has all pieces first, and prefers peers that need no handshake. More
+    complete peers get no priority, or a whole fleet would crowd the first few."""
+
+    def __init__(self, selection: PeerSelection) -> None:
+        self._selection = selection
+
+    def choose(self, candidates: Sequence[Candidate], places: int) -> list[str]:
+        complete = [one for one in candidates if one.complete]
+        has_one = any(one.connected for one in complete)
+        chosen = [] if has_one else self._pooled_first(complete, min(places, 1))
+        others = [one for one in candidates if one.peer not in chosen]
+        return chosen + self._pooled_first(others, places - len(chosen))
+
+    def _pooled_first(self, candidates: Sequence[Candidate], places: int) -> list[str]:
+        chosen: list[str] = []
+        for is_pooled in (True, False):
+            equals = [one for one in candidates if one.pooled is is_pooled]
+            if equals and len(chosen) < places:
+                chosen += self._selection.choose(equals, places - len(chosen))
+        return chosen
+
+    def release(self, connected: Sequence[Candidate], waiting: Sequence[Candidate]) -> str | None:
+        return self._selection.release(connected, waiting)
+
+
+def layered(selection: PeerSelection, far_min: int = DEFAULT_TUNING.far_peers_min) -> PeerSelection:
+    """Return the selection of a download, in which ``selection`` decides among equal peers."""
+    return AnsweringFirst(NearFirst(ReadyFirst(selection), far_min))

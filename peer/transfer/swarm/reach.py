@@ -8,14 +8,13 @@ services that only this machine can reach, or makes many machines connect to one
 * **one address, one peer**: names are free, so addresses are counted. While a peer is connected at
   an address, no other name is dialled there. Failures delay every name there, and after
   :data:`FRUITLESS_MAX` connections in a row without a piece the address is given up.
-
-In addition, :data:`DIALS_BURST` new peers may be dialled at once, then :data:`DIALS_PER_S`.
 """
 
 from __future__ import annotations
 
 import ipaddress
 from collections import OrderedDict
+from functools import lru_cache
 
 from peer.limits import DEFAULT_TUNING, Tuning
 from tracker_raft.support.backoff import backoff_s
@@ -25,8 +24,6 @@ FRUITLESS_MAX = 5
 """The number of connections in a row without a piece after which an address or a peer is given
 up."""
 ADDRESSES_MAX = 4096
-DIALS_BURST = 256
-DIALS_PER_S = 32.0
 
 
 def back_off_s(failures: int, tuning: Tuning = DEFAULT_TUNING) -> float:
@@ -34,6 +31,7 @@ def back_off_s(failures: int, tuning: Tuning = DEFAULT_TUNING) -> float:
     return backoff_s(failures - 1, tuning.retry_min_s, tuning.retry_max_s)
 
 
+@lru_cache(maxsize=1024)
 def not_to_be_dialled(host: str, *, named_locally: bool) -> str:
     """Return why an IP address must not be dialled, or "" if it may be. The reason follows the
     address in a sentence.
@@ -76,8 +74,6 @@ class Dials:
     def __init__(self, tuning: Tuning = DEFAULT_TUNING) -> None:
         self._tuning = tuning
         self._places: OrderedDict[str, _Place] = OrderedDict()
-        self._left = float(DIALS_BURST)
-        self._at_s: float | None = None
 
     def may(self, address: str, peer: str, now_s: float) -> bool:
         """Return whether ``peer`` may be dialled at ``address`` now."""
@@ -87,16 +83,6 @@ class Dials:
         if place.peer:
             return place.peer == peer
         return now_s >= place.retry_at_s and place.fruitless < FRUITLESS_MAX
-
-    def take(self, now_s: float) -> bool:
-        """Return whether the rate limit allows one more dial now, and if so count it."""
-        if self._at_s is not None:
-            self._left = min(self._left + (now_s - self._at_s) * DIALS_PER_S, DIALS_BURST)
-        self._at_s = now_s
-        if self._left < 1.0:
-            return False
-        self._left -= 1.0
-        return True
 
     def began(self, address: str, peer: str) -> None:
         """Record that ``peer`` is being dialled at ``address``. :meth:`ended` must follow."""

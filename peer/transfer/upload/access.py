@@ -2,8 +2,10 @@
 
 Rules
 -----
-* A peer shows a ticket for each content, once for a connection and again when it has a newer one.
-* Each request is compared with the end of the ticket, so a running transfer ends with it.
+* A peer shows a ticket for each content, once for each use of a connection and again when it has a
+  newer one.
+* Each request is compared with the end and the signer of the ticket, so a running transfer ends
+  with either.
 * Peers of the same key need no ticket: what they share is their own.
 * Checking a ticket takes 0.2 ms. A peer that shows far more than it needs is disconnected, also if
   they are valid.
@@ -24,6 +26,8 @@ INVALID_MAX = 16
 """The most invalid tickets that a peer may show in a row."""
 SHOWN_MAX = 2 * CONTENTS_MAX
 """The most tickets that a peer may show in one burst."""
+PER_USE = 2
+"""The tickets that one download needs: for its content, and for the base of its deltas."""
 SHOWN_PERIOD_S = 1.0
 """The time in which a peer earns the right to show one more ticket, after a burst."""
 
@@ -37,8 +41,8 @@ class Access:
     ) -> None:
         self._tickets = tickets
         self._holder = holder
-        self._ends: dict[bytes, int] = {}
-        """The expiry time of each content's ticket, in milliseconds."""
+        self._ends: dict[bytes, tuple[int, bytes]] = {}
+        """The expiry time of each content's ticket in milliseconds, and the ticket."""
         self._invalid = 0
         self._clock = clock
         self._paid_s = clock() - SHOWN_MAX * SHOWN_PERIOD_S
@@ -60,7 +64,7 @@ class Access:
             return
         self._invalid = 0
         self._ends.pop(content, None)
-        self._ends[content] = until_ms
+        self._ends[content] = until_ms, ticket
         if len(self._ends) > CONTENTS_MAX:
             del self._ends[next(iter(self._ends))]
 
@@ -68,5 +72,12 @@ class Access:
         """Return whether the peer may have ``content`` now."""
         if self._holder == self._tickets.holder.key:
             return True
-        until_ms = self._ends.get(content)
-        return until_ms is not None and not self._tickets.has_ended(until_ms)
+        if (shown := self._ends.get(content)) is None:
+            return False
+        return not self._tickets.has_ended(shown[0]) and self._tickets.has_good_signer(shown[1])
+
+    def release(self) -> None:
+        """Forget all tickets, and allow those of one more download."""
+        self._ends.clear()
+        self._paid_s -= PER_USE * SHOWN_PERIOD_S
+        self._invalid = max(self._invalid - PER_USE, 0)

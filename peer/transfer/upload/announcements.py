@@ -259,7 +259,7 @@ class Announcements:
             ]
 
     def forget(self, listener: Listener) -> None:
-        """Forget a listener that has disconnected."""
+        """Forget a listener that has disconnected, or has released its connection."""
         with self._lock:
             for served in self._served.values():
                 served.unsent.pop(listener, None)
@@ -267,3 +267,12 @@ class Announcements:
                 self._asking[content].pop(listener, None)
                 if not self._asking[content]:
                     del self._asking[content]
+        self.drop_finished()
+
+    def drop_finished(self) -> None:
+        """Forget the downloads whose content is shared by now, once no listener follows them."""
+        with self._lock:
+            for content, one in [*self._served.items()]:
+                is_finished = one.content is not None and one.content.complete
+                if is_finished and not one.unsent and content in self._shared:
+                    del self._served[content]

@@ -34,9 +34,10 @@ from peer.transfer.protocol.messages import (
     Hello,
     Invited,
     Pass,
+    Release,
     ShowTicket,
 )
-from peer.transfer.protocol.tls import PeerTls
+from peer.transfer.protocol.tls import TLS_BUSY, PeerTls
 from peer.transfer.swarm.reach import not_to_be_dialled
 from peer.transfer.upload.access import Access
 from peer.transfer.upload.announcements import not_served
@@ -59,6 +60,9 @@ from tracker_raft.support.system import real_time as time
 
 FRAME_TIMEOUT_S = 30.0
 """The longest time that a frame may take to arrive, from its first byte to its last."""
+BEGUN_HELLOS = 3
+"""A handshake that has begun gets this many more time-outs. Either side may lack CPU time, and
+beginning again would take more of it."""
 GATHER_BYTES, GATHER_BYTES_MAX = 256 * 1024, 1024 * 1024
 """The usual and the largest size of the buffer in which small pieces are gathered for one send."""
 SMALL_BYTES = 64 * 1024
@@ -73,11 +77,13 @@ READ_BYTES = HELLO_BYTES_MAX = 4096
 hello."""
 PAYLOAD_TURN_BYTES = 64 * 1024
 """The size above which a manifest or a bitmap waits in the send queue, as pieces do."""
+BRIEF_BYTES = 512 * 1024
+"""The largest content that is not held up by the transfers of larger ones."""
 CLEAR_REFUSAL = "this peer serves only peers with a certificate of its cluster"
 SENT_LAST = 8
 """The number of sent runs that a connection remembers for the file monitor. A peer sends no more
 requests ahead, so a run that it refused is among them."""
-FEATURES = ("news", "cancel", "turns", "delta", "xor")
+FEATURES = ("news", "cancel", "turns", "delta", "xor", "release")
 """The optional protocol features that this version offers in its hello."""
 
 _log = logging.getLogger(__name__)
@@ -119,6 +125,8 @@ class UploadConnection:
         self.in_crowd = False
         """Whether the peer's last request for pieces asked to be notified of its turn, instead of
         waiting."""
+        self.is_brief = False
+        """Whether the peer's last request for pieces was for a whole, small content."""
         self.bytes_sent = 0
         """The payload bytes sent. They are counted before each send, so the peer has never received
         more."""
@@ -129,6 +137,9 @@ class UploadConnection:
         self._idle_since_s: float | None = None
         self._wait_s, self._asked = -1.0, False
         self._handed_over = False
+        self.released_s: float | None = None
+        """The time since which no download of the other peer uses the connection."""
+        self._dismissal: Busy | None = None
         self.sent_last: deque[tuple[bytes, Run]] = deque(maxlen=SENT_LAST)
         """The last runs that were sent, for the file monitor."""
 
@@ -140,6 +151,8 @@ class UploadConnection:
                 while self._queue:
                     self._idle_since_s = None
                     self._answer(*self._queue.popleft())
+                    if self._dismissal is not None:
+                        raise self._dismissal
                     self._read_ahead()
                 self._idle_since_s = time.monotonic()
         except BadRequest as error:
@@ -188,6 +201,7 @@ class UploadConnection:
         if first and first != TLS_FIRST_BYTE:
             self._refuse(Forbidden(CLEAR_REFUSAL))
             return False
+        self._hello_by_s += BEGUN_HELLOS * self._tuning.hello_timeout_s
         with self._sending:  # nothing may be sent in between
             wait_s = self._hello_by_s - time.monotonic()
             self._channel = tls.open(self._channel, wait_s, accepted=True)
@@ -201,9 +215,11 @@ class UploadConnection:
     def turn_away(self, error: P2PError) -> None:
         """Refuse a connection that will not be served: send ``error`` without blocking, and close
         it."""
-        if self._host.tls is None:  # else the peer expects a TLS handshake
-            with contextlib.suppress(OSError):
+        with contextlib.suppress(OSError):
+            if self._host.tls is None or self.principal:
                 self._channel.send_now(messages.encode_error(0, error))
+            elif isinstance(error, Busy):
+                self._channel.send_now(TLS_BUSY)
         self._channel.close()
 
     def idle_since_s(self) -> float | None:
@@ -222,6 +238,13 @@ class UploadConnection:
             finally:
                 self._sending.release()
         self.abort()
+
+    def dismiss(self, error: Busy) -> None:
+        """End the connection with ``error``, after the answer that it is sending. Any thread may
+        call it."""
+        self._dismissal = error
+        if self._idle_since_s is not None:
+            self.give_up(error)
 
     def announce(self) -> bool:
         """Announce new pieces without blocking. Return False if some are still unsent."""
@@ -269,6 +292,11 @@ class UploadConnection:
                 raise BadRequest(f"the first frame is {operation.op!r}, expected 'hello'")
             if isinstance(operation, Hello):
                 self._greeted(operation)
+            if isinstance(operation, Release):
+                self._release()
+                continue
+            if self.released_s is not None:
+                self._resume()
             if isinstance(operation, ShowTicket):
                 if self._access is not None:
                     self._access.show(operation.content, operation.ticket)
@@ -314,6 +342,26 @@ class UploadConnection:
             self._host.greeted(self)
         self.peer = hello.peer
         self._decoder.frame_bytes_max = self._tuning.frame_bytes_max
+
+    def _release(self) -> None:
+        """Drop all that belongs to the download that has used the connection."""
+        with self._sending:
+            self._following.clear()
+            self._channel.rest()
+        if self._access is not None:
+            self._access.release()
+        self._buffer, self._base = memoryview(bytearray(0)), None
+        self.sent_last.clear()  # a peer that got a wrong piece disconnects instead
+        self._host.released(self)
+        self.in_crowd = self.is_brief = False
+        self.released_s = time.monotonic()
+
+    def _resume(self) -> None:
+        """Begin another use of the connection, unless a new one would need another handshake."""
+        self.released_s, tls = None, self._host.tls
+        if tls is not None and not tls.is_current(self._channel):
+            raise ConnectionAbortedError("the authorities have changed")
+        self._host.greeted(self)
 
     def _answer(self, number: int, operation: Operation) -> None:
         """Answer one request. Raises :class:`BadRequest` for a protocol violation."""
@@ -459,6 +507,8 @@ class UploadConnection:
         ):
             for file in dict.fromkeys(span.file for span in spans):
                 content.check(file)
+        # A slot lasts seconds, and a small content needs only this one answer.
+        self.is_brief = total <= BRIEF_BYTES and request.count == content.manifest.pieces.count
         try:
             self._host.slot(self)
         except Busy:

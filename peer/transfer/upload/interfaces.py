@@ -60,6 +60,9 @@ class UploadHost(Protocol[Connection]):
     def end_turn(self, upload: Connection) -> None:
         """End the connection's turn to send, so that the next one in the queue can go."""
 
+    def released(self, upload: Connection) -> None:
+        """Free the slot and the turn of the connection, and announce nothing more to it."""
+
     def pause(self, seconds: float) -> None:
         """Sleep for ``seconds``. Raises ``OSError`` once the seeder closes."""
 

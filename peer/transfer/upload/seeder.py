@@ -7,6 +7,8 @@ Rules
   ends that one (:mod:`peer.support.boundary`).
 * Everything is bounded: connections, in total and per address; frames; silence; the bytes of one
   request. :mod:`tracker_raft.support.net.admission` decides which connections stay.
+* A busy seeder finishes what it has accepted, and refuses the rest before the handshake. A released
+  connection gives its place to any newcomer.
 * A peer that floods (too many requests ahead, frames over the limit) or sends invalid data is
   disconnected with the reason. An address that repeats it is banned for a while
   (:mod:`peer.transfer.upload.bans`).
@@ -33,6 +35,7 @@ import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
+from typing import cast
 
 from peer.content.pieces import Run
 from peer.content.ranges import Ranges
@@ -53,7 +56,7 @@ from peer.transfer.upload.interfaces import TakeIn
 from peer.transfer.upload.send_queue import SendQueue
 from peer.transfer.upload.slots import Slots
 from tracker_raft.config import Address, require_loopback
-from tracker_raft.errors import BadRequest, Busy, Forbidden, LocalError, NotFound
+from tracker_raft.errors import BadRequest, Busy, Forbidden, LocalError, NotFound, P2PError
 from tracker_raft.protocol.commands import token_for
 from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.net.admission import (
@@ -72,8 +75,10 @@ ACCEPT_PAUSE_MIN_S, ACCEPT_PAUSE_MAX_S = 0.05, 1.0
 pause doubles each time."""
 LOG_EVERY_S = 10.0
 PENDING_MAX = 32
-"""The most connections without a hello, in addition to ``serve_connections_max``. Beyond it, the
-address that has most of them loses its oldest."""
+"""The most connections without a hello, in addition to ``serve_connections_max``. Beyond it, a
+newcomer is refused, unless they come from few addresses or none completes."""
+DISMISSED_MAX = 8
+"""The most connections that have lost their place, and still finish an answer."""
 OTHER_DESCRIPTORS = 384
 """The number of file descriptors left for cached files, downloads and the application. A connection
 needs up to three: its socket, a duplicate for TLS, and the file that it sends."""
@@ -132,6 +137,11 @@ class Seeder:
         self._zone = zone
         self._ended_bytes_sent = {"same": 0, "other": 0}
         self._slots = Slots(self.limits.upload_slots_max, self._tuning)
+        self._brief_slots = Slots(self.limits.upload_slots_max, self._tuning)
+        """The slots for small contents, which would wait seconds for one of the others."""
+        self._full_until_s = 0.0
+        """The time until which a newcomer would probably be refused after its handshake."""
+        self._dismissed: dict[UploadConnection, None] = {}
         self._send_queue: SendQueue[UploadConnection] = SendQueue(self._tuning)
         self._turn_lock = threading.Lock()
         self._bans = Bans()
@@ -235,7 +245,9 @@ class Seeder:
 
     @property
     def connections(self) -> int:
-        return len(self._sessions)
+        """The number of connections that are in use."""
+        with self._lock:
+            return sum(session.released_s is None for session in self._sessions)
 
     @property
     def bans(self) -> int:
@@ -245,7 +257,8 @@ class Seeder:
     def slot(self, upload: UploadConnection) -> None:
         """Take an upload slot for the connection, or raise :class:`Busy` if it has to wait."""
         with self._lock:
-            retry_s = self._slots.take(upload, time.monotonic(), _share_of(upload))
+            slots = self._brief_slots if upload.is_brief else self._slots
+            retry_s = slots.take(upload, time.monotonic(), _share_of(upload))
         if retry_s:
             raise Busy(
                 f"all {self.limits.upload_slots_max} upload slots are in use", retry_after_s=retry_s
@@ -284,7 +297,13 @@ class Seeder:
             may_skip = self._tuning.lone_peer_skips_queue and not upload.in_crowd
             peer = upload.peer if may_skip else ""
             return self._send_queue.ask(
-                upload, time.monotonic(), _share_of(upload), peer, size=size, patience_s=patience_s
+                upload,
+                time.monotonic(),
+                _share_of(upload),
+                peer,
+                size=size,
+                patience_s=patience_s,
+                is_brief=upload.is_brief,
             )
 
     def wait_turn(self, upload: UploadConnection) -> None:
@@ -334,12 +353,51 @@ class Seeder:
                 raise ConnectionAbortedError("closed meanwhile")
             if upload.principal is not None:
                 self._admission.charge(place, upload.owner)
-            try:
-                victim = self._admission.greet(place, time.monotonic())
-            except Busy as error:
-                raise Busy(error.message, retry_after_s=CONNECT_AGAIN_S) from None
-        if victim is not None:
-            victim.holder.give_up(self._admission.made_room())
+            victim = None if place.greeted else self._make_room(place)
+            if victim is None:
+                return
+            self._dismissed[victim] = None
+            overdue = [*self._dismissed][:-DISMISSED_MAX]
+        victim.dismiss(self._admission.made_room())
+        for session in overdue:
+            session.abort()
+
+    def _make_room(self, place: Place) -> UploadConnection | None:
+        """Give ``place`` to a greeted connection, and return the one that must go for it, if any.
+        Raises :class:`Busy`."""
+        now_s, admission = time.monotonic(), self._admission
+        spare = (
+            self._longest_released() if admission.greeted >= admission.limits.places_max else None
+        )
+        if spare is not None:
+            admission.leave(self._places[spare])
+        try:
+            victim = admission.greet(place, now_s)
+        except Busy as error:
+            self._full_until_s = now_s + CONNECT_AGAIN_S
+            raise Busy(error.message, retry_after_s=CONNECT_AGAIN_S) from None
+        return spare if victim is None else cast(UploadConnection, victim.holder)
+
+    def _longest_released(self) -> UploadConnection | None:
+        released = [one for one, place in self._places.items() if one.released_s and not place.left]
+        return min(released, key=lambda one: one.released_s or 0.0, default=None)
+
+    def _refusal(self, source: str, now_s: float) -> P2PError | None:
+        """Return why a new connection is not worth a thread and a handshake, if so."""
+        if reason := self._bans.reason(source, now_s):
+            return BadRequest(f"{source} is banned for a while: {reason}")
+        is_full = now_s < self._full_until_s and self._admission.is_evenly_full()
+        if self._admission.is_rushed(now_s) or (is_full and self._longest_released() is None):
+            return Busy("it takes no more connections now", retry_after_s=CONNECT_AGAIN_S)
+        return None
+
+    def released(self, upload: UploadConnection) -> None:
+        """Free the slot and the turn of the connection, and announce nothing more to it."""
+        with self._lock:
+            self._slots.leave(upload)
+            self._brief_slots.leave(upload)
+        self.end_turn(upload)
+        self.announcements.forget(upload)
 
     def move(self, bind: Address) -> None:
         """Listen at ``bind`` instead, and keep the open connections. After a :class:`LocalError`
@@ -405,16 +463,15 @@ class Seeder:
         )
         source = source_of(host)
         with self._lock:
-            reason = self._bans.reason(source, now_s)
-            victim = None
-            if not reason:
+            refusal, victim = self._refusal(source, now_s), None
+            if refusal is None:
                 place, victim = self._admission.admit(source, now_s, session)
                 self._places[session] = place
                 self._sessions[session] = thread
         if victim is not None:
             victim.holder.give_up(self._admission.made_room())
-        if reason:
-            session.turn_away(BadRequest(f"{source} is banned for a while: {reason}"))
+        if refusal is not None:
+            session.turn_away(refusal)
             return
         try:
             thread.start()
@@ -445,9 +502,8 @@ class Seeder:
                 self._ended_bytes_sent[self._relation(session)] += session.bytes_sent
             if (place := self._places.pop(session, None)) is not None:
                 self._admission.leave(place)
-            self._slots.leave(session)
-        self.end_turn(session)
-        self.announcements.forget(session)
+            self._dismissed.pop(session, None)
+        self.released(session)
         self.on_left(session.sent_last)
 
     def __repr__(self) -> str:

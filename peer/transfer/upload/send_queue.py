@@ -6,7 +6,8 @@ arrived. So a seeder sends few runs at a time, and the other connections wait in
 
 Rules, each tested in ``tests/unit/peer/transfer/upload/test_send_queue.py``:
 
-* Connections that wait go in their order of arrival.
+* Connections that wait go in their order of arrival. But every other turn goes to a *brief* one, if
+  one waits: it needs only this run, so large transfers must not hold it up.
 * While all runs go to one peer, none waits: its connections share the link with nobody.
 * A connection that waited keeps its turn until it has sent a run.
 * Of those that wait, an owner with fewer runs under way goes first. So many connections give it no
@@ -39,6 +40,7 @@ class _Request(NamedTuple):
     peer: str
     size: int
     until_s: float
+    is_brief: bool
 
 
 class _Clocks(NamedTuple):
@@ -58,6 +60,7 @@ class SendQueue(Generic[Holder]):
         self._sending_max = tuning.turns_max
         self._sending_s = tuning.turn_s
         self._uplink = Uplink()
+        self._was_brief = False
         self._now = _Clocks(real_s=0.0, share_s=0.0)
         self._requests: dict[Holder, _Request] = {}
         """The request of each connection that is sending or waiting."""
@@ -76,6 +79,7 @@ class SendQueue(Generic[Holder]):
         *,
         size: int = 0,
         patience_s: float = math.inf,
+        is_brief: bool = False,
     ) -> bool:
         """Return whether ``holder`` may send ``size`` bytes now. If not, it waits for :meth:`next`.
 
@@ -85,7 +89,7 @@ class SendQueue(Generic[Holder]):
         if not self._sending and now_s - self._now.real_s > FORGET_S:
             self._uplink = Uplink()
         self._advance(now_s)
-        self._requests[holder] = _Request(owner, peer, size, until_s=now_s + patience_s)
+        self._requests[holder] = _Request(owner, peer, size, now_s + patience_s, is_brief)
         has_turn = holder in self._sending or self.is_alone(holder)
         if has_turn or (not self.waiting and self._room(owner, self._counted())):
             self.waiting.pop(holder, None)
@@ -103,10 +107,13 @@ class SendQueue(Generic[Holder]):
         holder = min(self.waiting, key=lambda one: self._requests[one].until_s)
         if now_s < self._requests[holder].until_s:
             busy = self._counted()
-            holder = min(self.waiting, key=lambda one: busy[self.waiting[one]])  # the first one
+            brief = [one for one in self.waiting if self._requests[one].is_brief]
+            line = self.waiting if self._was_brief or not brief else brief
+            holder = min(line, key=lambda one: busy[self.waiting[one]])  # the first one
             if not self._room(self.waiting[holder], busy) and not self.is_alone(holder):
                 return None
         del self.waiting[holder]
+        self._was_brief = self._requests[holder].is_brief
         self._sending[holder] = self._now
         return holder
 

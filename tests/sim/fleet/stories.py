@@ -94,8 +94,8 @@ def an_outage_follows_a_lost_lease(fleet):
     fleet.settle()
     host.client.is_cut = True
     fleet.run(70)
-    host.client.is_cut, before = False, host.client.calls.count("join")
-    host.client.fails = lambda _: host.client.calls.count("join") > before + 1 and "unsent"
+    host.client.is_cut, before = False, host.client.calls.count("join_many")
+    host.client.fails = lambda _: host.client.calls.count("join_many") > before and "unsent"
     fleet.run(12)
     fleet.heal()
     fleet.run(70)

@@ -6,8 +6,10 @@ host's file has it. The lease and the files of a fetch are the real ones.
 
 from __future__ import annotations
 
+import math
 from contextlib import suppress
 from functools import partial
+from types import SimpleNamespace
 
 from peer.files.destination import explained
 from peer.files.store import Store
@@ -64,9 +66,12 @@ class Transfers:
 
     # -- for the agent ----------------------------------------------------------------------------
 
-    def serve(self, scanned, on_withdrawn):
+    def serve(self, scanned, on_withdrawn, *, later=False):
         content = self._fleet.id_of(scanned.manifest)
-        self._lease.join(content, complete=True)
+        if later:
+            self._lease.join_later(content)
+        else:
+            self._lease.join(content, complete=True)
         self._arriving.pop(content, None)
         self._whole[content] = scanned, on_withdrawn
 
@@ -157,10 +162,12 @@ class Transfers:
             return fetch.cancel.is_set() or now_s() >= until_s
 
         peers = len(self._sources(fetch.content))
+        fetch.began(state := SimpleNamespace(expects_data=bool(find()), silent_s=math.inf))
         fetch.report(Progress(0, 0, peers, RATE_BYTES_S if find() else 0.0))
         wait_until(lambda: is_over() or (now_s() > asked_s and find()))
         if fetch.cancel.is_set():
             raise Cancelled("cancelled")
         if is_over():
             raise NoSource(f"{NO_PEER} has sent anything for {STALL_S:.0f} s")
+        state.expects_data = True
         return find()

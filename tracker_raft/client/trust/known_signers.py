@@ -208,4 +208,6 @@ def _filter(name: str, people: Sequence[str]) -> Callable[[str], bool]:
     because there may be thousands."""
     ends = f" {name}", f" {namespace_of(name)}/"
     words = [f" {name}@", *(f" {who} " for who in people)]
+    if not people:
+        return lambda line: line.endswith(ends) or words[0] in line
     return lambda line: line.endswith(ends) or any(word in line for word in words)

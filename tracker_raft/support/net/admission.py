@@ -29,6 +29,7 @@ the search for an idle one at either end; busy ones found at the front move to t
 from __future__ import annotations
 
 import ipaddress
+import math
 from collections.abc import Callable
 from itertools import islice
 from typing import Protocol
@@ -149,6 +150,7 @@ class Admission:
         self._greeted = _Table()
         self._order: dict[Place, None] = {}
         """The slots of the connections that have sent no hello yet, oldest first."""
+        self._greeted_s = -math.inf
         self._next_s = 0.0
         """The earliest time at which a source may replace an idle connection of its own."""
         self.refused = 0
@@ -180,6 +182,19 @@ class Admission:
             self.refused += 1
         return place, victim
 
+    def is_rushed(self, now_s: float) -> bool:
+        """Return whether the pending connections are a queue and no flood: it is full, of many
+        sources, and moves. A port may then refuse a newcomer, instead of closing another."""
+        is_full = self._pending.count >= self.limits.pending_max
+        moves = now_s - self._greeted_s < self.limits.hello_s
+        return is_full and moves and 2 * len(self._pending.by_source) > self._pending.count
+
+    def is_evenly_full(self) -> bool:
+        """Return whether all places are taken, and no source has a large share."""
+        table = self._greeted
+        most = table.of(table.heaviest(kept=True))
+        return table.count >= self.limits.places_max and most <= max(table.count // 4, 1)
+
     def charge(self, place: Place, source: str) -> None:
         """Count a pending connection under ``source`` from now on, because it has shown who it
         is."""
@@ -193,7 +208,7 @@ class Admission:
         for it, or None. Raises :class:`Busy`; then the connection stays pending."""
         if place.left or place.greeted:
             return None
-        victim = None
+        victim, self._greeted_s = None, now_s
         limits = self.limits
         if self._greeted.is_full(limits.places_max, limits.kept, kept=place.kept):
             self.refused += 1

@@ -680,4 +680,12 @@ def test_a_hello_says_what_is_understood(world: World) -> None:
     world.seed(world.random_file(1))
     with Asker(world.seeders["seeder"].address) as asker:
         again = asker.ask(Hello(PEER_PROTOCOL_VERSION, "asker"))
-        assert set(again["features"]) == {"news", "cancel", "turns", "delta", "xor", "long"}
+        assert set(again["features"]) == {
+            "news",
+            "cancel",
+            "turns",
+            "delta",
+            "xor",
+            "release",
+            "long",
+        }

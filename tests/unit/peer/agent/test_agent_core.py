@@ -59,12 +59,12 @@ def test_every_failure_reaches_the_trackers_and_delays_no_other_name(tmp_path, v
 
 
 def test_a_content_that_cannot_be_announced_fails(host):
-    host.trackers.refused["join"] = LimitReached("too many swarms")
+    host.trackers.refused["join_many"] = LimitReached("too many swarms")
     content = host.place("a", "v1")
     host.wait(2)
     assert "too many swarms" in host.state("a")[1]
     assert content not in host.trackers.held_copies("p").contents
-    del host.trackers.refused["join"]
+    del host.trackers.refused["join_many"]
     host.wait(3)
     assert host.state("a")[0] == "has"
 
@@ -72,15 +72,16 @@ def test_a_content_that_cannot_be_announced_fails(host):
 def test_after_a_lost_lease_only_listed_contents_count(host):
     contents = {host.place(name, name) for name in "abc"}
     host.wait(2)
-    join = host.trackers.join
+    join = host.trackers.join_many
 
-    def join_once(*args, **options):
-        host.trackers.refused.pop("join", None)
-        granted_s = join(*args, **options)
-        host.trackers.join, host.trackers.refused["join"] = join, NoTracker("none answered")
-        return granted_s
+    def join_once(peer, address, contents, **options):
+        host.trackers.refused.pop("join_many", None)
+        joined = join(peer, address, contents[:1], **options)
+        host.trackers.join_many = join
+        host.trackers.refused["join_many"] = NoTracker("none answered")
+        return joined
 
-    host.trackers.away, host.trackers.join = True, join_once
+    host.trackers.away, host.trackers.join_many = True, join_once
     host.wait(62)
     host.trackers.away = False
     host.wait(5)
@@ -89,7 +90,7 @@ def test_after_a_lost_lease_only_listed_contents_count(host):
     assert host.trackers.held_copies("p").contents == listed
     host.wait(32)
     assert sorted(host.state(name)[0] for name in "abc") == ["failed", "failed", "has"]
-    del host.trackers.refused["join"]
+    del host.trackers.refused["join_many"]
     host.wait(4)
     assert host.trackers.held_copies("p").contents == contents
 

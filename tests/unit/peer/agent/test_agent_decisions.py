@@ -15,6 +15,7 @@ from peer.agent.plan import (
     SLOW_AFTER_S,
     SLOW_BYTES_S,
     SLOW_MAX,
+    SMALL_BYTES,
     Action,
     Duty,
     Memory,
@@ -40,6 +41,7 @@ class Record:
     content: bytes
     names: tuple[str, ...] = ()
     pinned: bool = False
+    size: int = 1
 
 
 def duty(content, name="", *, is_placed=True, refusal=""):
@@ -167,7 +169,7 @@ def test_slow_sources_keep_no_other_content_waiting() -> None:
 
 def test_fetches_without_a_source_give_way_only_to_untried_ones() -> None:
     full = MANY[: AT_ONCE_MAX + SLOW_MAX]
-    running = {fetch(one): Running(GIVE_WAY_S, SILENT) for one in full}
+    running = {fetch(one): Running(GIVE_WAY_S, SILENT, is_sourceless=True) for one in full}
     seen = Observed(99.0, [*map(duty, [*full, NEW])], running=running)
     assert plan(seen).give_way == [*running]  # the trackers may have more
     assert plan(replace(seen, duties=seen.duties[1:-1])).give_way == []
@@ -175,6 +177,20 @@ def test_fetches_without_a_source_give_way_only_to_untried_ones() -> None:
     assert (plan(seen).give_way, plan(seen).begin) == ([fetch(full[0])], [fetch(NEW)])
     tried = plan(replace(seen, failures={**seen.failures, fetch(NEW): failure}))
     assert tried.give_way == tried.begin == []
+
+
+def test_only_a_fetch_without_any_source_frees_its_place():
+    """Broken: in a slow fleet four fetches become thirty-two, and make it slower."""
+    waiting = dict.fromkeys(map(fetch, MANY[:AT_ONCE_MAX]), Running(SLOW_AFTER_S, SILENT))
+    assert begun(MANY, running=waiting) == []
+    sourceless = dict.fromkeys(waiting, Running(0.1, SILENT, is_sourceless=True))
+    assert len(begun(MANY, running=sourceless)) == AT_ONCE_MAX
+
+
+def test_large_versions_do_not_hold_up_a_small_one():
+    large = [duty(one)._replace(record=Record(one, size=SMALL_BYTES + 1)) for one in MANY]
+    running = dict.fromkeys(map(fetch, MANY[:AT_ONCE_MAX]), Running(9.0, FAST))
+    assert plan(Observed(9.0, [*large, duty(NEW)], running=running)).begin == [fetch(NEW)]
 
 
 def test_reports_are_those_that_trackers_take() -> None:

@@ -1,6 +1,7 @@
 """A host that releases overtake keeps finishing versions, and keeps its way back."""
 
 import logging
+from types import SimpleNamespace
 
 import pytest
 from switched_server import HAS, Server
@@ -152,6 +153,10 @@ def test_a_version_without_a_source_is_given_up(host):
     host.push(2, 3, 4)
     assert host.fetching() == {3}
     host.wait(int(SOURCELESS_S))
+    assert host.fetching() == {3}, "it may be waiting for a busy source"
+    for fetch in host.core.fetches.running():
+        fetch.began(SimpleNamespace(expects_data=False, silent_s=SOURCELESS_S))
+    host.wait(2)
     assert host.fetching() == {4}
 
 

@@ -20,7 +20,7 @@ class SilentTrackers:
     def __init__(self):
         self.waiting, self.was_interrupted = threading.Event(), False
 
-    def serve(self, *_):
+    def serve(self, *_, later=False):
         self.waiting.set()
         self.was_interrupted = interrupting().wait(PATIENCE_S)
         raise NoTracker("no tracker answered")

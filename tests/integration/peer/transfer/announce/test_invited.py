@@ -20,9 +20,9 @@ from waiting import LIMIT_S, wait_until
 from peer import Peer
 from peer.progress import Progress
 from peer.transfer.announce.invited import CONNECTING_HOST_MAX
-from peer.transfer.download import peer_table
 from peer.transfer.download.downloader import LISTEN
 from peer.transfer.protocol.messages import Have, Invited
+from peer.transfer.swarm import budget
 from tracker_raft.config import Address
 from tracker_raft.errors import NotFound
 from tracker_raft.protocol import wire
@@ -90,7 +90,7 @@ def test_who_can_be_reached_is_not_invited(
 ) -> None:
     """Broken if every fetch costs the trackers a question more; or if each peer of this machine
     asks them all the time whether anybody invites it."""
-    monkeypatch.setattr(peer_table, "UNANSWERED_S", LIMIT_S)
+    monkeypatch.setattr(budget, "CONNECT_S", LIMIT_S)
     (tmp_path / "f").write_bytes(os.urandom(MIB))
     with Peer(client=trackers) as sharing, Peer(client=trackers, limits=QUICK) as other:
         sharing.share(tmp_path / "f", "n")

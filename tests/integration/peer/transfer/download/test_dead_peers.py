@@ -5,18 +5,14 @@ from __future__ import annotations
 import dataclasses
 import random
 import socket
-import threading
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
-from types import SimpleNamespace
-from typing import Any
 
 import pytest
 from peer_world import PIECE, QUICK, World, world_in
 
 from peer.limits import DEFAULT_TUNING, PeerLimits
-from peer.transfer.download import connections
 from peer.transfer.swarm.known_peers import SILENT_TIMES, KnownPeers
 from peer.transfer.swarm.peer_selection import AnsweringFirst, Candidate, UcbSelection
 from tracker_raft.protocol.commands import PeerRecord
@@ -67,30 +63,3 @@ def test_two_hundred_silent_peers_hide_no_living_one(world: World) -> None:
         limits = dataclasses.replace(QUICK, progress_timeout_s=3600.0)
         fetched = world.fetch(content, limits=limits)
     assert fetched.bytes == 20 * PIECE
-
-
-def test_peers_that_are_still_connected_to_are_waited_for_together(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    """Broken if a download that is done waits a moment for each dead peer: seconds for many."""
-    now_s = 0.0
-
-    class Connecting:
-        """Both the connection and its thread."""
-
-        is_open = False
-
-        def abort(self) -> None:
-            """There is nothing to wake."""
-
-        def join(self, timeout_s: float) -> None:
-            nonlocal now_s
-            now_s += timeout_s
-
-    monkeypatch.setattr(connections, "time", SimpleNamespace(monotonic=lambda: now_s))
-    task: Any = SimpleNamespace(changed=threading.Condition())
-    members = connections.DownloadConnections(task, Any, PeerLimits(), lambda: True)
-    threads: Any = {one: one for one in (Connecting() for _ in range(200))}
-    members._threads = threads
-    members.stop()
-    assert now_s <= connections.JOIN_S

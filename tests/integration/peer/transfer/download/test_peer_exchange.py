@@ -136,7 +136,7 @@ def test_the_second_connection_to_a_seeder_ends_in_a_crowd(
     ending = Gate(holds=lambda upload: upload.bytes_sent >= 48 * PIECE).hold(seeder)
 
     def connections(peer: str) -> int:
-        return sum(session.peer == peer for session in list(seeder._sessions))
+        return sum(one.peer == peer and not one.released_s for one in list(seeder._sessions))
 
     with Stranger(world, "a", content, ASKS_ONCE) as first:
         wait_until(lambda: connections("a") == 2, "alone it has two connections")

@@ -107,7 +107,7 @@ def test_an_exception_in_serving_one_peer_stays_with_its_connection(
     before = sum(BOUNDARY.counts.values())
     with Asker(address) as honest, Asker(address) as evil:
         evil.link.send(wire.encode({"op": word, "id": MARK, **asked}, 65536))
-        if where == "parse" or word not in ("cancel", "invited", "ticket"):  # these have no answer
+        if where == "parse" or word not in ("cancel", "invited", "release", "ticket"):  # no answer
             with pytest.raises(Lost):
                 evil.link.receive_frame(65536)
             assert sum(BOUNDARY.counts.values()) == before + 1

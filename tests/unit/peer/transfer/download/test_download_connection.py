@@ -8,7 +8,6 @@ from types import SimpleNamespace
 from typing import Any
 
 from peer.content.pieces import PieceMap, Run
-from peer.limits import PeerLimits
 from peer.transfer.download.connection import DownloadConnection, _Pending
 from peer.transfer.protocol import messages
 from peer.transfer.swarm.brain import Swarm
@@ -29,6 +28,7 @@ def test_a_request_that_was_cancelled_too_late_may_have_to_wait_for_a_turn() -> 
     swarm.connected("a")
     task: Any = SimpleNamespace(
         content=CONTENT,
+        own=PeerRecord("me", "", False),
         changed=threading.Condition(),
         swarm=swarm,
         store=SimpleNamespace(manifest=SimpleNamespace(pieces=PIECES)),
@@ -36,7 +36,7 @@ def test_a_request_that_was_cancelled_too_late_may_have_to_wait_for_a_turn() -> 
         waiting=set(),
     )
     record = PeerRecord("a", "127.0.0.1:1", True)
-    connection = DownloadConnection(task, record, PeerLimits(), link)
+    connection = DownloadConnection(task, record, link)
     connection._pending.append(_Pending(2, Run(0, 1), cancelled=True))
     connection._receive_run()
     assert connection._take_turn(next(sent))

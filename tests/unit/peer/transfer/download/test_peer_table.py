@@ -1,48 +1,94 @@
-"""How long a download waits for a dialled peer before it dials others and invites that one."""
+"""Which peers a download connects to, and when it invites one."""
 
 import random
 
 import pytest
 
-from peer.transfer.download.peer_table import ANSWERING_S, UNANSWERED_S, PeerTable
+from peer.content.ranges import Ranges
+from peer.limits import PeerLimits
+from peer.transfer.download.peer_table import Outlook, PeerTable
+from peer.transfer.download.pool import PeerPool, Target
 from peer.transfer.swarm.brain import Swarm
+from peer.transfer.swarm.budget import ANSWER_S, CONNECT_S
+from peer.transfer.swarm.lending import Loan, LoanState
+from peer.transfer.swarm.peer_selection import UcbSelection, layered
 from tracker_raft.protocol.commands import PeerRecord
 
 
 class Dialled:
     """A connection that was dialled at time 0."""
 
-    dialled_at_s, was_invited = 0.0, False
+    was_invited = greeted = False
 
-    def __init__(self, *, is_open, greeted):
-        self.is_open, self.greeted = is_open, greeted
-
-
-def table_of(**connections):
-    chance = random.Random(1)
-    table = PeerTable(PeerRecord("me", "10.0.0.1:1", False, ""), Swarm(chance), None, 4, chance)
-    for port, (peer, connection) in enumerate(connections.items(), 2):
-        table.add([PeerRecord(peer, f"10.0.0.2:{port}", False, "")])
-        table[peer].connections.add(connection)
-    return table
+    def __init__(self, state=LoanState.DIALLING, **facts):
+        self.loan = Loan("download", "target", state, **facts)
 
 
-def test_a_busy_peer_keeps_its_place_and_is_not_invited():
+class Table(PeerTable):
+    """It knows the complete peers ``seeder0`` to ``seeder2``, and twenty that are fetching."""
+
+    def __init__(self):
+        chance, own = random.Random(1), PeerRecord("me", "10.0.0.1:1", False)
+        self.swarm, self.pool = Swarm(chance), PeerPool(PeerLimits())
+        super().__init__(own, self.swarm, layered(UcbSelection(chance)), 16, chance, self.pool)
+        self.add(PeerRecord(f"seeder{n}", f"10.0.1.{n}:1", True) for n in range(3))
+        self.add(PeerRecord(f"other{n}", f"10.0.2.{n}:1", False) for n in range(20))
+
+    def greet(self, peer, has=None):
+        self[peer].connections.add(connection := Dialled(LoanState.LENT))
+        connection.greeted = True
+        self.swarm.connected(peer, has)
+
+    def chosen(self, wanted, now_s=0.0):
+        return [one.peer for one in self.choose(self.usable(now_s)[0], wanted, now_s)]
+
+
+@pytest.fixture
+def table():
+    return Table()
+
+
+def test_a_download_begins_with_one_complete_peer_and_then_fills_its_need(table):
+    (first,) = table.chosen(4)
+    assert first.startswith("seeder")
+    table.greet(first)
+    assert (table.chosen(1), len(table.chosen(4))) == ([], 3)
+    assert not table.lacks_peers
+
+
+def test_a_peer_with_an_idle_connection_comes_first(table):
+    idle = {Target("me", one, table[one].record.address) for one in ("seeder2", "other7")}
+    table.pool.idle_targets = lambda: idle
+    assert table.chosen(1) == ["seeder2"]
+    table.greet("seeder2")
+    assert table.chosen(2) == ["other7"]
+
+
+def test_peers_that_have_nothing_keep_out_no_complete_one(table):
+    table.greet("other0", Ranges())
+    assert table.outlook(0.0) is Outlook.NOTHING
+    assert [one[:6] for one in table.chosen(1)] == ["seeder"]
+
+
+def test_a_slow_handshake_causes_no_dial_and_no_invitation_on_a_slow_host(table):
     """Broken: on busy hosts each slow handshake causes more handshakes, and the swarm crawls."""
-    table = table_of(
-        quick=Dialled(is_open=True, greeted=True), busy=Dialled(is_open=True, greeted=False)
-    )
-    assert table.free_places(2 * UNANSWERED_S, any_payload=False) == 2
-    assert table.unreached(2 * UNANSWERED_S) == []
-    assert table.free_places(ANSWERING_S, any_payload=False) == 4
-    assert table.unreached(ANSWERING_S) == ["busy"]
+    table["seeder0"].connections.add(Dialled(is_accepted=True))
+    assert table.chosen(1, 2 * CONNECT_S) == []
+    assert table.chosen(1, ANSWER_S) != [] and table.unreached(ANSWER_S) == []
+    table.pool.budget.delayed(ANSWER_S, ANSWER_S)
+    assert table.chosen(1, 2 * ANSWER_S) == []
+    assert table.outlook(2 * ANSWER_S) is Outlook.SOURCE
 
 
-@pytest.mark.parametrize(("is_open", "has_company"), [(False, True), (True, False)])
-def test_an_unreachable_peer_or_the_only_one_is_invited_soon(is_open, has_company):
-    table = table_of(
-        silent=Dialled(is_open=is_open, greeted=False),
-        **({"quick": Dialled(is_open=True, greeted=True)} if has_company else {}),
-    )
-    assert table.unreached(UNANSWERED_S / 2) == []
-    assert table.unreached(UNANSWERED_S) == ["silent"]
+def test_an_unreachable_peer_is_invited_soon_and_others_are_tried(table):
+    table["seeder0"].connections.add(Dialled())
+    assert table.unreached(CONNECT_S / 2) == []
+    assert table.unreached(CONNECT_S) == ["seeder0"]
+    assert table.outlook(CONNECT_S) is Outlook.NOTHING
+    assert len(table.chosen(1, CONNECT_S)) == 4
+
+
+def test_waiting_for_the_pool_is_not_held_against_the_peer(table):
+    table["seeder0"].connections.add(Dialled(LoanState.WAITING, is_held_back=True))
+    assert table.outlook(3600.0) is Outlook.BUSY
+    assert table.chosen(1, 3600.0) == table.unreached(3600.0) == []

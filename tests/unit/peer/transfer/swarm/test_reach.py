@@ -6,8 +6,6 @@ from __future__ import annotations
 import pytest
 
 from peer.transfer.swarm.reach import (
-    DIALS_BURST,
-    DIALS_PER_S,
     FRUITLESS_MAX,
     Dials,
     not_to_be_dialled,
@@ -59,10 +57,3 @@ def test_one_address_is_one_peer_and_given_up_after_a_while() -> None:
     assert not dials.may("a:1", "two", now_s)
     assert "delivered nothing" in (dials.useless("a:1") or "")
     assert dials.may("b:1", "two", now_s)
-
-
-def test_new_peers_are_dialled_at_a_rate() -> None:
-    """Broken: a long list of peers becomes as many connections at once."""
-    dials = Dials()
-    assert sum(dials.take(0.0) for _ in range(10 * DIALS_BURST)) == DIALS_BURST
-    assert sum(dials.take(1.0) for _ in range(10 * DIALS_BURST)) == int(DIALS_PER_S)

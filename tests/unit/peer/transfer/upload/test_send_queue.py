@@ -9,6 +9,7 @@ from __future__ import annotations
 import pytest
 from fixed_uplink import fix_uplink
 
+from peer.limits import Tuning
 from peer.transfer.upload.send_queue import SendQueue
 
 
@@ -112,3 +113,13 @@ def test_a_connection_sends_when_its_patience_has_ended() -> None:
     assert queue.next(0.29) is None
     assert queue.wait_s(0.29) < 0.02
     assert [queue.next(0.31), queue.next(0.31)] == ["d", None]
+
+
+def test_every_other_turn_goes_to_a_brief_transfer():
+    queue, order = SendQueue(Tuning(measures_uplink=False, turns_max=1)), ["sending"]
+    for holder in ("sending", "large 1", "large 2", "brief 1", "brief 2", "brief 3"):
+        queue.ask(holder, 0.0, holder, is_brief=holder.startswith("brief"))
+    while queue.waiting:
+        queue.leave(order[-1])
+        order.append(queue.next(0.0))
+    assert order[1:] == ["brief 1", "large 1", "brief 2", "large 2", "brief 3"]

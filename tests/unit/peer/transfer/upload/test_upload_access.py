@@ -19,13 +19,16 @@ class Checked(Tickets):
 
     def __init__(self) -> None:
         super().__init__(Principal(AccessRole.READER, "ann", OWN))
-        self.ended = False
+        self.ended = self.revoked = False
 
     def check(self, ticket: bytes, content: bytes, holder: str) -> int | None:
         return 1 if ticket == GOOD and holder == OTHER and not self.ended else None
 
     def has_ended(self, until_ms: int) -> bool:
         return self.ended
+
+    def has_good_signer(self, ticket):
+        return not self.revoked
 
 
 def test_each_request_needs_a_ticket_that_has_not_ended() -> None:
@@ -81,3 +84,20 @@ def test_few_tickets_are_kept() -> None:
     for content in contents:
         access.show(content, GOOD)
     assert [access.allows(content) for content in contents] == [False] + [True] * CONTENTS_MAX
+
+
+def test_a_shown_ticket_ends_when_its_tracker_is_revoked():
+    access = Access(tickets := Checked(), OTHER)
+    access.show(b"x", GOOD)
+    tickets.revoked = True
+    assert not access.allows(b"x")
+
+
+def test_a_connection_carries_any_number_of_downloads_and_each_shows_its_tickets():
+    access = Access(Checked(), OTHER, lambda: 0.0)
+    for _ in range(10 * SHOWN_MAX):
+        access.show(b"x", GOOD)
+        access.show(b"base", BAD)
+        assert access.allows(b"x")
+        access.release()
+        assert not access.allows(b"x")

@@ -245,3 +245,15 @@ def test_whatever_comes_and_goes_the_counts_are_right(
         admission.leave(place)
     assert (admission.greeted, admission.pending, admission.next_due_s()) == (0, 0, None)
     assert not admission._greeted.by_source and not admission._pending.by_source
+
+
+@pytest.mark.parametrize(
+    ("sources", "now_s", "is_queue"),
+    [("abcd", 1.0, True), ("abc", 1.0, False), ("aabb", 1.0, False), ("abcd", 6.0, False)],
+)
+def test_only_a_moving_queue_of_many_sources_may_keep_a_newcomer_out(sources, now_s, is_queue):
+    admission = Admission(AdmissionLimits(places_max=8, pending_max=4))
+    served(admission, "earlier")
+    for source in sources:
+        came(admission, source, now_s)
+    assert admission.is_rushed(now_s) is is_queue

@@ -1,0 +1,45 @@
+"""A peer announces many contents in few requests."""
+
+from collections import Counter
+
+import pytest
+from machine_client import MachineClient
+from virtual_runner import VirtualRunner
+
+from peer.tasks import Scope
+from peer.transfer.announce.lease import PeerLease
+from tracker_raft.config import MachineLimits
+from tracker_raft.errors import LimitReached, NotFound
+
+CONTENTS = [number.to_bytes(32) for number in range(250)]
+ADDRESS = "10.0.0.1:1"
+
+
+@pytest.mark.parametrize(("version", "joins"), [(8, {"join_many": 3}), (7, {"join": 250})])
+def test_a_whole_store_is_announced_in_batches_where_the_trackers_can(version, joins):
+    runner, trackers = VirtualRunner(), MachineClient(version=version)
+    trackers.stop_clock()
+    lease = PeerLease(trackers, "p", ADDRESS, scope=Scope(runner))
+    for content in CONTENTS:
+        lease.join_later(content)
+    assert lease.unlisted() == set(CONTENTS)
+    runner.advance(1)
+    assert Counter(one.op for one in trackers.operations).items() >= joins.items()
+    assert not lease.unlisted()
+    assert all(trackers.peers(one).peers[0].complete for one in CONTENTS)
+
+
+def test_a_batch_stops_at_a_limit():
+    trackers = MachineClient(MachineLimits(contents_per_lease_max=2))
+    trackers.stop_clock()
+    assert trackers.join_many("p", ADDRESS, CONTENTS[:3]) == (60.0, 2)
+    with pytest.raises(LimitReached):
+        trackers.join_many("p", ADDRESS, CONTENTS[2:4])
+    assert [trackers.peers(one).total for one in CONTENTS[:4]] == [1, 1, 0, 0]
+
+
+def test_a_batch_that_continues_a_lease_opens_no_new_one():
+    trackers = MachineClient()
+    with pytest.raises(NotFound):
+        trackers.join_many("p", ADDRESS, CONTENTS[:1], continues=True)
+    assert not trackers.peers(CONTENTS[0]).peers
