@@ -26,16 +26,21 @@ Story = Callable[[], None]
 
 
 @contextmanager
-def scene(nodes: int = 3) -> Iterator[Scene]:
+def scene(nodes: int = 3, seed: int = 1) -> Iterator[Scene]:
     """A cluster with clients at work, judged at the end."""
     with library_globals():
-        it = Scene(1, nodes)
+        it = Scene(seed, nodes)
         yield it
         it.cluster.heal()
         for client in it.clients:
             client.stop_s = 0.0
         it.wait(2.0)
         it.watch.check_history()
+
+
+def with_several_seeds(story):
+    """For a story whose canary shows only if messages arrive in a certain order."""
+    return lambda: [story(seed) for seed in range(1, 9)]
 
 
 def do(node: SimNode, work: Callable[..., object], *args: object) -> None:
@@ -175,14 +180,19 @@ def two_candidates_of_one_term_that_are_not_to_be_held() -> None:
             it.wait(0.005)
 
 
-def a_truncation_while_a_sync_is_under_way() -> None:
-    with scene() as it:
+@with_several_seeds
+def a_truncation_while_a_sync_is_under_way(seed: int) -> None:
+    with scene(seed=seed) as it:
         old = it.begin()
         cut_off(it, old)
-        old.disk.latency_s = (1.0, 1.0)
-        assert it.until(lambda: it.leader() not in (None, old))
+        lose_links(it, old)
         assert old.replica is not None
         journal = old.replica.journal
+        for latency_s in 0.001, 1.0:  # the slow sync holds an entry that only this leader has
+            it.wait(0.02)
+            old.disk.latency_s = (latency_s, latency_s)
+            write(old)
+        assert it.until(lambda: it.leader() not in (None, old))
         assert journal.writing
         last, durable = journal.last_index, journal.durable
         term = journal.term_at(last)
@@ -229,8 +239,9 @@ def a_read_at_a_leader_that_was_replaced_while_it_stood_still() -> None:
         it.wait(0.5)
 
 
-def reads_at_a_follower_that_comes_back() -> None:
-    with scene() as it:
+@with_several_seeds
+def reads_at_a_follower_that_comes_back(seed: int) -> None:
+    with scene(seed=seed) as it:
         it.begin()
         away = it.followers()[0]
         lose_links(it, away)

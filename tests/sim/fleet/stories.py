@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+from unittest.mock import patch
 
 from click.testing import CliRunner
 from faulty_disk import SYNC
@@ -95,8 +96,9 @@ def an_outage_follows_a_lost_lease(fleet):
     host.client.is_cut = True
     fleet.run(70)
     host.client.is_cut, before = False, host.client.calls.count("join_many")
-    host.client.fails = lambda _: host.client.calls.count("join_many") > before and "unsent"
-    fleet.run(12)
+    host.client.fails = lambda _: host.client.calls.count("join_many") > before + 1 and "unsent"
+    with patch("peer.transfer.announce.lease.JOINS_MAX", 1):  # as with hundreds of versions
+        fleet.run(12)
     fleet.heal()
     fleet.run(70)
     fleet.settle()

@@ -29,6 +29,8 @@ POLL_S: Final = 1.0
 POLL_S_MIN, HOSTS_PER_S = 0.2, 200
 """The shortest pause between two reads of a rollout, and the number of hosts for each second of
 pause. Small fleets are read more often, so that a wait ends soon after the last host is ready."""
+FIRST_POLL_S: Final = 0.025
+"""The first pause of a wait is short, because after a push the hosts often only have to switch."""
 SILENT_S: Final = 3.0
 """A wait that runs out of time blames the trackers only if they were silent for this long."""
 OUTAGE_S: Final = 300.0
@@ -124,6 +126,7 @@ class Waiter:
     def run(self, progress: Callable[[Rollout], object] | None = None) -> tuple[Rollout, ...]:
         """Poll until all rollouts are complete, and return them. Raises the errors of
         :meth:`WaitingCalls.wait_for_rollout`."""
+        least_s = FIRST_POLL_S
         while True:
             outage = self._read()
             # After an outage, the history of a reference that has moved may be unread.
@@ -139,7 +142,8 @@ class Waiter:
             if progress is not None and names[0] in self.waits:
                 progress(self.waits[names[0]].found)
             hosts = sum(len(one.hosts) for one in self.rollouts)
-            pause_s = min(POLL_S, max(POLL_S_MIN, hosts / HOSTS_PER_S), self._left_s())
+            pause_s = min(POLL_S, max(least_s, hosts / HOSTS_PER_S), self._left_s())
+            least_s = min(2 * least_s, POLL_S_MIN)
             self._client._requester.pause(pause_s)
 
     def _open(self) -> list[str]:

@@ -204,3 +204,9 @@ def test_a_slow_rollout_does_not_hide_the_failure_of_another():
     client = Scripted(rollout(SWITCHING), m=[rollout(one, name="m") for one in (SWITCHING, BROKEN)])
     with pytest.raises(RolloutFailed, match=r"^m: the switch to v7 failed"):
         Waiter(client, ["m@stable", "m"], None).run()
+
+
+@pytest.mark.parametrize(("deadline_s", "is_blamed"), [(2, False), (10, True)])
+def test_a_late_wait_blames_the_trackers_only_after_a_long_silence(deadline_s, is_blamed):
+    error = failure(Scripted(rollout(SWITCHING), NoTracker("late")), deadline_s=deadline_s)
+    assert ("the trackers do not answer" in str(error)) is is_blamed

@@ -252,6 +252,7 @@ def test_a_fetch_outlives_its_tickets_and_an_outage(
                 gate.allow(gate.waiting)
 
         fetching.fetch("n", tmp_path / "copy", progress=pass_time, on_start=started.append)
+        fetching.close()
         wait_until(lambda: left and not seeder._sessions, "the connections have ended")
         assert cluster.trackers.away
         assert set(left) == {cluster.now_s}, "none ended before"
