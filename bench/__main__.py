@@ -20,6 +20,7 @@ from bench.data.rollout import rollout
 from bench.data.s3 import s3
 from bench.data.small import one, small
 from bench.report.command import report
+from bench.swarm_sim.calibration import swarm_costs
 from bench.swarm_sim.run import swarm
 from bench.tracker.agents import agents
 from bench.tracker.attack import attack
@@ -44,7 +45,7 @@ def main(context: click.Context) -> None:
     os.environ[ENVIRONMENT] = "off"  # the files shared here are gone when it ends
     if context.invoked_subcommand is None:
         for name, command in sorted(main.commands.items()):
-            click.echo(f"{name:10}  {command.get_short_help_str(limit=80)}")
+            click.echo(f"{name:11}  {command.get_short_help_str(limit=80)}")
 
 
 main.add_command(agents)
@@ -72,6 +73,7 @@ main.add_command(one)
 main.add_command(small)
 main.add_command(steady)
 main.add_command(swarm)
+main.add_command(swarm_costs)
 
 if __name__ == "__main__":
     main(prog_name="python -m bench")

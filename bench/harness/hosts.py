@@ -36,6 +36,7 @@ class Host:
         self.name, self.address, self.home = name, address, home
         self.space = ends.enter_context(closing(Namespace()))
         self._ends = ends
+        self.started: list[subprocess.Popen[bytes]] = []
         (home / "run").mkdir(parents=True, mode=0o700)
         foreign = re.compile(r"P2P_|XDG_|PYTHONDONTWRITEBYTECODE|\w+_proxy$", re.IGNORECASE)
         self.environment = {
@@ -79,6 +80,7 @@ class Host:
                 stdout=output,
                 stderr=output,
             )
+        self.started.append(process)
         self._ends.callback(process.wait)
         self._ends.callback(process.kill)
         wait_until(lambda: ready in log.read_text() or process.poll() is not None, f"{command}")
@@ -123,6 +125,12 @@ class Host:
         table = Path(f"/proc/{self.space.pid}/net/dev").read_text()
         return int(table.partition("eth0:")[2].split()[8])
 
+    def connections_opened(self) -> int:
+        """Return how many TCP connections this host has dialled so far."""
+        lines = Path(f"/proc/{self.space.pid}/net/snmp").read_text().splitlines()
+        names, values = (line.split() for line in lines if line.startswith("Tcp:"))
+        return int(values[names.index("ActiveOpens")])
+
 
 def on_each(some: Iterable[Host], action: Callable[[Host], _Outcome]) -> list[_Outcome]:
     """Act on several hosts in parallel, but on so few that no command starves and times out."""
@@ -131,8 +139,11 @@ def on_each(some: Iterable[Host], action: Callable[[Host], _Outcome]) -> list[_O
 
 
 @contextmanager
-def hosts(count: int, folder: Path, *, tracker_nice: int = 0) -> Iterator[list[Host]]:
-    """``count`` hosts that have joined as publishers. The first one runs the tracker."""
+def hosts(
+    count: int, folder: Path, *, tracker_nice: int = 0, source: Path = ROOT
+) -> Iterator[list[Host]]:
+    """``count`` hosts that run the code in ``source``. The first one runs the tracker and has
+    joined as an operator, the others as publishers."""
     if (why := why_unavailable()) is not None:
         raise click.UsageError(why)
     with ExitStack() as ends:
@@ -140,6 +151,7 @@ def hosts(count: int, folder: Path, *, tracker_nice: int = 0) -> Iterator[list[H
         hub.ip("link add hub type bridge", "link set hub up")
         made = [Host(f"h{n}", f"198.18.0.{n + 1}", folder / f"h{n}", ends) for n in range(count)]
         for host in made:
+            host.environment["PYTHONPATH"] = str(source)
             cable = f"link add {host.name} type veth peer name eth0 netns {host.space.pid}"
             hub.ip(cable, f"link set {host.name} master hub up")
             host.space.ip(
@@ -154,6 +166,10 @@ def _form_cluster(made: list[Host], tracker_nice: int) -> None:
     listen = f"{first.address}:7000"
     node = "node", "--id", "n1", "--data-dir", "n1", "--listen", listen
     first.start("nice", "-n", tracker_nice, *PROGRAM, *node, ready="leader")
-    invited = first.p2p("invite", "--as", "publisher", "--uses", len(made), "--data-dir", "n1")
-    line = re.findall(r"p2p\+join://[^\s']+", invited)[0]
-    on_each(made, lambda host: host.p2p("join", line))
+    lines = {}
+    for role in "operator", "publisher":
+        invited = first.p2p("invite", "--as", role, "--uses", len(made), "--data-dir", "n1")
+        lines[role] = re.findall(r"p2p\+join://[^\s']+", invited)[0]
+    on_each(
+        made, lambda host: host.p2p("join", lines["operator" if host is first else "publisher"])
+    )

@@ -14,6 +14,7 @@ import click
 
 from bench.harness import measure
 from bench.report import (
+    busy,
     costs,
     delegated,
     first_push,
@@ -37,6 +38,11 @@ def _named(*cases: Case) -> dict[str, Case]:
 CASES: dict[str, Case] = {
     **{name: shape.measure for name, shape in fleet.SHAPES.items()},
     **_named(
+        busy.names_40,
+        busy.names_400,
+        busy.hosts_40,
+        busy.hosts_100,
+        busy.hosts_200,
         transfers.large_file,
         costs.cpu,
         costs.lock,

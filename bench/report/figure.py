@@ -51,7 +51,7 @@ class Figure:
 
     def row(self) -> Row:
         ours, theirs = (float(f"{statistics.median(one):.3g}") for one in (self.ours, self.theirs))
-        if not (ours and theirs):
+        if not theirs or not (ours or self.unit == "connections"):  # a count may well be 0
             raise RuntimeError(f"{self.case}: too little to measure; raise --scale")
         rounds = len(self.ours)
         return Row(self.case, self.beside, self.unit, ours, theirs, rounds, self.note, self.limit)

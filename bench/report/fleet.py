@@ -47,12 +47,13 @@ def _busy_s() -> float:
 class Fleet:
     """The tracker's host, a seeder with the file, and the receivers."""
 
-    def __init__(self, every: Sequence[Host], size: int, mbit: int) -> None:
+    def __init__(self, every: Sequence[Host], size: int, mbit: int | None) -> None:
         self._every, self._size = every, size
         self._tracker, self._seeder, *self._receivers = every
         self._source = self._seeder.home / NAME
         random_file(self._source, size)
-        on_each([self._seeder, *self._receivers], lambda host: host.limit_uplink(mbit))
+        if mbit is not None:
+            on_each([self._seeder, *self._receivers], lambda host: host.limit_uplink(mbit))
 
     def _sent_bytes(self) -> int:
         return sum(host.sent_bytes() for host in self._every)

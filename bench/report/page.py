@@ -18,6 +18,7 @@ GROUPS = {
         *("swarm", "swarm-16", "swarm-16-slow", "swarm-32"),
         *("first-push", "turn", "lost-copy"),
     ),
+    "Busy fleets": ("names-40", "names-400", "hosts-40", "hosts-100", "hosts-200"),
     "One download": ("large-file", "small-file", "many-files", "capped-flows", "far-seeder"),
     "CPU time and memory": ("cpu", "lock", "lock-shard", "memory"),
     "New versions": ("step", "deltas"),
@@ -128,7 +129,7 @@ def plot(rows: Sequence[Row]) -> str:
     ]
     for number, one in enumerate(rows):
         y = 30 + number * ROW_PX
-        octaves = max(-OCTAVES, min(OCTAVES, math.log2(one.ratio)))
+        octaves = min(OCTAVES, math.log2(max(one.ratio, 2**-OCTAVES)))
         tip = middle + round(octaves * HALF_PX / OCTAVES)
         colour, anchor, gap = ("#2a7f62", "end", -6) if tip < middle else ("#b5552d", "start", 6)
         case, beside = (escape(text.replace("`", "")) for text in (one.case, one.beside))

@@ -3,8 +3,8 @@
 What the shells of the product do (:mod:`peer.transfer.download.connections`,
 :mod:`peer.transfer.download.connection`, :mod:`peer.transfer.upload.connection`,
 :mod:`peer.transfer.upload.announcements`) is done here on a virtual clock, as far as it decides
-what happens when. Left out: the manifest (everybody has it from the start), hashing, disks and the
-processor, the size of requests and news, wrong bytes.
+what happens when. Left out: the manifest (everybody has it from the start), disks, the size of
+requests and news, wrong bytes, and connections that are left from an earlier download.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from typing import Protocol, cast
 
 from bench.swarm_sim.links import Flow, Link
 from bench.swarm_sim.pipe import LOOK_AT_LEAST_S, LOOK_EARLY_S, LOOK_S, Line, Pipe, Sending
+from bench.swarm_sim.processors import Processor
 from bench.swarm_sim.scenario import Scenario
 from bench.swarm_sim.tracker import Tracker
 from peer.content.pieces import PieceMap, Run
@@ -22,11 +23,14 @@ from peer.content.ranges import Ranges
 from peer.limits import DEFAULT_TUNING, PeerLimits
 from peer.trackers import Trackers
 from peer.transfer.announce.trackers import PeerFinder
+from peer.transfer.download.peer_table import PeerTable
+from peer.transfer.download.pool import PeerPool
 from peer.transfer.protocol.messages import EXCHANGED_MAX
 from peer.transfer.swarm.brain import Swarm
 from peer.transfer.swarm.decisions import Disconnect, Done, GiveUp, RequestRun, Wait
 from peer.transfer.swarm.known_peers import FRUITLESS_MAX, KnownPeer, KnownPeers
-from peer.transfer.swarm.peer_selection import Candidate, NearFirst, PeerSelection
+from peer.transfer.swarm.need import Need
+from peer.transfer.swarm.peer_selection import Candidate, PeerSelection, layered
 from peer.transfer.swarm.picker import block_pieces
 from peer.transfer.upload.first_copies import FirstCopies
 from peer.transfer.upload.seeder import CONNECT_AGAIN_S
@@ -48,6 +52,7 @@ class Surroundings(Sending, Protocol):
     tracker: Tracker
     nodes: dict[str, Node]
 
+    def new_processor(self) -> Processor: ...
     def zone_of(self, node: Node) -> str: ...
 
     def record(self, node: Node) -> PeerRecord: ...
@@ -73,6 +78,11 @@ class Node:
     ) -> None:
         self.world, self.name, self.up, self.down, self.rack = world, name, up, down, rack
         self.random = random.Random(f"{world.seed} {name}")
+        self.processor = world.new_processor()
+        self.pool = PeerPool(world.limits)
+        """Only its budget is used."""
+        self.met: set[str] = set()
+        """The peers to which a connection exists, in use or idle."""
         self.alive = self.joined = self.done = False
         self.ups = [(0.0, up.capacity)]
         """What it could send from each time on."""
@@ -109,15 +119,18 @@ class Node:
         self.brain.described(world.pieces)
         for first, end in self.here:
             self.brain.verified(first, end - first)
-        zone = world.zone_of(self)
-        self.known_peers: KnownPeers[Pipe[Node]] = KnownPeers(self.name, zone, self.random)
-        self.choice = NearFirst(choice)
+        self.choice, most = layered(choice), world.limits.fetch_peers_max
+        self.table = PeerTable(
+            world.record(self), self.brain, self.choice, most, self.random, self.pool
+        )
+        # The table reads only ``greeted`` and ``loan`` of a connection.
+        self.known_peers = cast("KnownPeers[Pipe[Node]]", self.table)
+        self.need = Need(most)
         trackers = cast(Trackers, world.tracker)  # a finder calls only ``peers``
         self.finder = PeerFinder(trackers, world.content, random_source=self.random)
         self.ask_interval_s = DEFAULT_TUNING.ask_interval_min_s
         self.rechoose_at_s = world.now_s + world.limits.rechoose_s
         self.pipes: dict[Pipe[Node], None] = {}
-        world.tracker.looked_up()
         self.ask_tracker(self.brain)
         if not self.ticking:
             self.ticking = True
@@ -131,8 +144,8 @@ class Node:
         if not self.joined and world.now_s > self.began_s:
             world.join(self)
         before = len(self.known_peers)
-        for record in self.finder():
-            self.known_peers.learn(record)
+        if self.table.lacks_peers or not brain.sources(world.now_s)[0]:
+            self.table.add(self.finder())
         self.connect()
         if len(self.known_peers) == before or self.here:
             self.ask_interval_s *= 2
@@ -152,14 +165,20 @@ class Node:
         brain, now_s, limits = self.brain, self.world.now_s, self.world.limits
         if brain is None or not self.alive:
             return
-        places = limits.fetch_peers_max - len(self.pipes)
-        busy = brain.busy_peers(now_s) if places <= 0 else []
+        budget = self.pool.budget
+        self.need.update(self.world.pieces.count - self.here.count, now_s, budget.patience_s(now_s))
+        brain.delay_s = budget.delay_s(now_s)
+        places, busy = limits.fetch_peers_max - len(self.pipes), brain.busy_peers(now_s)
         if places <= 0 and now_s < self.rechoose_at_s and not busy:
             return
-        useless = {*brain.banned, *brain.given_up}
-        candidates = self.known_peers.candidates(useless, now_s)
-        for peer in self.choice.choose(candidates, places) if places > 0 else ():
-            self._open(self.known_peers[peer])
+        candidates = self.known_peers.candidates({*brain.banned, *brain.given_up}, now_s)
+        if chosen := self.table.choose(candidates, self.need.peers, now_s):
+            dials = sum(
+                not (one.greeted or one.loan.is_overdue(budget, now_s)) for one in self.pipes
+            )
+            for entry in chosen[: max(budget.handshakes_max(now_s) - dials, 0)]:
+                self._open(self.known_peers[entry.peer])
+            return
         others = sum(not one.connected for one in candidates)
         for pipe in [self._pipe_to(peer) for peer in busy[:others]]:
             self.close(pipe, "", left_busy=True)
@@ -188,10 +207,16 @@ class Node:
     def _open(self, known_peer: KnownPeer[Pipe[Node]]) -> None:
         world = self.world
         source = world.nodes[known_peer.peer]
-        pipe = Pipe(self, source, world.flow(source, self))
+        pipe = Pipe(self, source, world.flow(source, self), world.now_s)
         known_peer.connections.add(pipe)
         self.pipes[pipe] = None
-        world.after(4 * world.scenario.latency_s, self._greet, pipe)  # connect, then hello
+        costs, is_new = world.scenario.costs, source.name not in self.met
+        cpu_s = costs.greeting_s + is_new * costs.handshake_s
+        is_refused = len(source.followers) >= world.limits.serve_connections_max  # before TLS
+        ends = [self] if is_refused else [self, source]
+        work_s = max(end.processor.take(cpu_s, world.now_s) for end in ends)
+        round_trips = 4 if is_new else 1  # TCP, TLS and the hello come before the first request
+        world.after(2 * round_trips * world.scenario.latency_s + work_s, self._greet, pipe)
 
     def _greet(self, pipe: Pipe[Node]) -> None:
         brain, source, limits = self.brain, pipe.source, self.world.limits
@@ -200,9 +225,12 @@ class Node:
         if not source.alive:
             self.close(pipe, "is gone")
         elif len(source.followers) >= limits.serve_connections_max:
+            self.known_peers[source.name].answered = True
             self.close(pipe, "is busy", retry_s=CONNECT_AGAIN_S)
         else:
-            pipe.open = True
+            self.met.add(source.name)
+            self.pool.budget.delayed(self.world.now_s - pipe.loan.since_s, self.world.now_s)
+            pipe.greeted = self.known_peers[source.name].answered = True
             source.followers[pipe] = None
             if source.complete:
                 brain.connected(source.name, start_at=source.copies.propose())
@@ -210,6 +238,7 @@ class Node:
                 brain.connected(source.name, source.here.copy())
             self._introduce(source)
             self.look(pipe)
+            self.connect()
 
     def _introduce(self, source: Node) -> None:
         """Those who fetch from one peer hear of each other, as by
@@ -225,7 +254,7 @@ class Node:
         """Ask for what the brain decides; as
         :meth:`peer.transfer.download.connection.DownloadConnection.transfer`."""
         brain, now_s = self.brain, self.world.now_s
-        if brain is None or pipe.closed or not pipe.open:
+        if brain is None or pipe.closed or not pipe.greeted:
             return
         if len(pipe.queue) > 1 and (brain.pieces_stolen or brain.pieces_doubled):
             self._cancel(pipe, brain)
@@ -376,7 +405,7 @@ class Node:
 
     def _finish(self) -> None:
         world = self.world
-        self.done, self.ended_s = True, world.now_s
+        self.done = True
         for pipe in list(self.pipes):
             self.close(pipe, "")
         self.brain = None
@@ -479,6 +508,7 @@ class Node:
             self.brain = None
         self.idle.clear()
         self.asked.clear()
+        self.met.clear()
         for pipe in list(self.followers):
             pipe.node.close(pipe, "broke off")
 

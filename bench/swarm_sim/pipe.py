@@ -8,6 +8,7 @@ from typing import Any, Generic, Protocol, TypeVar
 
 from bench.swarm_sim.links import Flow
 from peer.content.pieces import Run
+from peer.transfer.swarm.lending import Loan, LoanState
 from peer.transfer.upload.send_queue import SendQueue
 
 LOOK_S = 0.25
@@ -32,18 +33,23 @@ class Pipe(Generic[End]):
     """A connection: ``node`` fetches from ``source`` over one flow."""
 
     __slots__ = (
-        "bytes", "closed", "flow", "left", "look_at_s", "node", "open", "queue", "since_s",
-        "source", "starting", "version",
+        "bytes", "closed", "computed_s", "flow", "greeted", "left", "loan", "look_at_s", "node",
+        "queue", "since_s", "source", "starting", "version",
     )  # fmt: skip
 
-    def __init__(self, node: End, source: End, flow: Flow) -> None:
+    def __init__(self, node: End, source: End, flow: Flow, now_s: float) -> None:
         self.node, self.source, self.flow = node, source, flow
         self.queue: deque[tuple[Run, int]] = deque()
         """Runs that were asked for, each with the pieces of it that came."""
-        self.open = self.closed = self.starting = False
+        self.loan: Loan[None] = Loan(
+            node.name, source.name, LoanState.DIALLING, now_s, is_accepted=True
+        )
+        self.greeted = self.closed = self.starting = False
         self.left = 0.0
         """Bytes of the piece that is under way, as of ``since_s``."""
         self.since_s = self.look_at_s = 0.0
+        self.computed_s = 0.0
+        """The time at which both processors are done with that piece."""
         self.version = 0
         """Of the event that tells the end of the piece; older ones are void."""
         self.bytes = 0

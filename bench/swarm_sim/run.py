@@ -5,9 +5,9 @@ tracker's table of swarms are the real ones; the clock, the links and the peers 
 (:mod:`bench.swarm_sim.world`). Beside it, for the same peers and links: the bound that nothing can
 beat, one server, and a tree (:mod:`bench.swarm_sim.bound`). A seed replays a run exactly.
 
-Read the figures with what the model leaves out in mind: processors, disks, hashing, the manifest,
-TCP's start and losses. What it is good for: how cost grows with the number of peers, and which of
-two designs is the better one.
+Only the scenarios ``release`` and ``one-machine`` charge CPU time
+(:mod:`bench.swarm_sim.processors`). All leave out disks, the manifest, TCP's start and losses. The
+model shows how cost grows with the number of peers, and which of two designs is better.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ from bench.harness.measure import Sample
 from bench.swarm_sim.bound import Member, best_tree, bound_s, one_server_s, tree_s
 from bench.swarm_sim.node import Node
 from bench.swarm_sim.picture import Chart, svg
+from bench.swarm_sim.processors import Overloaded
 from bench.swarm_sim.scenario import SCENARIOS, Scenario
 from bench.swarm_sim.selections import CHOICES
 from bench.swarm_sim.world import Outcome, World, simulate
@@ -86,6 +87,8 @@ def measure(scenario: Scenario, seed: int) -> tuple[dict[str, float], Outcome, R
     gc.disable()  # millions of small objects, nearly none of them in cycles
     try:
         outcome = simulate(scenario, seed, told)
+    except Overloaded as error:
+        raise click.UsageError(f"{error}; use fewer --peers") from error
     finally:
         gc.enable()
     rivals = Rivals(outcome)

@@ -9,6 +9,7 @@ import dataclasses
 import math
 from dataclasses import dataclass, field
 
+from bench.swarm_sim.processors import MEASURED, Costs
 from peer.content.manifest import piece_bytes_for
 from peer.limits import PeerLimits
 
@@ -82,6 +83,10 @@ class Scenario:
     """Who broke off comes back after this time, with what it had; None: never."""
     degrading: Degrading = Degrading()
     limits: PeerLimits = field(default_factory=PeerLimits)
+    costs: Costs = field(default_factory=Costs)
+    """By default nothing takes CPU time."""
+    shared_cores: int = 0
+    """The cores that all peers and the tracker share. With 0, each has one core of its own."""
     choice: str = "learning"
     limit_s: float = 3600.0
     """A run that is not over by then is said to be stuck."""
@@ -110,10 +115,18 @@ def fleet(peers: int, megabytes: int, uplink_mbit: int) -> Scenario:
     )
 
 
+RELEASE = Scenario("release", pieces=16, piece_bytes=500_000, seeders=2, costs=MEASURED)
+"""A push of 8 MB, which two agents hold when the others learn of it."""
+UNLIMITED = Kind(1.0, 10_000 * MBIT, 10_000 * MBIT)
+
 SCENARIOS = {
     one.name: one
     for one in (
         Scenario("flash"),
+        RELEASE,
+        RELEASE.but(
+            name="one-machine", peers=98, kinds=(UNLIMITED,), seeder=UNLIMITED, shared_cores=2
+        ),
         Scenario("unequal", kinds=UNEQUAL),
         Scenario("racks", racks=25),
         Scenario("racks-blind", racks=25, zones=False),

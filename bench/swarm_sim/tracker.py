@@ -1,7 +1,7 @@
 """The tracker of a simulated swarm: the real table of swarms, and a count of what it is asked.
 
-What is counted arrives at the trackers as requests: a *look-up* of the file, *questions* for
-peers, and *announces* (joining, being complete, leaving, renewing the lease).
+What is counted arrives at the trackers as requests: *questions* for peers, and *announces*
+(joining, being complete, leaving, renewing the lease).
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class Tracker:
         self._expired_ms = 0
         self._records: dict[tuple[str, bool], PeerRecord] = {}
         self.asked: dict[str, Counter[int]] = {
-            word: Counter() for word in ("lookup", "peers", "join", "complete", "leave", "renew")
+            word: Counter() for word in ("peers", "join", "complete", "leave", "renew")
         }
         """How often each word was said in each second."""
 
@@ -49,9 +49,6 @@ class Tracker:
         self._expire()
         answer = self._table.peers(Peers(content, limit, skip))
         return Found([self._record(wire) for wire in answer["peers"]], answer["total"])
-
-    def looked_up(self) -> None:
-        self._count("lookup")
 
     def join(self, peer: str, *, complete: bool, zone: str) -> None:
         self._count("join")

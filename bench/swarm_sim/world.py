@@ -16,7 +16,8 @@ from typing import Any
 from bench.swarm_sim.links import Flow, Link, Network
 from bench.swarm_sim.node import Node
 from bench.swarm_sim.pipe import Pipe
-from bench.swarm_sim.scenario import Kind, Scenario
+from bench.swarm_sim.processors import SENDER_PART, Processor
+from bench.swarm_sim.scenario import MIB, Kind, Scenario
 from bench.swarm_sim.selections import CHOICES
 from bench.swarm_sim.tracker import RENEW_S, Tracker
 from peer.content.pieces import PieceMap
@@ -75,6 +76,9 @@ class World:
         self._settling = False
         self._records: dict[str, PeerRecord] = {}
         self._racks = self._make_racks()
+        hosts, costs = scenario.peers + scenario.seeders, scenario.costs
+        idle_share = costs.tracker_idle_share + (costs.idle_share if scenario.shared_cores else 0.0)
+        self._tracker_processor = Processor(scenario.shared_cores or 1, hosts * idle_share)
         self.nodes: dict[str, Node] = {}
         self.seeders = [self._make(f"seeder{n}", k, True) for n, k in enumerate(self._seeding())]
         self.fetchers = self._make_fetchers()
@@ -129,7 +133,8 @@ class World:
             node.alive = True
             self.join(node)
         for node in self.fetchers:
-            self.after(scenario.arrive_s * self.chance.random(), self._arrive, node)
+            at_s = scenario.costs.commands_s + scenario.arrive_s * self.chance.random()
+            self.after(at_s, self._learn, node)
             if scenario.lifetime_s is not None:
                 self._doom(node, scenario.arrive_s)
         worse = scenario.degrading
@@ -137,6 +142,11 @@ class World:
         for node in self.chance.sample(everybody, round(worse.part * len(everybody))):
             at_s = self.chance.uniform(0.0, worse.until_s)
             self.after(at_s, self._change, (node, node.up.capacity * worse.factor))
+
+    def new_processor(self) -> Processor:
+        if self.scenario.shared_cores:
+            return self._tracker_processor
+        return Processor(1, self.scenario.costs.idle_share)
 
     def zone_of(self, node: Node) -> str:
         return f"rack{node.rack}" if self._racks and self.scenario.zones else ""
@@ -157,6 +167,16 @@ class World:
         return Flow((source.up, target.down))
 
     # -- who comes and goes -----------------------------------------------------------------------
+
+    def _half_release_s(self, node: Node) -> float:
+        """Queue half of the fixed work of a release, and return the seconds until it is done. One
+        half comes before a host's transfer, and one after it."""
+        costs, now_s = self.scenario.costs, self.now_s
+        tracker_s = self._tracker_processor.take(costs.tracker_release_s / 2, now_s)
+        return max(tracker_s, node.processor.take(costs.release_s / 2, now_s))
+
+    def _learn(self, node: Node) -> None:
+        self.after(self._half_release_s(node), self._arrive, node)
 
     def _arrive(self, node: Node) -> None:
         if not node.began_s:
@@ -199,6 +219,7 @@ class World:
 
     def finished(self, node: Node) -> None:
         self.left -= 1
+        node.ended_s = self.now_s + self._half_release_s(node)
         if self.scenario.stay:
             self.tracker.join(node.name, complete=True, zone=self.zone_of(node))
             return
@@ -211,6 +232,7 @@ class World:
         pipe.flow.owner = pipe
         pipe.left, pipe.since_s = self._piece_bytes(pipe), self.now_s
         self.network.start(pipe.flow)
+        self._charge(pipe)
         self._await(pipe)
         self._settle_soon()
 
@@ -221,7 +243,16 @@ class World:
 
     def next_piece(self, pipe: Pipe[Node]) -> None:
         pipe.left, pipe.since_s = self._piece_bytes(pipe), self.now_s
+        self._charge(pipe)
         self._await(pipe)
+
+    def _charge(self, pipe: Pipe[Node]) -> None:
+        """Queue the work of both ends for the piece that begins now."""
+        cpu_s, now_s = self.scenario.costs.mib_s * pipe.left / MIB, self.now_s
+        pipe.computed_s = now_s + max(
+            pipe.source.processor.take(SENDER_PART * cpu_s, now_s),
+            pipe.node.processor.take((1 - SENDER_PART) * cpu_s, now_s),
+        )
 
     def _piece_bytes(self, pipe: Pipe[Node]) -> float:
         run, got = pipe.queue[0]
@@ -231,7 +262,8 @@ class World:
         """The end of the piece, at the rate that it has now."""
         pipe.version += 1
         if pipe.flow.rate > 0:
-            self.after(pipe.left / pipe.flow.rate, self._sent, (pipe, pipe.version))
+            wait_s = max(pipe.left / pipe.flow.rate, pipe.computed_s - self.now_s)
+            self.after(wait_s, self._sent, (pipe, pipe.version))
 
     def _sent(self, what: tuple[Pipe[Node], int]) -> None:
         pipe, version = what

@@ -73,6 +73,11 @@ RUNS = [
         "1 MB on the last of 8 agents, uplinks of 40 Mbit/s",
         needs_namespaces,
     ),
+    run(
+        "report --case names-400 --runs 1 --scale 0.05",
+        "20 names, while the tracker and all agents are killed and restart at once",
+        needs_namespaces,
+    ),
     *(
         slow(f"report --case {case} --runs 1 --scale 0.125", figure, needs_namespaces, *marks)
         for case, figure, *marks in (
@@ -99,6 +104,10 @@ RUNS = [
                 "peak memory of an agent that mirrors a layer of 625 MB",
                 needs_containerd,
             ),
+            ("names-40", "CPU time of each of 3 hosts for 5 names of 500 kB"),
+            ("hosts-40", "opened by each of 5 hosts for a second release of 1 kB"),
+            ("hosts-100", "a host's CPU time for a release of 1 kB, among 12 hosts"),
+            ("hosts-200", "8 MB from `push` until 25 hosts have switched"),
             ("first-push", "sent by a first push of 50 MB to 3 agents, uplinks of 400 Mbit/s"),
             ("step", "that update of 128 MiB, beside the least work that it needs"),
         )
@@ -111,6 +120,7 @@ RUNS = [
     run("snapshot --files 100 --runs 1", "with"),
     run("steady --kind disk --sync-ms 1 --runs 1", "disk 1 ms, at once"),
     run("swarm --peers 5 --peers 10 --pieces 8 --scenario racks", "racks 10"),
+    slow("swarm-costs --agents 3 --runs 1", "costs", needs_namespaces),
 ]
 
 
