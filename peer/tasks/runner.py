@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, Protocol
 
 from tracker_raft.errors import Busy
+from tracker_raft.support.system import forks
 from tracker_raft.support.system import real_time as time
 
 if TYPE_CHECKING:
@@ -39,7 +40,11 @@ class Threads:
         return time.monotonic()
 
     def once(self, name: str, work: Callable[[], None]) -> Running:
-        thread = threading.Thread(target=work, name=name, daemon=True)
+        def run() -> None:
+            forks.watch_thread()
+            work()
+
+        thread = threading.Thread(target=run, name=name, daemon=True)
         try:
             thread.start()
         except RuntimeError as error:

@@ -13,6 +13,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Generic, Self, TypeVar
 
+from tracker_raft.support.system import forks
 from tracker_raft.support.system.cancel import Cancel, interrupted_by
 
 _T = TypeVar("_T")
@@ -40,6 +41,7 @@ class _Work(Generic[_T]):
         loop, ended = asyncio.get_running_loop(), asyncio.Event()
 
         def work() -> None:
+            forks.watch_thread()
             self._run_here()
             with suppress(RuntimeError):  # the loop is closed
                 loop.call_soon_threadsafe(ended.set)

@@ -28,6 +28,7 @@ from peer.transfer.swarm.need import Need
 from peer.transfer.swarm.reach import not_to_be_dialled
 from tracker_raft.config import Address
 from tracker_raft.errors import LocalError, P2PError
+from tracker_raft.support.system import forks
 from tracker_raft.support.system import real_time as time
 
 THREADS_MAX = 256
@@ -222,6 +223,7 @@ class DownloadConnections:
 
     def _use(self, entry: Entry, connection: DownloadConnection, depth: int) -> None:
         """Run one connection from dialling to closing, in its own thread."""
+        forks.watch_thread()
         outcome = Outcome()
         try:
             connection.open(partial(self._check_address, entry, connection))

@@ -491,6 +491,7 @@ class Seeder:
         return None if all(sent) else interval_s
 
     def _serve(self, session: UploadConnection) -> None:
+        forks.watch_thread()
         try:
             session.run()
         finally:

@@ -16,6 +16,7 @@ import os
 import socket
 import stat
 import threading
+from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from typing import TypeVar
@@ -31,6 +32,30 @@ _registered: dict[int, tuple[int, int, int]] = {}
 _forking: set[int] = set()
 """The threads that are inside of a fork."""
 _forks = 0
+_ENDING_WAIT_S = 1.0
+_ending: deque[int] = deque(maxlen=256)
+"""The system's ids of the watched threads whose Python code has ended most recently."""
+_own = threading.local()
+
+
+class _ThreadEnd:
+    """Lives in the local data of one thread, and records that thread's end."""
+
+    def __init__(self) -> None:
+        self._record, self._id = _ending.append, threading.get_native_id()
+
+    def __del__(self) -> None:
+        self._record(self._id)
+
+
+def watch_thread() -> None:
+    """Let a fork that comes just after the end of this thread wait until it is really gone.
+
+    A thread that has used TLS still takes a lock of OpenSSL after ``Thread.join`` has returned. A
+    child that is forked in that moment hangs on the lock, at the latest when it exits.
+    """
+    if not hasattr(_own, "end"):
+        _own.end = _ThreadEnd()
 
 
 def uninherited(make: Callable[[], _Made]) -> _Made:
@@ -60,6 +85,7 @@ def new_socket(family: int, kind: int = socket.SOCK_STREAM, protocol: int = 0) -
 def register(made: _Made) -> _Made:
     """Keep a descriptor out of the children of later forks, and return it. Use it where a second
     opening is impossible, as for an accepted connection."""
+    watch_thread()
     fd = made if isinstance(made, int) else made.fileno()
     with suppress(OSError):  # its owner meets the same error at the next step
         if isinstance(made, int):
@@ -85,6 +111,12 @@ def _identity(fd: int) -> tuple[int, int, int]:
 
 
 def _before() -> None:
+    until_s = time.monotonic() + _ENDING_WAIT_S
+    for thread in _ending.copy():
+        while os.access(f"/proc/self/task/{thread}", os.F_OK) and time.monotonic() < until_s:
+            time.sleep(_PAUSE_S)
+        with suppress(ValueError):  # another fork was first
+            _ending.remove(thread)
     _forking.add(threading.get_ident())
 
 
