@@ -25,7 +25,7 @@ from peer.reading.pieces import Pieces
 from peer.tasks import Cancel, Job, Jobs, Scope, result_of, wait_for
 from peer.transfer.download.arriving import ArrivingFile, Demand
 from peer.transfer.download.downloader import Download
-from tracker_raft.errors import LocalError, P2PError
+from tracker_raft.errors import LocalError, P2PError, Unavailable
 
 KEPT_BYTES_MAX: Final = 256 * 1024 * 1024
 DOWNLOADS_MAX: Final = 2048
@@ -145,6 +145,7 @@ class DemandSource(Source):
     ) -> None:
         self.size, self.piece_bytes = file.size, file.piece_bytes
         self._shared, self._file, self._again, self._on_close = shared, file, again, on_close
+        self._has_failed = False
         shared.enter(file)
         if eager:
             file.request(0, file.size)
@@ -154,7 +155,9 @@ class DemandSource(Source):
         return self._file
 
     def replacement(self, error: P2PError, cancel: Cancel) -> Source:
-        if not isinstance(error, PartialChanged):
+        # One read reports that the download has ended in an outage, and the next starts another.
+        has_failed, self._has_failed = self._has_failed, isinstance(error, Unavailable)
+        if not (isinstance(error, PartialChanged) or (has_failed and self._has_failed)):
             raise error
         _log.warning("%s; fetching it again", error)
         self._shared.is_spoiled = True

@@ -82,7 +82,7 @@ METRICS: Final[tuple[Metric[PeerReadings], ...]] = (
     Metric("p2p_peer_contents", "content ids served", lambda now: len(now.service.contents)),
     Metric(
         "p2p_peer_connections",
-        "peers connected to fetch",
+        "connections on which other peers fetch now",
         lambda now: now.service.connections,
     ),
     Metric(

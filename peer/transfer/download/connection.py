@@ -288,6 +288,11 @@ class DownloadConnection:
                 self._task.wake()
 
     @property
+    def is_queued(self) -> bool:
+        """Whether the connection waits for its turn at the peer, or did so when it ended."""
+        return self._queued
+
+    @property
     def is_same_zone(self) -> bool:
         """Whether the peer is in the zone of this one."""
         return bool(self._record.zone) and self._record.zone == self._task.own.zone
@@ -407,15 +412,19 @@ class DownloadConnection:
         """Mark the unneeded requests as cancelled, and return their numbers.
 
         A request is unneeded if other peers have served it. So is one from before a crowd formed,
-        which would hold its pieces for many turns. The oldest request is already in transit, and
-        stays.
+        which would hold its pieces for many turns, and one on a connection that another download
+        waits for. The oldest request is already in transit, and stays.
         """
         numbers = []
         for pending in itertools.islice(self._pending, 1, None):
             if pending.cancelled:
                 continue
             is_early = in_crowd and not pending.in_crowd
-            if is_early or self._task.swarm.unneeded(self.peer, pending.run):
+            if (
+                is_early
+                or self.loan.recalled_s is not None
+                or self._task.swarm.unneeded(self.peer, pending.run)
+            ):
                 pending.cancelled = True
                 numbers.append(pending.number)
         return numbers

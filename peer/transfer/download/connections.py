@@ -140,6 +140,7 @@ class DownloadConnections:
         """Start a connection to a peer in a new thread. ``peers`` is the number of usable peers. If
         there are many, one connection carries all requests to each."""
         connection = DownloadConnection(self._task, entry.record, link)
+        connection.loan.is_small = self.need.is_small
         if link is None:
             self._note_dial(connection, entry.record.address)
         # Requests sent ahead, so that all connections to a peer together keep its limit.
@@ -302,6 +303,8 @@ class DownloadConnections:
             entry.answered = entry.answered or outcome.is_busy
             peers.broke(entry, trouble, now_s, fruitless=fruitless)
             entry.retry_at_s = max(entry.retry_at_s, now_s + outcome.retry_s)
+        elif connection.rested and connection.is_queued:
+            peers.leave_busy(entry, now_s)
         elif connection.rested and not connection.missed_work:
             peers.rest(entry, now_s)
         elif connection.rested and not entry.trouble:

@@ -607,7 +607,11 @@ class Download:
         pieces = self._pieces_needed() if self._search.has_asked else 0.0
         self._connections.need.update(pieces, now_s, budget.patience_s(now_s))
         self.swarm.delay_s = budget.delay_s(now_s)
-        self._connections.connect(now_s)
+        self._peers.is_idle = (
+            isinstance(self._source, Demand) and self._search.has_asked and not pieces
+        )
+        if not self._peers.is_idle:
+            self._connections.connect(now_s)
         self._service.invite(partial(self._peers.unreached, now_s))
         self._search.wake()  # a neighbour ends without a notification
         outlook = Outlook.BUSY if self._search.is_held_back else self._peers.outlook(now_s)

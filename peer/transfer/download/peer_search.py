@@ -121,6 +121,8 @@ class PeerSearch:
         if since_s >= SERVED_INTERVALS * self._limits.ask_interval_s:
             return True
         with task.changed:
+            if self._peers.is_idle:
+                return False
             outlook = self._peers.outlook(now_s)
             is_short = self._peers.lacks_peers or outlook is Outlook.BUSY
         # An answer is worth no more than the dials that it allows, so a slow host asks less often.

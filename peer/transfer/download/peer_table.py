@@ -64,6 +64,8 @@ class PeerTable(KnownPeers[DownloadConnection]):
         self.uses_network = neighbours is None
         """Whether peers on other machines may be dialled yet."""
         self.dials = Dials(swarm.tuning)
+        self.is_idle = False
+        """Whether the download waits for its readers, so that it needs no further peer."""
         self.lacks_peers = True
         """Whether :meth:`choose` last had more places than promising peers."""
         self.has_all_places = False
@@ -145,6 +147,9 @@ class PeerTable(KnownPeers[DownloadConnection]):
         if ready:
             return Outlook.SOURCE
         if busy or any(entry.is_busy and not self.useless(entry) for entry in self):
+            return Outlook.BUSY
+        answered = (one for entry in self if entry.answered for one in entry.connections)
+        if any(one.loan.is_held_back for one in answered):
             return Outlook.BUSY
         # Retries do not count, or a dead peer would keep the hope alive.
         loans = [

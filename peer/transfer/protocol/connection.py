@@ -139,7 +139,7 @@ class PeerConnection:
         try:
             self._channel = tls.open(self._channel, timeout_s)
         except TimeoutError:
-            raise Lost(f"showed no certificate within {timeout_s:g} s") from None
+            raise Lost(f"did not answer within {timeout_s:g} s") from None
         except OSError as error:
             raise Lost(f"showed no certificate: {error.strerror or error}") from error
         except Busy as error:

@@ -13,6 +13,8 @@ Rules, each tested under its name (``tests/unit/peer/transfer/swarm/test_lending
 * **the dead hold no place**: an overdue dial does not count, and lets a download without any
   connection dial one more. :data:`DIALS_MAX` bounds them all.
 * **bounded**: connections are limited in all and for each target. Idle ones go first, oldest first.
+* **small ones have their own places**: the limit for a target holds for small downloads and for the
+  others separately, because a recall takes long on a slow link.
 * **the poorest goes first**: loans of the download with the fewest connections are served first.
 * **no download keeps the pool**: at a limit, a connection is recalled from a download that has two
   more than the waiting one. A download's last one is recalled after :data:`TURN_S`, for a download
@@ -67,6 +69,8 @@ class Loan(Generic[Connection]):
     error: Exception | None = None
     """The failure of another loan's dial, which has ended this loan."""
     recalled_s: float | None = None
+    is_small: bool = False
+    """Whether the download wants only a few pieces."""
     is_abandoned: bool = False
     """Whether the download has ended."""
 
@@ -150,13 +154,13 @@ class Lender(Generic[Connection]):
         ]
         blocked: dict[Hashable, Loan[Connection]] = {}  # at most one recall for a target at a time
         for loan in self._in_order():
-            if loan.target in blocked:
-                loan.behind = blocked[loan.target].behind
+            if (kind := (loan.target, loan.is_small)) in blocked:
+                loan.behind = blocked[kind].behind
                 continue
             if crowd := self._serve(loan, now_s):
                 self._recall(loan, crowd, recalls_due, now_s, orders)
             if loan.state is LoanState.WAITING:
-                blocked[loan.target] = loan
+                blocked[kind] = loan
             else:
                 orders.wake.append(loan)
         for loan in self._waiting:
@@ -180,19 +184,20 @@ class Lender(Generic[Connection]):
         loan.behind = None
         if len(placed := self._placed(now_s)) >= self._connections_max:
             return placed
+        same = [one for one in self._active if one.target == loan.target]
+        alike = [one for one in same if one.is_small == loan.is_small]
         for connection, (target, _) in reversed(self._idle.items()):
-            if target == loan.target:
+            if target == loan.target and len(alike) < PEER_CONNECTIONS_MAX:
                 del self._idle[connection]
                 self.lent(loan, connection, now_s)
                 return []
-        same = [one for one in self._active if one.target == loan.target]
         if loan.target in self._failures:
             loan.error = self._failures[loan.target][0]
             self.end(loan, now_s)
         elif same and all(one.state is LoanState.DIALLING for one in same):
             loan.behind = same[0]
-        elif len(same) >= PEER_CONNECTIONS_MAX:
-            return same
+        elif len(alike) >= PEER_CONNECTIONS_MAX:
+            return alike
         elif self._may_dial(loan, placed, now_s):
             self._activate(loan, LoanState.DIALLING, now_s)
         return []

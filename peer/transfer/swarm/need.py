@@ -39,3 +39,7 @@ class Need:
     @property
     def peers(self) -> int:
         return min(self.connections, self._peers_max)
+
+    @property
+    def is_small(self) -> bool:
+        return self._by_size == 1

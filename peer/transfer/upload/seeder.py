@@ -270,11 +270,16 @@ class Seeder:
         block.
 
         The receiver gets no byte during the wait, so the wait ends well before it would disconnect.
+        Raises :class:`Busy` if the uplink has no room by then.
         """
         try:
             if not self.may_send(upload, size, self.limits.progress_timeout_s / 2):
                 self.wait_turn(upload)
                 self.may_send(upload, size)  # starts the clock of its run
+                with self._turn_lock:
+                    if self._send_queue.is_overfull(upload):
+                        self._send_queue.leave(upload)
+                        raise Busy("its uplink is full")
             yield
         finally:
             self.end_turn(upload)

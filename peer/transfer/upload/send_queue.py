@@ -16,7 +16,8 @@ Rules, each tested in ``tests/unit/peer/transfer/upload/test_send_queue.py``:
   not wait until its runs end, which takes long if it reads slowly.
 * A late run no longer counts: its receiver is slower than the link, which has room for others.
 * A connection whose patience has ended sends at once, because its receiver would take a longer
-  silence for a dead peer.
+  silence for a dead peer. But only :data:`EXTRA_RUNS_MAX` such runs fit. More would starve each
+  other until their receivers give up half of a piece, so the seeder refuses them.
 """
 
 from __future__ import annotations
@@ -28,6 +29,7 @@ from typing import Generic, NamedTuple, TypeVar
 from peer.limits import DEFAULT_TUNING, Tuning
 from peer.transfer.upload.uplink import SENDING_MIN, Uplink
 
+EXTRA_RUNS_MAX = 4
 FORGET_S = 10.0
 """The idle time after which the seeder measures its uplink anew, because the next receivers may
 differ."""
@@ -147,6 +149,15 @@ class SendQueue(Generic[Holder]):
         return bool(own.peer) and all(
             other.peer == own.peer and other.owner == own.owner for other in self._requests.values()
         )
+
+    def is_overfull(self, holder: Holder) -> bool:
+        """Return whether ``holder``, whose wait has ended, would be one run too many."""
+        others = self._counted()
+        others[owner := self._requests[holder].owner] -= 1
+        if self.is_alone(holder) or self._room(owner, +others):
+            return False
+        places = self._sending_max if self._is_fixed else self._uplink.runs_at_once
+        return others.total() >= places + EXTRA_RUNS_MAX
 
     def _advance(self, now_s: float) -> None:
         share_s = max(now_s - self._now.real_s, 0.0) / max(len(self._sending), 1)

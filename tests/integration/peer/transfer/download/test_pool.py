@@ -26,6 +26,7 @@ from peer.transfer.upload import connection as upload_module
 from peer.transfer.upload import seeder as seeder_module
 from peer.transfer.upload.access import SHOWN_MAX
 from peer.transfer.upload.seeder import Seeder
+from peer.transfer.upload.send_queue import SendQueue
 from tracker_raft.errors import Busy
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.support.net.admission import Admission
@@ -215,3 +216,45 @@ def test_a_seeding_peer_keeps_no_finished_download(pair, tmp_path):
     downloads = weakref.WeakSet()
     pair[1].fetch("f", tmp_path / "copy", seed=True, on_start=downloads.add)
     wait_until(lambda: gc.collect() >= 0 and not downloads, "the download is freed")
+
+
+def test_a_fetch_asks_again_after_a_full_uplink_has_refused_it(world, pool, accepted, monkeypatch):
+    refusals, ask = [True], SendQueue.ask
+    monkeypatch.setattr(SendQueue, "ask", lambda *it, **how: ask(*it, **how) and not refusals)
+    monkeypatch.setattr(Seeder, "wait_turn", lambda *_: None)
+    monkeypatch.setattr(SendQueue, "is_overfull", lambda *_: refusals.pop())
+    assert world.fetch(world.seed(world.random_file(1)), pool=pool).bytes == PIECE
+    assert (refusals, len(accepted)) == ([], 1)
+
+
+@pytest.fixture
+def opened(pair, tmp_path, monkeypatch):
+    """A file that is open on demand, its download, and its bytes."""
+    (ann, bob), downloads, run = pair, [], downloader.Download.run
+    monkeypatch.setattr(downloader.Download, "run", lambda it: downloads.append(it) or run(it))
+    (tmp_path / "large").write_bytes(data := os.urandom(8_000_000))
+    ann.share(tmp_path / "large", "large")
+    with bob.open("large", on_demand=True) as file:
+        yield file, downloads[-1], data
+
+
+def test_an_open_file_works_again_after_an_outage_of_its_source(opened):
+    file, download, data = opened
+    download.fail(downloader.NoSource("the source was away"))
+    wait_until(lambda: download.error, "the download has ended")
+    file.seek(7_000_000)
+    with pytest.raises(downloader.NoSource):
+        file.read(10)
+    assert file.read(10) == data[7_000_000:][:10]
+
+
+def test_an_idle_open_file_does_not_take_a_recalled_connection_back(opened):
+    file, download, data = opened
+    wait_until(lambda: download._peers.is_idle, "no piece is wanted")
+    for connection in [*download._connections._threads]:
+        connection._recall()
+    wait_until(lambda: not download._connections._threads, "the connections are back")
+    with download.changed:
+        download._look_and_wait()
+        assert not download._connections._threads
+    assert file.read() == data

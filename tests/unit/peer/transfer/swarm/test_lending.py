@@ -129,3 +129,13 @@ def test_endless_downloads_all_get_a_connection_and_none_is_lost(seed):
     assert served == {one.borrower for one in loans}
     known = [*table.closed, *table.take_idle(), *(o.connection for o in loans if o.connection)]
     assert len(known) == len(opened) and set(known) == opened
+
+
+def test_small_ones_have_their_own_places():
+    lender = Lender(Budget())
+    for number in range(PEER_CONNECTIONS_MAX):
+        lender.lent(Loan(number, "seeder"), object(), 0.0)
+    lender.ask(large := Loan("large", "seeder"))
+    lender.ask(small := Loan("small", "seeder", is_small=True))
+    lender.decide(0.0)
+    assert (large.state, small.state) == (LoanState.WAITING, LoanState.DIALLING)

@@ -123,3 +123,16 @@ def test_every_other_turn_goes_to_a_brief_transfer():
         queue.leave(order[-1])
         order.append(queue.next(0.0))
     assert order[1:] == ["brief 1", "large 1", "brief 2", "large 2", "brief 3"]
+
+
+def test_only_a_few_runs_whose_patience_has_ended_fit_beside_the_others():
+    """Broken: forty runs share a slow link, and their receivers give up half of each."""
+    turns, sending = SendQueue(), []
+    for number in range(40):
+        turns.ask(number, 0.0, f"key{number}", patience_s=0.1)
+    while (number := turns.next(0.1)) is not None:
+        if turns.is_overfull(number):
+            turns.leave(number)
+        else:
+            sending.append(number)
+    assert sending == [2, 3, 4, 5]
