@@ -31,6 +31,7 @@ RESUME = "writes resume after the trackers' leader"
 HEADLINES = (
     Headline("swarm", 1, "a file of 100 MB reaches 8 hosts, each with an uplink of 40 Mbit/s"),
     Headline("swarm-32", 1, "a file of 40 MB reaches 32 hosts, each with an uplink of 10 Mbit/s"),
+    Headline("hosts-100", 1, "a release of 8 MB reaches 100 hosts over unlimited links"),
     Headline("failed-leader", 0, f"{RESUME} is killed, both systems at their defaults"),
     Headline("failed-leader", 2, f"{RESUME} hangs, both systems at their defaults"),
     Headline("failed-leader", 3, f"{RESUME} hangs, both systems at an election time-out of 50 ms"),

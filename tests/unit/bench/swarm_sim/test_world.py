@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from bench.swarm_sim.processors import Costs
 from bench.swarm_sim.scenario import MBIT, MIB, SCENARIOS, UNEQUAL, Degrading, Scenario
 from bench.swarm_sim.world import Outcome, simulate
 
@@ -55,3 +56,10 @@ def test_a_fleet_on_slow_uplinks_needs_little_more_than_one_copy_each() -> None:
     one_copy_s = fleet.size / (10 * MBIT)
     assert outcome.last_s <= 1.2 * one_copy_s
     assert outcome.sent_copies <= 1.05
+
+
+def test_hosts_wait_for_a_processor_only_if_they_share_it():
+    costly = SMALL.but(pieces=4, costs=Costs(release_s=1.0))
+    assert 1.0 < simulate(costly, 1).last_s < 2.0
+    assert simulate(costly.but(shared_cores=2), 1).last_s >= SMALL.peers / 2
+    assert simulate(costly.but(costs=Costs(tracker_release_s=1.0)), 1).last_s >= SMALL.peers

@@ -92,3 +92,5 @@ def test_waiting_for_the_pool_is_not_held_against_the_peer(table):
     table["seeder0"].connections.add(Dialled(LoanState.WAITING, is_held_back=True))
     assert table.outlook(3600.0) is Outlook.BUSY
     assert table.chosen(1, 3600.0) == table.unreached(3600.0) == []
+    table["seeder0"].answered, table["seeder0"].failures = True, 1  # as after an answer "busy"
+    assert table.outlook(3600.0) is Outlook.BUSY
