@@ -56,6 +56,7 @@ CASES: dict[str, Case] = {
         training.step,
         turns.turn,
         delegated.failed_leader,
+        delegated.hanging_disk,
         delegated.writes,
         delegated.deltas,
         delegated.mirror,

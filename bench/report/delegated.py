@@ -60,6 +60,18 @@ def failed_leader(folder: Path, scale: Scale) -> Iterator[Figure]:
             yield Figure(case, "etcd, unencrypted", "ms", ours, theirs)
 
 
+def hanging_disk(folder: Path, scale: Scale) -> Iterator[Figure]:
+    _require_etcd()
+    faults, pair = 3 * scale.rounds, [failover.SECURE, failover.ETCD]
+    found = Result("failover", {})
+    failover.run_kind("disk", pair, failover.Settings(faults, faults, 0, 0, None), found)
+    if found.absent:
+        raise RuntimeError(f"some faults were not measured: {found.absent}")
+    ours, theirs = (found.values(f"{one} disk", "attached_ms") for one in pair)
+    case = "writes resume after the leader's disk hangs"
+    yield Figure(case, "etcd, unencrypted", "ms", ours, theirs)
+
+
 def writes(folder: Path, scale: Scale) -> Iterator[Figure]:
     _require_etcd()
     shapes = "--clients", 1, "--clients", 256, "--batch", 0, "--without", "stock"

@@ -23,7 +23,7 @@ GROUPS = {
     "CPU time and memory": ("cpu", "lock", "lock-shard", "memory"),
     "New versions": ("step", "deltas"),
     "Mirrors": ("mirror", "image-fleet", "image-alone", "image-memory"),
-    "Trackers": ("failed-leader", "writes"),
+    "Trackers": ("failed-leader", "hanging-disk", "writes"),
 }
 """The headings of the page, and the cases under each."""
 OTHERS = "Other cases"

@@ -315,6 +315,7 @@ def histogram(values: list[float]) -> str:
     show_default=True,
     help="kill, term, stop: SIGKILL, SIGTERM, SIGSTOP to the leader; drop: its packets are dropped;"
     " split: those between the nodes; roll: a rolling restart under load for every ten faults;"
+    " disk: its disk hangs;"
     " idle, load: elections with nothing to do, and with all it can do. May be given again.",
 )
 @click.option(

@@ -23,10 +23,11 @@ from __future__ import annotations
 import os
 import select
 import signal
+import subprocess
 import threading
 import time
-from collections.abc import Callable
-from contextlib import ExitStack, closing
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing, contextmanager
 from enum import StrEnum
 from itertools import cycle, islice, pairwise
 from typing import Self
@@ -64,6 +65,8 @@ class Fault(StrEnum):
     """No packet from or to it arrives any more, at the nodes or the clients."""
     SPLIT = "split"
     """The same among the nodes only: clients still reach it."""
+    DISK = "disk"
+    """Its disk syncs do not return, because strace delays them."""
 
     @property
     def needs_network(self) -> bool:
@@ -166,12 +169,17 @@ def one_fault(fleet: Fleet, fault: Fault, prefix: str) -> dict[str, float]:
         for stream in streams:
             stream.wait_warm()
         found["struck_at"] = time.time()
-        struck, done = _strike(fleet, fault, leader)
+        if fault is Fault.DISK:
+            struck, done = stack.enter_context(_hanging_disk(fleet.pid(leader)))
+        else:
+            struck, done = _strike(fleet, fault, leader)
+        if fault is Fault.DISK:  # a leader may finish a few writes through its followers' disks
+            done += WARM_S
         ends = [stream.first_ack_begun_after(done) for stream in streams]
         before = [done - begun for begun, done in streams[0].acked if done <= struck]
     for name, stream, end in zip(("attached", "follower"), streams, ends, strict=True):
         outage = end - struck
-        if fault is Fault.TERM:
+        if fault in (Fault.TERM, Fault.DISK):
             outage = stream.longest_silence(struck, end)
         found[f"{name}_ms"] = outage * 1e3
     if fault is Fault.TERM:
@@ -187,6 +195,23 @@ def one_fault(fleet: Fleet, fault: Fault, prefix: str) -> dict[str, float]:
     fleet.wait_ready()
     found["elections"] = float(fleet.term() - term)
     return found
+
+
+@contextmanager
+def _hanging_disk(pid: int) -> Iterator[tuple[float, float]]:
+    """Hold each sync of a process during the block. Gives the moments that :func:`_strike` does."""
+    calls = "fsync,fdatasync"
+    command = ["strace", "-f", "-p", str(pid), "-o", os.devnull, "-e", f"trace={calls}"]
+    command += ["-e", f"inject={calls}:delay_enter=600s"]
+    struck = time.monotonic()
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as tracer:
+        try:
+            assert tracer.stderr is not None
+            if "attached" not in (line := tracer.stderr.readline()):
+                raise OSError(f"cannot delay the syncs of process {pid}: {line.strip()}")
+            yield struck, time.monotonic()
+        finally:
+            tracer.terminate()
 
 
 def _strike(fleet: Fleet, fault: Fault, node: str) -> tuple[float, float]:

@@ -147,6 +147,12 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} is full: it takes no writes"
 
+      - alert: P2PDiskHangs
+        expr: p2p_tracker_disk_hang_seconds{job="p2p-tracker"} > 10
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} hangs: it confirms no writes"
+
       - alert: P2PDiskFills
         expr: |
           p2p_tracker_free_bytes{job="p2p-tracker"} < 2e9

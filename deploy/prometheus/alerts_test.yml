@@ -213,6 +213,18 @@ tests:
           - exp_labels: {job: p2p-tracker, instance: n1, severity: warning}
             exp_annotations: {summary: "Tracker n1 runs over 250 ms late"}
 
+  - name: a disk hangs
+    interval: 1m
+    input_series:
+      - {series: 'p2p_tracker_disk_hang_seconds{job="p2p-tracker", instance="n1"}', values: '0 2 0'}
+      - {series: 'p2p_tracker_disk_hang_seconds{job="p2p-tracker", instance="n2"}', values: '0 30 90'}
+    alert_rule_test:
+      - alertname: P2PDiskHangs
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {job: p2p-tracker, instance: n2, severity: critical}
+            exp_annotations: {summary: "The disk of n2 hangs: it confirms no writes"}
+
   - name: a disk fills, and another one is full
     interval: 1m
     input_series:

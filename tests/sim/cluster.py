@@ -335,7 +335,7 @@ class SimCluster:
         for node in self.nodes.values():
             if node.node in dead:
                 continue
-            node.disk.full = False
+            node.disk.full = node.disk.hangs = False
             node.disk.latency_s = FAST_S
             if node.process is not None and node.process.paused:
                 node.process.resume()

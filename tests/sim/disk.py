@@ -44,6 +44,7 @@ class SimDisk:
         self._names: dict[str, _File] = {}
         self._kept_names: dict[str, _File] = {}
         self.full = False
+        self.hangs = False
         self.damaged = False
         """Something that was synced is not as it was."""
         self.broken = False
@@ -280,6 +281,7 @@ class SimWriter:
         self._trust = DiskTrust()
         self._under_way = 0
         self._free_at_s = 0.0
+        self._hung: list[tuple] = []
 
     def run(self, work: Callable[[], None], done: Callable[[OSError | None], None]) -> None:
         self._beside(work, self._world.random.uniform(*self._disk.latency_s), done)
@@ -287,7 +289,7 @@ class SimWriter:
     def sync(
         self, work: Callable[[], None], size: int, done: Callable[[OSError | None], None]
     ) -> bool:
-        if not self._at_once:
+        if not self._at_once or self._disk.hangs:
             self.run(work, done)
             return False
         world = self._world
@@ -319,7 +321,18 @@ class SimWriter:
             error = caught
         self._under_way += 1
         self._free_at_s = max(self._free_at_s, self._world.now_s) + latency_s
-        self._world.at(self._free_at_s, self._process, self._done, deferred, done, error)
+        self._world.at(self._free_at_s, self._process, self._due, deferred, done, error)
+
+    def _due(self, *job: object) -> None:
+        self._hung.append(job)
+        if len(self._hung) == 1:
+            self._unless_hanging()
+
+    def _unless_hanging(self) -> None:
+        while self._hung and not self._disk.hangs:
+            self._done(*self._hung.pop(0))
+        if self._hung:
+            self._world.after(0.02, self._process, self._unless_hanging)
 
     def _done(
         self,

@@ -67,6 +67,8 @@ PROFILES: tuple[dict[str, int], ...] = (
     {"full disk": 4, "slow disks": 3, "clock jump": 3, "clock rate": 3, "leader": 3, "kill": 3},
 )
 """What goes wrong most: each seed has one of them."""
+HANGING = {"hanging disk": 6, "power": 2, "leader": 1, "slow disks": 1, "break": 1, "cut": 1}
+"""The weights of the runs in ``test_hanging_disks.py``."""
 DAMAGE = {"flip": 2, "lose": 1, "shorten": 1}
 """What a disk may do to files that were synced."""
 CRASH_LOOP_S = 0.04
@@ -228,6 +230,9 @@ class Applier:
                 for each in everybody:
                     each.disk.latency_s = SLOW_S
                     self._later(fault, setattr, each.disk, "latency_s", FAST_S)
+            case "hanging disk":
+                node.disk.hangs = True
+                self._later(fault, setattr, node.disk, "hangs", False)
             case "full disk":
                 node.disk.full = True
                 self._later(fault, setattr, node.disk, "full", False)

@@ -1,7 +1,7 @@
 """No healthy leader is deposed: looked at after every event.
 
 A leader is healthy while it runs, and a majority with it that it is linked to both ways, with
-nothing cut between them and room on every disk. Slow disks, slow links and clocks that run fast
+nothing cut between them and no full or hanging disk. Slow disks, slow links and clocks that run fast
 or slow are no excuse. Once it has been so for :data:`SETTLED_S`, nobody else may take its place,
 unless it was told to hand over. (It may have to lead on in a higher term: a member that stood in
 vain while it was cut off comes back with one.)
@@ -69,7 +69,7 @@ class Steadiness:
         return best[1]
 
     def _is_healthy(self, leader: SimNode | None) -> bool:
-        if leader is None or not leader.answers or leader.disk.full:
+        if leader is None or not leader.answers or leader.disk.full or leader.disk.hangs:
             return False
         if leader.replica is None:
             return False
@@ -82,7 +82,13 @@ class Steadiness:
         return not missing
 
     def _joined(self, one: SimNode, two: SimNode) -> bool:
-        if one.links is None or two.links is None or two.disk.full or not two.answers:
+        if (
+            one.links is None
+            or two.links is None
+            or two.disk.full
+            or two.disk.hangs
+            or not two.answers
+        ):
             return False
         linked = one.links.linked(two.node) and two.links.linked(one.node)
         return linked and self._cluster.network.reachable(one.node, two.node)

@@ -141,6 +141,7 @@ class NodeReport:
             "election_timeout_ms": self.get("election_timeout_ms"),
             "leader_changes": self.get("leader_changes"),
             "disk_full": self.get("disk_full"),
+            "disk_hangs_ms": self.get("disk_hangs_ms"),
             "lacks_descriptors": self.get("lacks_descriptors"),
             "open_files_max": self.get("open_files_max"),
             "clients_max": self.get("clients_max"),
@@ -315,6 +316,8 @@ def degraded(reports: Sequence[NodeReport]) -> dict[str, str]:
             found[report.node] = f"is refused: {report.shut_out}"
         elif report.get("disk_full"):
             found[report.node] = "has a full disk: it accepts no writes and cannot lead"
+        elif hangs_ms := report.get("disk_hangs_ms"):
+            found[report.node] = f"has a disk that hangs: a sync has taken {hangs_ms / 1000:.0f} s"
         elif report.get("lacks_descriptors"):
             found[report.node] = "has no file descriptors: it accepts no writes and cannot lead"
     return found

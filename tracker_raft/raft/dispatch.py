@@ -48,6 +48,8 @@ REQUIRED = {
 """What the sender of a message must be: a member or a voter in force, or a node that may lead or
 campaign, as far as this node can tell. Other messages are taken from every linked node. So only
 voters raise the term here, or are counted."""
+UNSYNCED_MAX = 100_000
+"""A follower takes no more entries into memory while this many wait for its disk."""
 OPERATIONS = frozenset({"forward", "answered", "forwarded", "read", "read_at", "probed"})
 """The types of messages about operations and reads, after which the log may advance."""
 SILENT = frozenset({"append_entries", "next_node_idx", "alive", "state", "probe"})
@@ -158,7 +160,8 @@ class Dispatcher:
         match message["type"]:
             case "append_entries":
                 self._epochs.answering(message)
-                if self._journal.full and deliver is not None:
+                unsynced = self._journal.position - self._journal.durable
+                if (self._journal.full or unsynced > UNSYNCED_MAX) and deliver is not None:
                     deliver, verdict = filters.heartbeat(message, here), filters.DROP
             case "next_node_idx" if deliver is not None:
                 if not waited and self._gate.must_wait(node, deliver, self._journal.durable_index):

@@ -105,7 +105,8 @@ class Replica:
         self._on_fatal = on_fatal
         self._closed = False
         self.membership = membership_at_start(config, journal, recovered.members)
-        timeout = ElectionTimeout(config.timing.election_timeout_s)
+        self._disk_hangs_s = 0.0
+        self._timeout = timeout = ElectionTimeout(config.timing.election_timeout_s)
         self._steps = steps = StepScheduler(scheduler, timeout, self)
         self.take_requested_step = steps.do_requested
         self.kick = steps.kick
@@ -291,6 +292,7 @@ class Replica:
             lacks_descriptors=journal.full and journal.lacks_descriptors,
             snapshot=0 if self.snapshots.durable is None else self.snapshots.durable.index,
             elections=self._elections.status(journal),
+            disk_hangs_s=self._disk_hangs_s,
         )
 
     @property
@@ -328,6 +330,8 @@ class Replica:
 
     def take_full_step(self, now_s: float) -> None:
         self._elections.adjust_timeout(now_s)
+        if self.journal.writing or self._disk_hangs_s:
+            self._watch_disk(now_s)
         if self.engine.may_tick:
             self.engine.lead_alone()
             self._elections.step()
@@ -369,6 +373,25 @@ class Replica:
         asks for room again."""
         self.engine.step_down()
         self._elections.postpone(2 * self.config.timing.election_timeout_s)
+
+    def _watch_disk(self, now_s: float) -> None:
+        """Keep this node from campaigning while its disk hangs, and from leading if others can."""
+        disk, timeout, voters = self._outgoing.disk, self._timeout, self.engine.voters
+        hangs_s = disk.hangs_s(now_s, timeout.usual_sync_s(now_s))
+        if hangs_s and not self._disk_hangs_s:
+            if timeout.late_s > hangs_s / 2:  # the process was paused, so the sync may have ended
+                return
+            log.error("the disk hangs: a sync of the log has taken %.1f s so far", hangs_s)
+        elif self._disk_hangs_s and not hangs_s:
+            log.warning("the disk works again after %.1f s", self._disk_hangs_s)
+        self._disk_hangs_s = hangs_s
+        ahead = [node for node in self._outgoing.gate.ahead(self.term) if node in voters]
+        if self.leads and 2 * len(ahead) > len(voters) + 1:
+            disk.overtaken(now_s)
+            if hangs_s and disk.is_slowest(now_s):
+                self._elections.give_way(ahead[0])
+        if hangs_s and voters and not self.leads:
+            self._elections.postpone(2 * timeout.setting_s)
 
     # -- the engine (EngineHost) -------------------------------------------------------------------
 

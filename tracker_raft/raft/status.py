@@ -21,3 +21,5 @@ class ReplicaStatus:
     snapshot: int
     """Index of the newest durable snapshot, 0 for none."""
     elections: ElectionStatus
+    disk_hangs_s: float = 0.0
+    """How long the running sync has taken if the disk hangs, and otherwise 0."""

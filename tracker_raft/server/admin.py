@@ -276,6 +276,7 @@ class Admin:
             "failures": replica.boundary.counts,
             "alone_ms": _milliseconds(links.alone_s),
             "disk_full": status.disk_full,
+            "disk_hangs_ms": round(status.disk_hangs_s * 1000),
             "lacks_descriptors": status.lacks_descriptors,
             "open_files_max": descriptors.limit(),
             "clients_max": config.limits.client_connections_max,

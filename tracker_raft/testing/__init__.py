@@ -29,7 +29,8 @@ Modules, in reading order
 2. :mod:`.plugin` has the fixtures and options. It is the only module that imports pytest.
    :mod:`.default_cluster` decides which cluster a test finds, and :mod:`.isolation` hides the
    user's own.
-3. :mod:`.schedule` draws a schedule, and :mod:`.chaos` runs it beside a test.
+3. :mod:`.schedule` draws a schedule, and :mod:`.chaos` runs it beside a test. :mod:`.timeline`
+   records what happened when.
 4. :mod:`.linearizability` records a history and checks it.
 5. :mod:`.command` starts a :mod:`.campaign`. Meanwhile :mod:`.workload` keeps the trackers busy
    with clients of :mod:`.recorded_client`, :mod:`.transfers` shares and fetches files, and
@@ -76,6 +77,7 @@ if TYPE_CHECKING:
     from tracker_raft.testing.nemeses import failing_disk as failing_disk
     from tracker_raft.testing.nemeses import flip_bit as flip_bit
     from tracker_raft.testing.nemeses import full_disk as full_disk
+    from tracker_raft.testing.nemeses import hanging_disk as hanging_disk
     from tracker_raft.testing.nemeses import isolate as isolate
     from tracker_raft.testing.nemeses import kill as kill
     from tracker_raft.testing.nemeses import lose_disk as lose_disk
@@ -100,7 +102,7 @@ else:
             "linearizability": "History KeyValue Model Queue Register assert_linearizable",
             "nemeses": "NEMESES add_member bridge drift failing_disk flip_bit full_disk isolate "
             "kill lose_disk lose_file mute pause replace_member restart rolling_restart "
-            "slow_disk slow_network",
+            "hanging_disk slow_disk slow_network",
             "recorded_client": "placeholder",
             "workload": "Workload",
         },

@@ -5,12 +5,13 @@ from __future__ import annotations
 import random
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack
+from contextlib import AbstractContextManager, ExitStack
 from itertools import count
 from types import TracebackType
-from typing import Self, cast
+from typing import Any, Self, cast
 
 from tracker_raft.cluster import Cluster
+from tracker_raft.errors import BadRequest
 from tracker_raft.support.arguments import (
     Duration,
     checked_methods,
@@ -19,12 +20,13 @@ from tracker_raft.support.arguments import (
 from tracker_raft.support.unused import until_entered
 from tracker_raft.testing.cluster import ChaosCluster, require_chaos
 from tracker_raft.testing.linearizability.history import History
-from tracker_raft.testing.nemeses import ON_ANY_CLUSTER, by_name, checked, possible
-from tracker_raft.testing.schedule import Step, schedule
+from tracker_raft.testing.nemeses import ON_ANY_CLUSTER, by_name, checked, name_of, possible
+from tracker_raft.testing.schedule import HOLD_S, Step, schedule
+from tracker_raft.testing.timeline import Timeline
 
 SEED_MAX = 1_000_000
 FAULTS_S = 300.0
-"""The default time limit of :meth:`Chaos.wait_for`, which waits for a number of faults."""
+"""The default time limit of :meth:`Chaos.wait_for`, beyond the time that the faults last."""
 
 
 def new_seed() -> int:
@@ -44,7 +46,7 @@ class Chaos:
 
     At the end of the block the current fault ends early and the cluster is whole. What a fault
     could not do or heal is raised there. An exception that leaves the block gets a note with the
-    seed and the faults so far. The same seed gives the same faults in the same order for the same
+    seed and a timeline. The same seed gives the same faults in the same order for the same
     times; how they meet with the operations of a test is the machine's.
     """
 
@@ -53,22 +55,31 @@ class Chaos:
         cluster: Cluster,
         *,
         seed: int | None = None,
-        nemeses: Sequence[str] = (),
+        nemeses: Sequence[str | Callable[..., AbstractContextManager[Any]]] = (),
+        duration_s: Duration | None = None,
         history: History | None = None,
         progress: Callable[[str], None] = lambda text: None,
     ) -> None:
         """Prepare the faults, which begin when the block is entered.
 
-        ``nemeses`` are names from ``NEMESES`` and ``AGENT_NEMESES``; the default is all that the
-        cluster supports. The faults are also recorded in ``history``, and ``progress`` is called
-        with each.
+        ``nemeses`` are names from ``NEMESES`` and ``AGENT_NEMESES``, or functions such as ``kill``
+        that take the cluster and give a context manager; the default is all that the cluster
+        supports. Each fault lasts ``duration_s``, or by default 0.5 to 2 seconds. The faults are
+        also recorded in ``history``, and ``progress`` is called with each.
         """
         self.seed = new_seed() if seed is None else seed
         self.done: list[Step] = []
         """The faults that have ended."""
-        self._nemeses = checked(tuple(nemeses)) or possible(cluster)
+        self.timeline = Timeline()
+        """The faults, versions and tags so far. ``str()`` gives a line for each."""
+        self._held_s = HOLD_S if duration_s is None else (in_seconds(duration_s),) * 2
+        if not 0 < self._held_s[0] < threading.TIMEOUT_MAX:
+            raise BadRequest(f"duration_s is {duration_s!r}, expected a finite time above 0")
+        self._faults = by_name()
+        self._nemeses = tuple(map(self._named, nemeses)) or possible(cluster)
+        self._recording = ExitStack()
         for name in self._nemeses:
-            if name not in ON_ANY_CLUSTER:
+            if name in by_name() and name not in ON_ANY_CLUSTER:
                 require_chaos(cluster, f"the fault {name!r}")
         self._cluster = cast(ChaosCluster, cluster)  # as far as its faults need one
         self._history = history
@@ -80,10 +91,19 @@ class Chaos:
         self._thread = threading.Thread(target=self._run, name="chaos")
         self._reminder = until_entered("Chaos")
 
-    def wait_for(self, faults: int, deadline_s: Duration = FAULTS_S) -> None:
+    def _named(self, fault: str | Callable[..., AbstractContextManager[Any]]) -> str:
+        if isinstance(fault, str):
+            return checked((fault,))[0]
+        name = name_of(fault)
+        while self._faults.setdefault(name, fault) is not fault:  # all lambdas have one name
+            name += "'"
+        return name
+
+    def wait_for(self, faults: int, deadline_s: Duration | None = None) -> None:
         """Wait until ``faults`` faults have ended. Raises :class:`TimeoutError`, or the error that
         stopped the faults."""
-        deadline_s = in_seconds(deadline_s)
+        usual_s = FAULTS_S + faults * self._held_s[1]
+        deadline_s = usual_s if deadline_s is None else in_seconds(deadline_s)
         with self._changed:
             enough = self._changed.wait_for(
                 lambda: len(self.done) >= faults or self._error is not None, deadline_s
@@ -118,6 +138,7 @@ class Chaos:
 
     def __enter__(self) -> Self:
         self._reminder.cancel()
+        self._recording.enter_context(self.timeline.recording(self._cluster))
         self._thread.start()
         return self
 
@@ -128,8 +149,13 @@ class Chaos:
         trace: TracebackType | None,
     ) -> None:
         said = str(self)
-        self._stop.set()
-        self._thread.join()
+        self.timeline.note(
+            "the block ends" if kind is None else f"the block raises {kind.__name__}"
+        )
+        with self._recording:
+            self._stop.set()
+            self._thread.join()
+        said += f"\n{self.timeline}"
         if error is not None:
             error.add_note(said)
         elif self._error is not None:
@@ -138,7 +164,7 @@ class Chaos:
 
     def _run(self) -> None:
         try:
-            for step in schedule(self.seed, self._nemeses):
+            for step in schedule(self.seed, self._nemeses, self._held_s):
                 if self._stop.wait(step.pause_s):
                     return
                 self._current = step
@@ -146,8 +172,11 @@ class Chaos:
                 with ExitStack() as stack:
                     if self._history is not None:
                         stack.enter_context(self._history.fault(step.nemesis))
-                    stack.enter_context(by_name()[step.nemesis](self._cluster))
+                    hit = stack.enter_context(self._faults[step.nemesis](self._cluster))
+                    where = f" on {', '.join(map(str, hit))}" if isinstance(hit, tuple) else ""
+                    self.timeline.note(f"{step.nemesis} begins{where}")
                     self._stop.wait(step.hold_s)
+                    self.timeline.note(f"{step.nemesis} ends")
                 self._current = None
                 with self._changed:
                     self.done.append(step)

@@ -37,8 +37,8 @@ EXIT_BROKEN = 1
     Faults:
       kill-leader  kill-follower  kill-majority  kill-all  pause-leader  pause-majority
       restart-leader  rolling-restart  isolate-leader  isolate-majority  bridge  mute-leader
-      delay  loss  slow-disk  full-disk  failing-disk  flip-bit  lose-file  lose-disk
-      drift  add-member  replace-member  kill-agent  rot-store  wipe-store  fill-store
+      delay  loss  slow-disk  hanging-disk  full-disk  failing-disk  flip-bit  lose-file
+      lose-disk  drift  add-member  replace-member  kill-agent  rot-store  wipe-store  fill-store
 
     \b
     Examples:

@@ -362,6 +362,35 @@ def slow_disk(
 
 @arguments.checked
 @must_enter
+def hanging_disk(cluster: ChaosCluster, who: str = "leader") -> Iterator[Nodes]:
+    """Make every disk sync of trackers wait until the block ends.
+
+    The trackers keep running, and notice the fault at the next write.
+
+    Args:
+        cluster: A :class:`ChaosCluster`.
+        who: A tracker's id, ``"leader"``, ``"follower"``, ``"minority"``, ``"majority"`` or
+            ``"all"``.
+
+    Returns:
+        A context manager that gives the ids of the affected trackers.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        LocalError: The cluster did not recover after the block.
+
+    Example:
+        >>> with hanging_disk(cluster) as trackers:
+        ...     record = client.lookup("models/a")
+    """
+    require_chaos(cluster, "hanging_disk")
+    nodes = choose(cluster, who)
+    with _healing(cluster), cluster.disturbed(nodes, hangs=True):
+        yield nodes
+
+
+@arguments.checked
+@must_enter
 def full_disk(cluster: ChaosCluster, who: str = "leader") -> Iterator[Nodes]:
     """Keep trackers from creating files during the block.
 
@@ -679,6 +708,7 @@ NEMESES: dict[str, Nemesis] = {
     "delay": slow_network,
     "loss": partial(slow_network, delay_s=0.0, loss=0.05),
     "slow-disk": slow_disk,
+    "hanging-disk": hanging_disk,
     "full-disk": full_disk,
     "failing-disk": failing_disk,
     "flip-bit": flip_bit,
@@ -711,6 +741,15 @@ def checked(names: tuple[str, ...]) -> tuple[str, ...]:
         if name not in by_name():
             raise ValueError(f"no fault is named {name!r}; expected one of {', '.join(by_name())}")
     return names
+
+
+def name_of(fault: Callable[..., object]) -> str:
+    """Return the name under which a schedule lists a context manager such as :func:`kill`."""
+    if isinstance(fault, partial):
+        given = [*map(repr, fault.args), *(f"{key}={one!r}" for key, one in fault.keywords.items())]
+        return f"{name_of(fault.func)}({', '.join(given)})"
+    known = (name for name, one in by_name().items() if one is fault)
+    return next(known, getattr(fault, "__name__", repr(fault)))
 
 
 def possible(cluster: Cluster) -> tuple[str, ...]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Generator, Iterator, MutableMapping
 from contextlib import ExitStack
 from typing import Any
 
@@ -140,6 +140,7 @@ def tracker_cluster(
     if cluster is None:
         cluster = make_tracker_cluster(**settings)
     default.choose(cluster)
+    _timelines().pop(cluster, None)
     yield cluster
     has_failed = request.node.stash.get(_failed_key, False)
     if has_failed or fresh or key in _tracker_clusters or settings.get("agents"):
@@ -235,7 +236,15 @@ def _clusters(item: pytest.Item) -> list[Any]:
     return [value for value in values if isinstance(value, Cluster)]
 
 
+def _timelines() -> MutableMapping[Any, Any]:
+    from tracker_raft.testing.timeline import LATEST
+
+    return LATEST
+
+
 def _said(cluster: Any, shown: dict[str, int]) -> Iterator[tuple[str, str]]:
+    if (timeline := _timelines().get(cluster)) is not None:
+        yield "timeline", str(timeline)
     yield "trackers", "\n".join(str(report) for report in cluster.reports())
     logs = {node: cluster.log_path(node) for node in cluster.nodes}
     if agents := getattr(cluster, "agents", None):

@@ -8,7 +8,7 @@ from random import Random
 from tracker_raft.support.structs import dataclass
 
 HOLD_S = 0.5, 2.0
-"""The shortest and the longest time that a fault lasts."""
+"""The shortest and the longest time that a fault lasts by default."""
 PAUSE_S = 0.3, 1.0
 """The shortest and the longest pause between two faults."""
 STOPPING = frozenset({"kill-majority", "kill-all", "pause-majority"})
@@ -29,11 +29,13 @@ class Step:
         return f"{self.nemesis} for {self.hold_s:.1f} s"
 
 
-def schedule(seed: int, nemeses: Sequence[str]) -> Iterator[Step]:
+def schedule(
+    seed: int, nemeses: Sequence[str], held_s: tuple[float, float] = HOLD_S
+) -> Iterator[Step]:
     """Yield an endless schedule of faults, which is the same for the same arguments. Each fault
     comes once before any comes again."""
     random = Random(seed)
     while True:
         for nemesis in random.sample(nemeses, len(nemeses)):
-            pause_s, hold_s = (round(random.uniform(*times), 2) for times in (PAUSE_S, HOLD_S))
+            pause_s, hold_s = (round(random.uniform(*times), 2) for times in (PAUSE_S, held_s))
             yield Step(pause_s, nemesis, hold_s)

@@ -26,10 +26,12 @@ class Disturbance:
     """Whether the disk acts as full, so that no file can be created."""
     fails: bool = False
     """Whether every disk sync fails."""
+    hangs: bool = False
+    """Whether every disk sync waits until this is false again."""
 
 
 UNDISTURBED = Disturbance()
-_FORMAT = struct.Struct("=dd??")
+_FORMAT = struct.Struct("=dd???")
 
 
 def path_of(directory: Path, node: str) -> Path:

@@ -26,6 +26,7 @@ from tracker_raft.testing.network import PROXY_NAME, request
 from tracker_raft.testing.sender_names import with_sender
 from tracker_raft.testing.switches import Switches
 
+LOOK_S = 0.02
 SEGMENT_BYTES = 256 * KIB
 SNAPSHOTS = SnapshotPolicy(log_bytes_min=1024 * KIB, entries_kept=50)
 
@@ -43,7 +44,8 @@ class DisturbedDirectory(Directory):
         super().allocate(name, size)
 
     def sync(self, name: str) -> None:
-        disturbance = self._switches.get()
+        while (disturbance := self._switches.get()).hangs:
+            time.sleep(LOOK_S)
         if disturbance.sync_s:
             time.sleep(disturbance.sync_s)
         if disturbance.fails:

@@ -93,6 +93,8 @@ def _members(reports: Sequence[NodeReport]) -> Iterator[Diagnosis]:
     for node, why in impaired.items():
         logs = f"'journalctl -u p2p-tracker', 'kubectl logs {node}' or 'p2p-cluster logs'"
         advice = f"See its log ({logs}), and restart it"
+        if any(one.node == node and one.get("disk_hangs_ms") for one in reports):
+            advice = "Check its volume, and 'dmesg' there. The tracker resumes when the disk does"
         if 2 * len(running) > len(reports):
             advice += ". The cluster works; do not stop another tracker now"
         yield problem("members", f"{node} {why}", "a running tracker", advice)

@@ -49,6 +49,7 @@ class MemberReport:
     uptime_ms: int = 0
     clients: int = 0
     disk_full: bool = False
+    disk_hangs_ms: int = 0
 
     def __post_init__(self) -> None:
         for field in fields(self):

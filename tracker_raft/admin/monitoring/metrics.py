@@ -214,6 +214,11 @@ METRICS: Final[tuple[Metric[TrackerReadings], ...]] = (
         lambda now: now.status.disk_full,
     ),
     Metric(
+        "p2p_tracker_disk_hang_seconds",
+        "how long a sync of the log has hung; else 0",
+        lambda now: now.status.disk_hangs_s,
+    ),
+    Metric(
         "p2p_tracker_snapshot_timestamp_seconds",
         "newest snapshot, if any",
         lambda now: now.source.disk().snapshot_s or None,

@@ -302,11 +302,12 @@ class Site:
         """Run all checks of whether this tracker can serve clients."""
         replica = self._source.replica
         status = replica.status()
-        full = "its disk is full" if status.disk_full else ""
+        hangs = "its disk hangs" if status.disk_hangs_s else ""
+        disk = "its disk is full" if status.disk_full else hangs
         return {
             "serving": "it stops" if self._source.server.requests.stopping else "",
             "member": "" if replica.membership.votes else "it is not a voter yet",
-            "disk": "it has no file descriptors left" if status.lacks_descriptors else full,
+            "disk": "it has no file descriptors left" if status.lacks_descriptors else disk,
             "read": await self._read(),
             "links": self._source.missing_links(self._measured.reports),
         }

@@ -134,4 +134,5 @@ class Source:
             uptime_ms=self.uptime_ms(),
             clients=len(self.server.connections),
             disk_full=status.disk_full,
+            disk_hangs_ms=round(status.disk_hangs_s * 1000),
         )

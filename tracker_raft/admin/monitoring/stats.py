@@ -202,7 +202,7 @@ def _judged(
 
 REPORTED: Final = (
     *("software", "http", "term", "commit", "applied", "log_bytes", "free_bytes"),
-    *("late_ms", "sync_ms", "uptime_ms", "clients", "disk_full"),
+    *("late_ms", "sync_ms", "uptime_ms", "clients", "disk_full", "disk_hangs_ms"),
 )
 """Fields of a member that it reports itself."""
 

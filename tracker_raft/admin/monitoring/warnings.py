@@ -81,7 +81,10 @@ def _of(member: Mapping[str, Any]) -> Iterator[ClusterWarning]:
     elif member["free_bytes"] is not None and member["free_bytes"] < FREE_BYTES_MIN:
         free = size(member["free_bytes"])
         yield ClusterWarning(Severity.WARNING, node, f"The disk of {node} has {free} left")
-    if (member["sync_ms"] or 0) > SYNC_MS_MAX:
+    if hangs_ms := member.get("disk_hangs_ms"):
+        text = f"The disk of {node} hangs: a sync has taken {hangs_ms / 1000:.0f} s so far"
+        yield ClusterWarning(Severity.PROBLEM, node, text)
+    elif (member["sync_ms"] or 0) > SYNC_MS_MAX:
         text = f"The disk of {node} takes {member['sync_ms']} ms to sync"
         yield ClusterWarning(Severity.WARNING, node, text)
     if (member["late_ms"] or 0) > LATE_MS_MAX:

@@ -219,9 +219,16 @@ class ElectionDriver:
         return self._engine.leader is not None and self._elections.believes(self._state())
 
     def postpone(self, seconds: float) -> None:
-        """Keep this node from campaigning for ``seconds``, because its disk has no room for a
+        """Keep this node from campaigning for ``seconds``, because its disk cannot take a
         leader's entries."""
         self._elections.postpone(self._scheduler.time() + seconds)
+
+    def give_way(self, successor: str) -> None:
+        """Stop leading because this node's disk hangs, and let ``successor`` campaign at once."""
+        log.warning("gives way to %s, whose disk works", successor)
+        self._set_cause(Reason.STEPPED_DOWN, f"the disk of {self._node} hangs")
+        self._engine.send(successor, {"type": "timeout_now", "term": self._engine.raftCurrentTerm})
+        self._engine.step_down()
 
     def close(self) -> None:
         self._closed = True

@@ -38,8 +38,10 @@ SYNCS_OF_A_VOTE = 4.0
 """The number of disk syncs that a vote may wait for: one at the candidate and one at the voter,
 each behind a sync that is already running."""
 SYNC_MAX_S = 1.0
-"""The longest disk sync that the time-outs allow for. A longer one is a fault, and a reason to
-elect another leader."""
+"""The longest disk sync that the time-outs allow for. A single longer one is a fault
+(:mod:`~tracker_raft.raft.election.hanging_disk`)."""
+VOTE_SYNC_MAX_S = 30.0
+"""The longest disk sync that an election allows for, if the last two were that slow."""
 HALF_LIFE_S = 10.0
 LAST_SYNC_S = 5.0
 """How long the duration of the last disk sync serves as the estimate of the next one."""
@@ -93,6 +95,7 @@ class ElectionTimeout:
         self._syncs = Typical()
         self._last_sync_s = 0.0
         self._last_sync_at_s = 0.0
+        self._last_two_s = 0.0, 0.0
         self._sync_begun_s: float | None = None
         self._timeout_s = timeout_s
         self._stale_s = 0.0
@@ -111,6 +114,7 @@ class ElectionTimeout:
 
     def sync_ended(self, now_s: float) -> None:
         if self._sync_begun_s is not None:
+            self._last_two_s = self._last_two_s[1], now_s - self._sync_begun_s
             self._last_sync_s = min(now_s - self._sync_begun_s, SYNC_MAX_S)
             self._last_sync_at_s, self._sync_begun_s = now_s, None
             self._syncs.observe(self._last_sync_s, now_s)
@@ -124,6 +128,14 @@ class ElectionTimeout:
         under_way_s = 0.0 if self._sync_begun_s is None else now_s - self._sync_begun_s
         last_s = self._last_sync_s if now_s < self._last_sync_at_s + LAST_SYNC_S else 0.0
         return min(max(under_way_s, last_s, self._syncs.value_s(now_s)), SYNC_MAX_S)
+
+    def usual_sync_s(self, now_s: float) -> float:
+        """Return how long a disk sync usually takes. A single slow one does not count."""
+        return max(self._syncs.value_s(now_s), self._very_slow_s())
+
+    def _very_slow_s(self) -> float:
+        slow_s = min(*self._last_two_s, VOTE_SYNC_MAX_S)
+        return slow_s if slow_s > SYNC_MAX_S else 0.0
 
     def timeout_s(self, now_s: float) -> float:
         """Return how long a leader, or a majority of its followers, may be silent."""
@@ -141,4 +153,4 @@ class ElectionTimeout:
 
     def vote_s(self, now_s: float) -> float:
         """Return how long disk syncs may delay the answer to a vote request that is sent now."""
-        return SYNCS_OF_A_VOTE * self.sync_s(now_s)
+        return SYNCS_OF_A_VOTE * max(self.sync_s(now_s), self._very_slow_s())

@@ -15,7 +15,7 @@ from pathlib import Path
 from queue import SimpleQueue
 from typing import Protocol
 
-from tracker_raft.raft.log.inline_sync import DiskTrust
+from tracker_raft.raft.log.inline_sync import STALL_S, DiskTrust
 from tracker_raft.support.histogram import Histogram
 from tracker_raft.support.system import syscalls
 from tracker_raft.support.system.descriptors import SHORT, Spare
@@ -175,13 +175,25 @@ class DiskWriter(Protocol):
         """Finish the current work; nothing is reported afterwards."""
 
 
+class _Job:
+    """One piece of disk work, and its result."""
+
+    __slots__ = ("done", "ended", "error", "size", "took_s", "waiting", "work")
+
+    def __init__(self, work: Work, size: int, done: Done, *, is_awaited: bool = False) -> None:
+        self.work, self.size, self.done = work, size, done
+        self.error: OSError | None = None
+        self.took_s = 0.0
+        self.ended, self.waiting = threading.Lock(), threading.Lock()
+        """The thread and a loop that gives up waiting race for ``waiting``. If the thread gets it,
+        it releases ``ended``. Otherwise it reports through the loop's queue."""
+        (self.ended if is_awaited else self.waiting).acquire()
+
+
 class ThreadWriter:
     """A disk writer with its own thread, so that a slow disk does not stop heartbeats. While the
-    disk is fast the loop syncs by itself (:mod:`tracker_raft.raft.log.inline_sync`), because
-    switching threads twice takes longer than the sync.
-
-    The loop does so only while the thread is idle: a storage is used by one thread at a time, and
-    in order.
+    disk is fast and the thread is idle, the loop waits a moment for each sync
+    (:mod:`tracker_raft.raft.log.inline_sync`).
     """
 
     def __init__(
@@ -189,9 +201,11 @@ class ThreadWriter:
         call_threadsafe: Callable[..., object],
         trust: DiskTrust | None = None,
         now: Callable[[], float] = time.monotonic,
+        wait_s: float = STALL_S,
     ) -> None:
-        """Start the writer's thread. Without ``trust``, the thread does every sync and the loop
-        none."""
+        """Start the writer's thread. The loop waits up to ``wait_s`` for a sync that ``trust``
+        allows, and without ``trust`` for none."""
+        self._wait_s = wait_s
         self.syncs = Histogram()
         """Durations of all syncs of the journal."""
         self._call_threadsafe = call_threadsafe
@@ -199,7 +213,7 @@ class ThreadWriter:
         self._now = now
         # Not an executor: every write waits for this, and the futures and locks of an executor take
         # as long as everything else on the way.
-        self._orders: SimpleQueue[tuple[Work, int, Done] | None] = SimpleQueue()
+        self._orders: SimpleQueue[_Job | None] = SimpleQueue()
         self._under_way = 0
         """The number of jobs that the thread was given and has not reported as done."""
         self._closed = False
@@ -207,48 +221,52 @@ class ThreadWriter:
         self._thread.start()
 
     def run(self, work: Work, done: Done) -> None:
-        self._order(work, NOT_MEASURED, done)
+        self._order(_Job(work, NOT_MEASURED, done))
 
     def sync(self, work: Work, size: int, done: Done) -> bool:
-        trust, begun_s = self._trust, self._now()
-        if trust is None or self._under_way or not trust.allows(size, begun_s):
-            self._order(work, size, done)
+        trust = self._trust
+        waits = trust is not None and not self._under_way and trust.allows(size, self._now())
+        self._order(job := _Job(work, size, done, is_awaited=waits))
+        if not waits or (
+            not job.ended.acquire(timeout=self._wait_s) and job.waiting.acquire(False)
+        ):
             return False
-        work()
-        now_s = self._now()
-        self.syncs.observe(now_s - begun_s)
-        trust.took(now_s - begun_s, size, now_s)
+        self._count(job)
+        if job.error is not None:
+            raise job.error
         return True
 
-    def _order(self, work: Work, size: int, done: Done) -> None:
+    def _order(self, job: _Job) -> None:
         self._under_way += 1
-        self._orders.put((work, size, done))
+        self._orders.put(job)
 
     def _serve(self) -> None:
-        while (order := self._orders.get()) is not None:
-            work, size, done = order
-            error: OSError | None = None
+        while (job := self._orders.get()) is not None:
             begun_s = self._now()
             try:
-                work()
+                job.work()
             except OSError as failure:
-                error = failure
+                job.error = failure
             except Exception as failure:  # noqa: BLE001 the caller waits for a result
-                error = OSError(f"defect in the writer: {failure!r}")
-            if not self._closed:
+                job.error = OSError(f"defect in the writer: {failure!r}")
+            job.took_s = self._now() - begun_s
+            if job.waiting.acquire(False):
+                job.ended.release()
+            elif not self._closed:
                 with suppress(RuntimeError):  # the loop is closed: nobody waits
-                    took_s = self._now() - begun_s
-                    self._call_threadsafe(self._report, size, took_s, done, error)
+                    self._call_threadsafe(self._report, job)
 
-    def _report(self, size: int, took_s: float, done: Done, error: OSError | None) -> None:
-        """Record the duration of a job that the thread finished, and call ``done``. This runs on
-        the loop."""
+    def _count(self, job: _Job) -> None:
+        """Record the duration of a job that the thread finished. This runs on the loop."""
         self._under_way -= 1
-        if size != NOT_MEASURED:
-            self.syncs.observe(took_s)
+        if job.size != NOT_MEASURED:
+            self.syncs.observe(job.took_s)
             if self._trust is not None:
-                self._trust.took(took_s, size, self._now())
-        done(error)
+                self._trust.took(job.took_s, job.size, self._now())
+
+    def _report(self, job: _Job) -> None:
+        self._count(job)
+        job.done(job.error)
 
     def close(self) -> None:
         self._closed = True

@@ -1,11 +1,11 @@
-"""Decides whether the event loop may sync the journal itself, which it does while the disk is fast.
+"""Decides whether the event loop waits for a sync of the journal, as it does while the disk is fast.
 Pure.
 
-A sync in another thread costs two switches between threads. On a fast disk that is more than the
-sync itself, and a single write pays it on each tracker. A sync on the loop costs its own time: the
-loop neither receives nor sends meanwhile.
+A sync beside the loop competes with it for the interpreter, and must wake it afterwards. On a fast
+disk that costs more than the sync itself, and a single write pays it on each tracker. A wait costs
+its own time: the loop neither receives nor sends meanwhile.
 
-So the loop syncs by itself as long as syncs are short, wherever they are done:
+So the loop waits as long as syncs are short:
 
 * It begins after :data:`RUN_MIN` syncs in a row without a stall, if most recent ones took less than
   :data:`FAST_S`. The switches cost a tenth or two of a millisecond, and twice that on a machine
@@ -16,10 +16,7 @@ So the loop syncs by itself as long as syncs are short, wherever they are done:
 * A run of slow syncs ends it as well, but for at most :data:`AWAY_SLOW_MAX_S`. Otherwise, after a
   burst of load, single-client writes would stay on the slower path for minutes.
 
-**What it costs**: the first stall after a long quiet time holds up the loop once. If it is shorter
-than an election time-out, it only delays what arrives. A longer one on the leader causes an
-election that a thread might have avoided; on a follower nobody waits for it. With a stall every few
-minutes or more, hardly any of them meets the loop.
+The loop never waits longer than :data:`STALL_S`, so a tracker can still report a disk that hangs.
 """
 
 from __future__ import annotations
@@ -27,12 +24,12 @@ from __future__ import annotations
 from tracker_raft.support.backoff import backoff_s
 
 BYTES_MAX = 128 * 1024
-"""The largest batch that the loop may sync itself. The thread writes any larger one, whose duration
+"""The largest batch that the loop may wait for. The duration of a larger one
 says nothing about the next small one."""
 FAST_S = 0.002
 SLOW_SHARE = 0.25
-"""The largest share of recent syncs that may exceed :data:`FAST_S` while the loop syncs by
-itself."""
+"""The largest share of recent syncs that may exceed :data:`FAST_S` while the loop waits for
+them."""
 RECENT = 32
 """The approximate number of recent syncs over which the share of slow ones is averaged."""
 STALL_S = 0.02
@@ -42,7 +39,7 @@ RUN_MIN = 32
 AWAY_MIN_S = 1.0
 AWAY_MAX_S = 300.0
 AWAY_SLOW_MAX_S = 8.0
-"""The longest time for which slow syncs keep the loop from syncing by itself. They are usually
+"""The longest time for which slow syncs keep the loop from waiting for them. They are usually
 caused by a busy machine, and end with its load."""
 OFTEN = 64
 """The window in which another stall or slow run counts as a repeat, as a multiple of the last
@@ -50,8 +47,7 @@ pause."""
 
 
 class _Pause:
-    """A back-off period after a stall or slow syncs, in which the writer's thread does all
-    syncs."""
+    """A back-off period after a stall or slow syncs, in which the loop waits for no sync."""
 
     def __init__(self, max_s: float) -> None:
         self._max_s = max_s
@@ -74,7 +70,7 @@ class _Pause:
 
 
 class DiskTrust:
-    """Judges from past syncs whether a disk is fast enough for the loop to sync it itself. Times
+    """Judges from past syncs whether a disk is fast enough for the loop to wait for it. Times
     are in seconds of one monotonic clock."""
 
     def __init__(self) -> None:

@@ -18,6 +18,9 @@ from typing import NamedTuple
 
 from tracker_raft.protocol.wire import Message
 
+REPEATS_MAX = 256
+"""A longer queue takes no repeated message, because each heartbeat brings one while a disk hangs."""
+
 
 class _Promise(NamedTuple):
     position: int
@@ -35,7 +38,9 @@ class DurabilityGate:
 
     def hold(self, position: int, node: str, message: Message) -> None:
         """Hold a ``message`` to ``node`` until the journal is durable up to ``position``."""
-        self._promises.append(_Promise(position, node, message))
+        promise = _Promise(position, node, message)
+        if len(self._promises) < REPEATS_MAX or self._promises[-1] != promise:
+            self._promises.append(promise)
 
     def promises(self, durable: int) -> Iterable[tuple[str, Message]]:
         """Remove and return, in order, the held messages that may leave now that the journal is on
@@ -53,8 +58,16 @@ class DurabilityGate:
         waiting = self._acknowledged.get(node)
         if waiting is None and not _is_above(message, durable_index):
             return False
-        self._acknowledged.setdefault(node, deque()).append(message)
+        if waiting is None or len(waiting) < REPEATS_MAX or waiting[-1] != message:
+            self._acknowledged.setdefault(node, deque()).append(message)
         return True
+
+    def ahead(self, term: int) -> list[str]:
+        """Return the followers that have synced more than the leader of ``term``, the one with the
+        longest log first."""
+        last = {node: held[-1] for node, held in self._acknowledged.items() if held}
+        nodes = (node for node, message in last.items() if message["term"] == term)
+        return sorted(nodes, key=lambda node: (-last[node]["next_node_idx"], node))
 
     def acknowledgements(self, durable_index: int) -> Iterable[tuple[str, Message]]:
         """Take out the acknowledgements that may be counted now, in order for each node."""

@@ -20,6 +20,7 @@ from typing import Protocol
 from tracker_raft.config import NodeConfig
 from tracker_raft.errors import LocalError
 from tracker_raft.protocol.wire import Message
+from tracker_raft.raft.election.hanging_disk import HangingDisk
 from tracker_raft.raft.election.timeout import ElectionTimeout
 from tracker_raft.raft.engine import filters
 from tracker_raft.raft.interfaces import Links
@@ -70,6 +71,7 @@ class Outgoing:
     ) -> None:
         """Begin with an empty queue. The durations of disk syncs are reported to ``timeout``."""
         self.gate = DurabilityGate()
+        self.disk = HangingDisk()
         self.epochs = AppendEpochs()
         self._links = links
         self._journal = journal
@@ -111,10 +113,12 @@ class Outgoing:
                 self._links.send(node, message)
         self._send_promises()
         while journal.flush(self._writer, self._written):
+            self.disk.idle()
             self._became_durable()
         if journal.writing and not self._writer_busy:
             self._writer_busy = True
             self._timeout.sync_begun(self._steps.time())
+            self.disk.sync_begun(self._steps.time())
         if journal.full != self._reported_full:
             self._report_room()
         if journal.full:
@@ -154,6 +158,7 @@ class Outgoing:
     def _go_on(self, failure: LocalError | None) -> None:
         self._writer_busy = False
         self._timeout.sync_ended(self._steps.time())
+        self.disk.sync_ended(has_more=self._journal.durable < self._journal.position)
         if failure is not None:
             raise failure
         self._became_durable()

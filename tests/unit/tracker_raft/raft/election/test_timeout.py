@@ -106,7 +106,7 @@ def test_no_evidence_leaves_the_limits(late_s: list[float], takes_s: float) -> N
         now_s += takes_s
         timeout.sync_ended(now_s)
         assert TIMEOUT_S <= timeout.timeout_s(now_s) <= TIMEOUTS_MAX * TIMEOUT_S
-        assert 0.0 <= timeout.vote_s(now_s) <= SYNCS_OF_A_VOTE * SYNC_MAX_S
+        assert 0.0 <= timeout.vote_s(now_s) <= SYNCS_OF_A_VOTE * VOTE_SYNC_MAX_S
 
 
 def test_a_slow_disk_makes_for_patience_and_a_single_slow_sync_does_not() -> None:

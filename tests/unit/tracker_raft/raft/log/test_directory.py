@@ -244,15 +244,25 @@ class Disk:
         self.now_s += self.takes_s
 
 
-def proved(loop: Loop, disk: Disk) -> ThreadWriter:
+def proved(loop: Loop, disk: Disk, wait_s: float = WAIT_S) -> ThreadWriter:
     """A writer whose disk was fast so far."""
-    writer = ThreadWriter(loop.call_soon_threadsafe, DiskTrust(), disk.now)
+    writer = ThreadWriter(loop.call_soon_threadsafe, DiskTrust(), disk.now, wait_s)
     for _ in range(RUN_MIN):
         assert not writer.sync(disk.work, 100, lambda error: None)
         loop.run(1)
     assert threading.get_ident() not in disk.threads
     disk.threads.clear()
     return writer
+
+
+def test_a_fast_disk_that_begins_to_hang_does_not_hold_the_loop():
+    loop, gate, reports = Loop(), threading.Event(), []
+    writer = proved(loop, Disk(), STALL_S)
+    assert not writer.sync(lambda: gate.wait(WAIT_S), 100, reports.append)
+    gate.set()
+    loop.run(1)
+    assert reports == [None]
+    writer.close()
 
 
 def test_a_disk_that_proved_fast_is_waited_for_until_it_stalls() -> None:
@@ -263,7 +273,7 @@ def test_a_disk_that_proved_fast_is_waited_for_until_it_stalls() -> None:
     assert writer.sync(disk.work, 100, told.append)
     disk.takes_s = STALL_S
     assert writer.sync(disk.work, 100, told.append), "nobody can know before"
-    assert disk.threads == [threading.get_ident()] * 2
+    assert len(disk.threads) == 2
     assert (told, loop.calls) == ([], [])
     assert not writer.sync(disk.work, 100, told.append)
     loop.run(1)
