@@ -1,4 +1,4 @@
-"""Kill leaders while the trainer pushes and the server answers: pytest test_failover.py."""
+"""Break the trackers under the trainer and the server: pytest test_failover.py."""
 
 import time
 
@@ -8,10 +8,23 @@ from server import app
 from trainer import NAME, train
 
 from tracker_raft import TrackerClient
-from tracker_raft.testing import Chaos, ChaosCluster
+from tracker_raft.testing import Chaos, ChaosCluster, hanging_disk
 
 STEPS = 3
 WAIT_S = 120
+
+
+def served(web: TestClient) -> int:
+    answer = web.get("/predict", params={"x": 1}).raise_for_status().json()
+    assert answer["step"] == (answer["version"] - 1) % STEPS + 1
+    return int(answer["version"])
+
+
+def wait_for(web: TestClient, newest: int) -> None:
+    until = time.monotonic() + WAIT_S
+    while (version := served(web)) != newest:
+        assert time.monotonic() < until, f"the server stays at v{version}"
+        time.sleep(0.01)
 
 
 @pytest.mark.tracker_cluster(agents=2)
@@ -27,14 +40,21 @@ def test_no_checkpoint_and_no_request_is_lost(
         for _ in chaos.until(faults=2):
             train(STEPS)
             newest += STEPS
-            until = time.monotonic() + WAIT_S
-            while True:
-                answer = web.get("/predict", params={"x": 1}).raise_for_status().json()
-                assert answer["step"] == (answer["version"] - 1) % STEPS + 1
-                if answer["version"] == newest:
-                    break
-                assert time.monotonic() < until, f"the server stays at v{answer['version']}"
-                time.sleep(0.01)
+            wait_for(web, newest)
 
     with TrackerClient() as client:
         assert client.lookup(f"{NAME}@latest").version == newest
+
+
+@pytest.mark.tracker_cluster(agents=2)
+def test_the_server_outlives_a_long_outage(tracker_cluster: ChaosCluster) -> None:
+    """The outage is longer than every default time-out, and than the agents' leases."""
+    train(STEPS)
+    with TestClient(app) as web:
+        with Chaos(tracker_cluster, nemeses=["kill-majority"], duration_s=65) as chaos:
+            for _ in chaos.until(faults=1):
+                assert served(web) == STEPS
+                chaos.wait(0.1)
+        with hanging_disk(tracker_cluster):
+            train(STEPS)
+            wait_for(web, 2 * STEPS)

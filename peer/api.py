@@ -13,14 +13,14 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypedDict, TypeVar, Unpack, cast
 
-from peer import following
 from peer.content.manifest import Manifest
 from peer.fetching.follower import Following
+from peer.followers.start import iterator
 from peer.node import Peer
 from peer.progress import Fetched, Progress
 from peer.transfer.announce.publishing import Shared
 from tracker_raft.client.references import Reference, reference_of
-from tracker_raft.config import Address
+from tracker_raft.client.tracker_client import AddressesOrCluster
 from tracker_raft.protocol.meta import Meta
 from tracker_raft.settings import Settings
 from tracker_raft.support.arguments import (
@@ -41,7 +41,7 @@ class PeerSettings(TypedDict, total=False):
     """The keyword arguments that the package's functions pass on to their :class:`~peer.node.Peer`.
     Missing values come from ``settings``, else from the environment and ``p2p.toml``."""
 
-    trackers: Sequence[str | Address] | None
+    trackers: AddressesOrCluster | None
     settings: Settings | None
     identity: str | os.PathLike[str] | None
     bind: str | None
@@ -369,6 +369,7 @@ def follow(
     name: Reference,
     dest: str | os.PathLike[str] | None = None,
     *,
+    load: Callable[[Fetched], object] | None = None,
     signed_by: str | Sequence[str] = (),
     fresh: bool = False,
     offline: bool | None = None,
@@ -382,14 +383,18 @@ def follow(
 ) -> Following:
     """Download a name, and then each version that replaces it.
 
-    The call does nothing until the program iterates, and warns if it never does. It retries failed
-    downloads, and waits for a name that does not exist yet. Other files in ``dest`` stay. If a
-    version needs the path of one, that file becomes ``NAME.kept``, with a warning.
+    The call does nothing until the program iterates, and warns if it never does. It outlasts
+    outages, retries failed downloads, and waits for a name that does not exist yet. Other files in
+    ``dest`` stay. If a version needs the path of one, that file becomes ``NAME.kept``, with a
+    warning.
 
     Args:
         name: ``NAME`` or ``NAME@TAG``.
         dest: Where to write. The default is the last segment of the name, in the current directory.
             A path that ends with a slash is the parent directory.
+        load: A plain or async function that gets each version at a path of its own, from the start
+            of the ``with`` block on. If it raises, the old version stays, and a rollout on this
+            host fails. ``dest``, if given, gets a copy of each version that has loaded.
         signed_by: The key or name of a publisher, or a list. One of them must have signed the
             version. The default is the first signer that this user saw for the name.
         fresh: Ask the trackers for the first version too. By default, the stored version may come
@@ -401,7 +406,8 @@ def follow(
         progress: Receives a :class:`Progress` about ten times a second.
         stall_timeout_s: Retry a download after this time without progress. The default is 30
             seconds.
-        deadline_s: Fail when no tracker has answered for this time.
+        deadline_s: Fail when no tracker has answered for this time. With None, that happens only at
+            a start without a version, after 10 seconds.
         cancel: Set this event from another thread to end the iteration.
         **own: Settings of the :class:`Peer`: ``trackers``, ``settings``, ``identity``, ``bind``,
             ``advertise``, ``insecure``, ``zone``, ``up_bytes_s``, ``down_bytes_s``, ``pieces``,
@@ -421,11 +427,12 @@ def follow(
         ...     print("now at", fetched.version)
         ...     break
     """
-    return following.iterator(
+    return iterator(
         reference_of(name),
         dest,
         lambda: Peer(**own),
         cancel,
+        load=load,
         signed_by=signed_by,
         fresh=fresh,
         offline=offline,

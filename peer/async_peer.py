@@ -13,8 +13,15 @@ from peer.tasks.foreign import cancelled_by
 from tracker_raft.client.async_client import AsyncTrackerClient
 from tracker_raft.config import Address
 from tracker_raft.protocol.commands import FileRecord
-from tracker_raft.support.async_wrappers import Wrapper, arguments_of, awaitable, immediate, opening
-from tracker_raft.support.awaiting import awaited, completed
+from tracker_raft.support.async_wrappers import (
+    Wrapper,
+    arguments_of,
+    awaitable,
+    immediate,
+    opening,
+    polling,
+)
+from tracker_raft.support.awaiting import awaited, completed, in_lane
 from tracker_raft.support.system.cancel import interrupting
 
 
@@ -24,12 +31,6 @@ def _with_cancel(call: partial[Any]) -> Any:
     task = interrupting() or Cancel()
     with cancelled_by(call.keywords.get("cancel"), task) as cancel, interrupted_by(None):
         return call(cancel=cancel)
-
-
-def _with_stop(call: partial[Any]) -> Any:
-    """Run ``call`` so that cancelling the asyncio task stops its wait, unless the caller has passed
-    its own ``stop``."""
-    return call(stop=call.keywords.get("stop") or (interrupting() or Cancel()).wait)
 
 
 class AsyncFile(Wrapper[BinaryIO]):
@@ -63,7 +64,8 @@ class AsyncFile(Wrapper[BinaryIO]):
     async def _reading(self, read: Callable[[], bytes]) -> bytes:
         start = self.blocking.tell()
         try:
-            return await awaited(read)
+            async with in_lane((AsyncFile, self.record and self.record.content)):
+                return await awaited(read)
         except GeneratorExit:  # the coroutine is destroyed, so it cannot wait
             raise
         except BaseException:  # the read may have consumed some bytes
@@ -93,7 +95,7 @@ class AsyncPeer(Wrapper[Peer]):
     share = opening(Peer.share, lambda shared: shared)
     share_each = awaitable(Peer.share_each)
     push = awaitable(Peer.push, _with_cancel)
-    wait_for_copies = awaitable(Peer.wait_for_copies, _with_stop)
+    wait_for_copies = polling(Peer.wait_for_copies, Peer._copies_polls)
 
     fetch = awaitable(Peer.fetch, _with_cancel)
     path = awaitable(Peer.path, _with_cancel)

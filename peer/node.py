@@ -43,7 +43,7 @@ from peer.tasks import Scope
 from peer.trackers import Trackers, adapted, native
 from peer.transfer.announce.file_monitor import INTERVAL_S
 from peer.transfer.announce.lease import LEASE_S
-from peer.transfer.announce.other_seeders import COPIES_POLL_S, wait_for_copies
+from peer.transfer.announce.other_seeders import COPIES_POLL_S, await_copies
 from peer.transfer.announce.publishing import (
     Shared,
     publish_each,
@@ -60,6 +60,7 @@ from peer.transfer.protocol.tls import PeerTls
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.references import Reference, record_of, reference_of
+from tracker_raft.client.tracker_client import AddressesOrCluster, HasTrackers
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, P2PError
@@ -71,15 +72,24 @@ from tracker_raft.protocol.commands import (
     parse_content_hex,
 )
 from tracker_raft.protocol.meta import Meta
-from tracker_raft.settings import NO_AGENT, PieceEncryption, Settings, pieces_of, trackers_meant
+from tracker_raft.settings import (
+    NO_AGENT,
+    NO_IDENTITY,
+    PieceEncryption,
+    Settings,
+    pieces_of,
+    trackers_meant,
+)
 from tracker_raft.support.arguments import (
     Duration,
     Rate,
     Selector,
     as_text,
+    checked,
     checked_methods,
     in_seconds,
 )
+from tracker_raft.support.awaiting import Polls, run_polls
 from tracker_raft.support.shown import Shown
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.cancel import interrupting
@@ -112,6 +122,7 @@ class Peer(
 
     Args:
         trackers: A list of addresses, such as ``["10.0.0.1:7000"]``. One live tracker is enough.
+            A :class:`~tracker_raft.Cluster` gives its addresses and its identity.
         settings: The :class:`Settings` that supply missing arguments. The default reads the
             environment and ``p2p.toml``.
         identity: The directory with the credentials, or ``"none"`` to connect without them.
@@ -159,7 +170,7 @@ class Peer(
 
     def __init__(
         self,
-        trackers: Sequence[str | Address] | None = None,
+        trackers: AddressesOrCluster | None = None,
         *,
         settings: Settings | None = None,
         identity: str | os.PathLike[str] | None = None,
@@ -181,6 +192,9 @@ class Peer(
         signed_by: str | Sequence[str] = (),
     ) -> None:
         self.id = check_peer(peer_id) if peer_id is not None else _new_peer_id()
+        if isinstance(trackers, HasTrackers):
+            own, trackers = trackers.identity, trackers.endpoints
+            identity = identity or (NO_IDENTITY if own is None else own.directory)
         trackers = () if client is not None and trackers is None else trackers
         meant = settings or Settings.load()
         usual_agent = meant.agent
@@ -550,19 +564,33 @@ class Peer(
             ...     shared = one.share("model.bin", "models/b")
             ...     one.wait_for_copies(shared.content, 2, deadline_s="1h")
         """
+        polls = self._copies_polls(content, copies, poll_s=poll_s, deadline_s=deadline_s, stop=stop)
+        return run_polls(polls, threading.Event().wait)
+
+    @checked
+    def _copies_polls(
+        self,
+        content: Reference | bytes,
+        copies: int,
+        *,
+        poll_s: Duration = COPIES_POLL_S,
+        deadline_s: Duration | None = None,
+        stop: Callable[[float], bool] | None = None,
+    ) -> Polls[bool]:
         if not isinstance(content, str | bytes):
             content = record_of(content).content
         elif isinstance(content, str) and "@" in content:
             content = self.trackers.lookup(content).content
-        return wait_for_copies(
+        polls = await_copies(
             self.trackers,
             self.id,
             content_bytes(content),
             copies,
             poll_s=in_seconds(poll_s),
             deadline_s=in_seconds(deadline_s),
-            wait=stop or threading.Event().wait,
+            wait=stop,
         )
+        return (yield from polls)
 
     def fetch(
         self,
@@ -685,6 +713,7 @@ class Peer(
         name: Reference,
         dest: str | os.PathLike[str] | None = None,
         *,
+        load: Callable[[Fetched], object] | None = None,
         signed_by: str | Sequence[str] = (),
         fresh: bool = False,
         offline: bool | None = None,
@@ -697,14 +726,18 @@ class Peer(
     ) -> Following:
         """Download a name, and then each version that replaces it.
 
-        The call does nothing until the program iterates, and warns if it never does. It retries
-        failed downloads, and waits for a name that does not exist yet. Other files in ``dest``
-        stay. If a version needs the path of one, that file becomes ``NAME.kept``, with a warning.
+        The call does nothing until the program iterates, and warns if it never does. It outlasts
+        outages, retries failed downloads, and waits for a name that does not exist yet. Other files
+        in ``dest`` stay. If a version needs the path of one, that file becomes ``NAME.kept``, with
+        a warning.
 
         Args:
             name: ``NAME`` or ``NAME@TAG``.
             dest: Where to write. The default is the last segment of the name, in the current
                 directory. A path that ends with a slash is the parent directory.
+            load: A plain or async function that gets each version at a path of its own, from the
+                start of the ``with`` block on. If it raises, the old version stays, and a rollout
+                on this host fails. ``dest``, if given, gets a copy of each version that has loaded.
             signed_by: The key or name of a publisher, or a list. One of them must have signed the
                 version. The default is the first signer that this user saw for the name.
             fresh: Ask the trackers for the first version too. By default, the stored version may
@@ -716,7 +749,8 @@ class Peer(
             progress: Receives a :class:`Progress` about ten times a second.
             stall_timeout_s: Retry a download after this time without progress. The default is 30
                 seconds.
-            deadline_s: Fail when no tracker has answered for this time.
+            deadline_s: Fail when no tracker has answered for this time. With None, that happens
+                only at a start without a version, after 10 seconds.
             cancel: Set this event from another thread to end the iteration.
 
         Returns:
@@ -734,13 +768,14 @@ class Peer(
             ...         print("now at", fetched.version)
             ...         break
         """
-        from peer import following  # it builds on this class
+        from peer.followers.start import iterator  # most programs follow nothing
 
-        return following.iterator(
+        return iterator(
             reference_of(name),
             dest,
             lambda: nullcontext(self),
             cancel,
+            load=load,
             signed_by=signed_by,
             fresh=fresh,
             offline=offline,

@@ -91,6 +91,10 @@ IMAGES_SINCE: Final = 7
 """The first cluster version in which images can be placed, and a join line can be a reader of a
 namespace."""
 
+KEYS_REMEMBERED_SINCE: Final = 8
+"""The first cluster version that remembers revoked keys for good, so that a key which has only
+lapsed may join again."""
+
 MEMBERS: Final = "members"
 """An entry with the cluster's configuration (:mod:`tracker_raft.raft.membership.configuration`),
 which is not an operation."""

@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import logging
+import math
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from functools import partial
@@ -19,10 +20,12 @@ from peer.agent.labels_file import LabelsFile
 from peer.agent.ownership import forget_peer_id
 from peer.agent.paths import ASK_S, PlacedPaths
 from peer.agent.reports import with_zone
+from peer.agent.shell_commands import LOCKS
 from peer.agent.signers import SignersLabel
 from peer.agent.switch_commands import SwitchCommands
 from peer.agent.transfers import PeerTransfers
 from peer.agent.watchdog import Watchdog
+from peer.agent.workers import Workers
 from peer.fetching.fetcher import Fetcher
 from peer.store import ContentStore, Upkeep
 from peer.store.local.directory import Readers
@@ -49,7 +52,7 @@ class Agent:
 
     The placed names appear in the directory ``paths``, by default in the store, and ``readers`` may
     read it too. ``commands`` run when placed names switch. ``labels_file`` has more labels, which
-    may change.
+    may change. ``switch_limit_s`` gives the time that the workers of a reference have to load.
     """
 
     def __init__(
@@ -66,6 +69,7 @@ class Agent:
         readers: Readers | None = None,
         commands: SwitchCommands | None = None,
         labels_file: Path | None = None,
+        switch_limit_s: Callable[[str], float] = lambda reference: math.inf,
     ) -> None:
         file = None if labels_file is None else LabelsFile(labels_file, labels or {}, on_event)
         with ExitStack() as ends:
@@ -83,6 +87,7 @@ class Agent:
             peer.listen()
             self.scope = ends.enter_context(peer.scope.child())
             labels = with_zone(file.labels if file else labels or {}, peer.zone)
+            self.workers = Workers(self.paths, store.directory / LOCKS, commands, switch_limit_s)
             self.core = AgentCore(
                 self.scope,
                 store,
@@ -92,7 +97,7 @@ class Agent:
                 peer_id=peer.id,
                 labels=labels,
                 on_event=on_event,
-                commands=commands,
+                commands=self.workers,
             )
             ends.callback(self.core.close)
             relabel = self.core.heartbeat.relabel
@@ -112,6 +117,7 @@ class Agent:
 
     def start(self, bound: Origins | None = None, repos: Origins | None = None) -> None:
         """Start the agent's loops. :meth:`AgentCore.start` describes the arguments."""
+        self.workers.start(self.core.journal, self.core.wakeups.reconciler.set)
         self.core.start(bound, repos)
 
     def wait(self) -> NoReturn:

@@ -63,7 +63,7 @@ class AgentCore:
         run: int | None = None,
         commands: SwitchCommands | None = None,
     ) -> None:
-        self._journal, self._commands = Journal(store.directory, store.disk), commands
+        self.journal, self._commands = Journal(store.directory, store.disk), commands
         note_holder(store.directory, peer_id, store.disk)
         store.guard_by(TrackerGuard(store.directory, trackers, store.disk))
         self._store, self._trackers, self._transfers = store, trackers, transfers
@@ -89,7 +89,7 @@ class AgentCore:
         transfers, serving = self._transfers, self.serving
         paths, wakeups = self._paths, self.wakeups
         copies = CopyReports(scope, self._peer, store, trackers, transfers, serving, wakeups)
-        journal, commands, on_event = self._journal, self._commands, self._on_event
+        journal, commands, on_event = self.journal, self._commands, self._on_event
         steps = SwitchSteps(
             scope, self._peer, trackers, heartbeat, paths, journal, commands, on_event
         )

@@ -16,6 +16,7 @@ from typing import Final
 from peer.agent.reports import failures_of, in_turn
 from peer.tasks import Scope, interrupted_by
 from peer.trackers import Trackers
+from tracker_raft.client.transport.outages import NO_ANSWER, Trouble
 from tracker_raft.errors import (
     Forbidden,
     LocalError,
@@ -95,6 +96,7 @@ class Heartbeat:
         self._problem = ""
         """The class name of the error with which the last report failed. It is empty after a
         success."""
+        self._trouble = Trouble(_log, f"agent {peer}")
         self._on_heard: Callable[[], object] | None = None
         self._loop = scope.every("agent-heartbeat", self._step, first_s=None)
 
@@ -188,21 +190,24 @@ class Heartbeat:
         except P2PError as error:
             return self._after(error)
         self._problem = ""
+        self._trouble.ended("is registered with the trackers again")
         return LEASE_S / REPORTS_PER_LEASE if has_all else NEWS_S
 
     def _after(self, error: P2PError) -> float:
         """Handle the error of a failed report, and return the pause before the next attempt."""
         is_new, self._problem = self._problem != type(error).__name__, type(error).__name__
-        level = logging.WARNING if is_new and not self._scope.cancel.is_set() else logging.INFO
+        if self._scope.cancel.is_set():
+            return RETRY_S
+        is_outage = isinstance(error, NO_ANSWER)
         if isinstance(error, Forbidden) and not is_new:
             fatal = Forbidden(f"the trackers refuse this agent: {error}")
             fatal.__cause__ = error
             self.fatal = fatal
         elif isinstance(error, Refused) and not isinstance(error, Forbidden):
-            _log.log(level, "nothing can be placed on this host: %s", error)
+            self._trouble.began(f"nothing can be placed on this host: {error}", self._problem)
             return LEASE_S / REPORTS_PER_LEASE
         else:
-            _log.log(level, "cannot register with the trackers; retrying: %s", error)
+            self._trouble.began(f"cannot register with the trackers; retrying: {error}", is_outage)
         return RETRY_S
 
     def _report(self, reports: Sequence[AgentReport], now_s: float) -> Sequence[AgentReport]:

@@ -132,6 +132,7 @@ class PlacedPaths:
         """The links that have moved back to an earlier version whose binding is not on disk yet."""
         self._placed: dict[str, str] = {}
         """This maps each reference that the trackers place here to its link."""
+        self._knows_placed = False
         self._calls: dict[str, object] = {}
         """This identifies the latest call of :meth:`switch` for each link."""
         self._surplus = set[str]()
@@ -244,6 +245,13 @@ class PlacedPaths:
         except BadRequest:  # switching it gives the reason
             return None
 
+    def is_placed(self, reference: str) -> bool | None:
+        """Return whether ``reference`` has a link or will get one. None means that it has none, and
+        the trackers have not answered yet."""
+        if self._knows_placed:
+            return reference in self._placed
+        return None if self.current(reference) is None else True
+
     def record(self, reference: str) -> FileRecord | None:
         """Return the version that the reference's link leads to. Raises :class:`LocalError`."""
         content = self.current(reference)
@@ -275,10 +283,11 @@ class PlacedPaths:
     def retain(self, references: Collection[str]) -> None:
         """Keep the links of these references, and remove all others. This raises nothing."""
         with self._lock:
-            before, self._placed = self._placed, {}
+            before, placed = self._placed, {}
             for reference in references:
                 with suppress(BadRequest):  # switching it gives the reason
-                    self._placed[reference] = before.get(reference) or link_of(reference)
+                    placed[reference] = before.get(reference) or link_of(reference)
+            self._placed, self._knows_placed = placed, True
             self._unplaced.update(before.keys() - self._placed.keys())
             links = set(self._placed.values())
             self._calls = {link: call for link, call in self._calls.items() if link in links}

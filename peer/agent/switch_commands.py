@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import field
 from datetime import datetime
 from pathlib import Path
 from typing import Final, Protocol
 
 from peer.tasks import Cancel
 from tracker_raft.errors import LocalError
+from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.meta import NO_META
 from tracker_raft.support.structs import dataclass
 
@@ -36,6 +38,7 @@ class Switch:
     meta: Mapping[str, str] = NO_META
     is_return: bool = False
     """The host goes back to the version that it ran, after a switch that did not succeed."""
+    record: FileRecord | None = field(default=None, compare=False)
 
 
 class SwitchCommands(Protocol):

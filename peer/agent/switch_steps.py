@@ -253,7 +253,7 @@ class SwitchSteps:
         assert self._commands is not None
         paths = self._paths
         left = paths.path_of(previous) if previous else None
-        about = record.published_at, record.publisher, record.meta, is_return
+        about = record.published_at, record.publisher, record.meta, is_return, record
         switch = Switch(reference, record.version, paths.path_of(record.content), left, *about)
         self._on_event(f"{reference}: starting the command for v{record.version}")
         outcome = self._commands.run(switch, cancel)

@@ -24,15 +24,12 @@ from peer.cli.status_files import StatusFile, place_of
 from peer.progress import Progress
 from peer.transfer.download.latest_version import check_followed
 from tracker_raft.cli.common import check_no_path, downloads_dir, emit_json, error_text, json_option
-from tracker_raft.cli.selection import cluster_meant, trackers_option
-from tracker_raft.client import TrackerClient
+from tracker_raft.cli.selection import trackers_option
+from tracker_raft.cli.value_types import time_option
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.support.output.printing import echo
 from tracker_raft.support.system.stopping import stopped_by_signals
-
-TRACKERS_DEADLINE_S = 60.0
-"""The command ends if no tracker answers for this long."""
 
 
 @click.command(
@@ -46,12 +43,12 @@ TRACKERS_DEADLINE_S = 60.0
     file, the file is renamed with the suffix .kept.
 
     If NAME is not published yet, the command waits. Failed fetches are reported
-    and retried. A removed NAME leaves PATH as it is. The command fails if no tracker answers for
-    60 s, if PATH cannot be written, or if a version has a new signer.
+    and retried. A removed NAME leaves PATH as it is. The command outlasts outages. It
+    fails if PATH cannot be written, or if a version has a new signer.
 
-    Without trackers, the command starts with the stored version that this host verified last. With
-    --offline it stops after that version. If NAME is placed on this host with --at-once, the
-    command follows the host's link; --fresh follows the tag.
+    Without trackers, the command starts with the version that PATH or the store has, and fails if
+    there is none. With --offline it stops after that version. If NAME is placed on this host with
+    --at-once, the command follows the host's link; --fresh follows the tag.
 
     \b
     Examples:
@@ -72,6 +69,7 @@ TRACKERS_DEADLINE_S = 60.0
 )
 @click.option("--seed", is_flag=True, help="Serve each version until the next one arrives.")
 @timeout_option("Retry a fetch")
+@time_option("--deadline", "Fail when no tracker answers for this long. Default: outlast outages.")
 @peer_options
 @trackers_option
 @json_option
@@ -84,6 +82,7 @@ def follow(
     link: bool,
     seed: bool,
     timeout_s: float | None,
+    deadline_s: float | None,
     trackers: str | None,
     as_json: bool,
     **settings: Any,
@@ -91,10 +90,11 @@ def follow(
     with (
         stopped_by_signals(),
         make_peer(trackers, **settings) as peer,
-        TrackerClient(settings=cluster_meant(trackers)) as client,
     ):
         bar = ExitStack()  # the bar and the row in `downloads`, only while a version arrives
         displays: list[Callable[[Progress], None]] = []
+
+        failed: list[str] = []
 
         def show(moment: Progress) -> None:
             if not displays:
@@ -115,11 +115,13 @@ def follow(
             bar.close()
             if as_json:
                 emit_json({"event": "failed", "name": record.versioned, "error": error.code})
-            else:
+            elif failed != [record.versioned]:
+                failed[:] = [record.versioned]
                 echo(f"{record.versioned}: {error_text(error, 'follow')}; retrying", err=True)
 
         def show_version(record: FileRecord) -> None:
             bar.close()
+            failed.clear()
             if as_json:
                 emit_json({"event": "version", **record.to_wire()})
 
@@ -135,7 +137,7 @@ def follow(
                     name,
                     output,
                     peer=peer,
-                    client=client,
+                    client=peer.client,
                     signed_by=signed_by,
                     fresh=fresh,
                     offline=offline,
@@ -147,7 +149,7 @@ def follow(
                     on_version=show_version,
                     on_withdrawn=show_withdrawn,
                     stall_timeout_s=timeout_s,
-                    deadline_s=TRACKERS_DEADLINE_S,
+                    deadline_s=deadline_s,
                 ):
                     print_fetched(fetched, peer.id, as_json)
         except KeyboardInterrupt:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 import sys
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import asdict, replace
 from typing import Any
 
@@ -18,13 +19,14 @@ from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import Placement, Release, Rollout, TrackerClient
 from tracker_raft.client.history import Histories, latest_releases
 from tracker_raft.client.shortfalls import CONTENTS_MAX, Shortfall, shortfalls, unserved
-from tracker_raft.errors import LocalError, NotFound, P2PError
+from tracker_raft.errors import BadRequest, LocalError, NotFound, P2PError
 from tracker_raft.protocol.commands import (
     FileRecord,
     Level,
     PeerRecord,
     RolloutState,
     parse_content_hex,
+    split_reference,
     split_version,
 )
 from tracker_raft.support.output.hints import quoted_command
@@ -43,21 +45,29 @@ level_option = click.option(
 )
 
 
+def _prefix_or_reference(ctx: click.Context, param: click.Parameter, value: str) -> str:
+    with suppress(BadRequest):
+        if split_reference(value)[1] is not None:
+            return value
+    return prefix_argument(ctx, param, value)
+
+
 @click.command(
     short_help="List what is published.",
     help="""\
     List the newest version of each name that starts with PREFIX, with its tags. The notes say
     'no copy' if no peer has it, and '1 of 2 copies' if a pushed or placed version lacks copies.
     With 'retention' set, they say how long no peer has served it. Names whose files are still at
-    their origin come last.
+    their origin come last. NAME@TAG and NAME@vN show that one version.
 
     \b
     Examples:
       p2p-cluster ls models/
       p2p-cluster ls models/a --versions
+      p2p-cluster ls models/a@stable
     """,
 )
-@click.argument("prefix", default="", callback=prefix_argument)
+@click.argument("prefix", default="", callback=_prefix_or_reference)
 @click.option(
     "--versions",
     is_flag=True,
@@ -69,10 +79,16 @@ level_option = click.option(
 @json_option
 def ls(prefix: str, versions: bool, trackers: str | None, level: Level, as_json: bool) -> None:
     with TrackerClient(settings=cluster_meant(trackers)) as client:
-        records = list(client.files(prefix, level=level))
-        if versions:
-            records = [each for file in records for each in _versions(client, file.name, level)]
-        bound = bound_names(client, prefix, level)
+        if "@" in prefix:
+            records, bound = [client.lookup(prefix, level=level)], []
+            prefix, versions = records[0].name, True
+        else:
+            records, bound = (
+                [*client.files(prefix, level=level)],
+                bound_names(client, prefix, level),
+            )
+            if versions:
+                records = [one for file in records for one in _versions(client, file.name, level)]
         copies = _Copies(client, prefix, records, level, each_version=versions)
         releases = _Releases(client.all_releases(prefix, level=level) if versions else {})
     if as_json:

@@ -31,7 +31,7 @@ from __future__ import annotations
 
 import hashlib
 from bisect import bisect_left
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import field
 from enum import StrEnum
 from typing import Any, NoReturn
@@ -61,7 +61,7 @@ class FileEntry:
     path: str
     size: int
     executable: bool
-    hashes: bytes
+    hashes: bytes = field(repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,6 +99,9 @@ class Manifest:
     def size(self) -> int:
         """The total size of all files, in bytes."""
         return self.pieces.size
+
+    def __iter__(self) -> Iterator[FileEntry]:
+        return iter(self.files)
 
     def number_of(self, path: str) -> int | None:
         """Return the index of the file ``path``, by binary search, or None if there is no such

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 
 from peer.content.manifest import Manifest, content_id
 from peer.files.destination import exists, is_vacant
@@ -61,15 +62,29 @@ def among_others(
 ) -> tuple[Scanned, Fetched] | None:
     """Return the version if the follower wrote it and it is intact, whatever lies beside it."""
     manifest, top = written.manifests.get(bytes(request.content)), request.destination
-    if manifest is None or top.is_symlink():
+    if manifest is None or (files := intact(manifest, top, request.stopped)) is None:
+        return None
+    return files, unmoved(top, request.content, manifest.size)
+
+
+def intact(manifest: Manifest, top: Path, stopped: Callable[[], bool]) -> Scanned | None:
+    """Hash the files of ``manifest`` at ``top``, and return them unless one has changed."""
+    if top.is_symlink():
         return None
     known = KnownFiles([manifest])
     paths = [one.path for one in manifest.files] + [one.path for one in manifest.links]
-    if not all(not request.stopped() and known.has(path, top / path) for path in paths):
+    if not all(not stopped() and known.has(path, top / path) for path in paths):
         return None
     if not all((top / path).is_dir() for path in manifest.directories) or not top.exists():
         return None
+    return files_at(manifest, top)
+
+
+def files_at(manifest: Manifest, top: Path) -> Scanned:
     sources = tuple(SourceFile(str(top / one.path), one.size, None) for one in manifest.files)
-    size, content = manifest.size, ContentId(request.content)
-    fetched = Fetched(top, content, size, 0.0, 0, bytes_resumed=size, already_there=True)
-    return Scanned(manifest, sources), fetched
+    return Scanned(manifest, sources)
+
+
+def unmoved(top: Path, content: bytes, size: int) -> Fetched:
+    """Return the result of a fetch that found its files in place."""
+    return Fetched(top, ContentId(content), size, 0.0, 0, bytes_resumed=size, already_there=True)

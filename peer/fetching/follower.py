@@ -2,87 +2,238 @@
 
 from __future__ import annotations
 
+import contextvars
+import os
 import threading
+import weakref
 from collections.abc import Callable, Generator, Iterator
-from contextlib import AbstractContextManager, closing, nullcontext
-from typing import Any, Self, TypeVar
+from contextlib import contextmanager, suppress
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, Self
 
 from peer.progress import Fetched
-from peer.tasks import Cancel, interrupted_by
-from peer.tasks.foreign import cancelled_by
+from peer.support.collector import close_outside_collector
+from peer.tasks import Cancel
+from peer.tasks.runner import THREADS
 from peer.transfer.download.downloader import Cancelled
-from tracker_raft.errors import P2PError
-from tracker_raft.support.awaiting import AsyncIteration
-from tracker_raft.support.system.cancel import interrupting
+from tracker_raft.support.awaiting import AsyncClosing, completed
+from tracker_raft.support.system.cancel import interrupted_by, interrupting
 from tracker_raft.support.unused import Reminder
 
-_Owner = TypeVar("_Owner")
+if TYPE_CHECKING:
+    from asyncio import AbstractEventLoop
 
-Versions = Callable[[_Owner, Cancel, Fetched | None], Generator[Fetched, None, None]]
-"""A generator function that yields each version of a name after the given one, until the
-cancellation token is set."""
+EXIT_S: Final = 5.0
+"""How long a program that ends waits for an unclosed follower, whose ``load`` may hang."""
 
 
-class Following(AsyncIteration[Fetched], Generator[Fetched, None, None]):
+class Handover:
+    """Passes versions from a follower's thread to the program. It holds only the newest one."""
+
+    def __init__(self, last: Fetched | None = None) -> None:
+        self.last = last
+        self.closed, self.ended = Cancel(), threading.Event()
+        self.settled = threading.Event()
+        """This is set except while the destination's files are being replaced."""
+        self.settled.set()
+        self.loop: AbstractEventLoop | None = None
+        self.process = os.getpid()
+        self._changed = threading.Condition()
+        self._waiters: dict[Callable[[], object], int] = {}
+        self._is_new = False
+        self._error: BaseException | None = None
+        self._thread: Any = None
+
+    # -- the follower's side ----------------------------------------------------------------------
+
+    @property
+    def is_awaited(self) -> bool:
+        return bool(self._waiters) and not self._is_new
+
+    def give(self, fetched: Fetched) -> None:
+        with self._changed:
+            self.last, self._is_new = fetched, True
+            self._notify()
+
+    def await_demand(self, stop: Cancel, *, delivers: bool = False) -> None:
+        """Block until the program waits for another version, or ``stop`` is set. With ``delivers``,
+        that wait then lasts until :attr:`settled` is set."""
+        with stop.waking(self._notify), self._changed:
+            self._changed.wait_for(lambda: self.is_awaited or stop.is_set())
+            if delivers:
+                self.settled.clear()
+
+    def _work(self, run: Callable[[Handover], None]) -> None:
+        try:
+            with interrupted_by(None):
+                run(self)
+        except BaseException as error:  # noqa: BLE001 the program's next wait raises it
+            self._error = error
+        self.ended.set()
+        self._notify()
+
+    def _notify(self) -> None:
+        with self._changed:
+            self._changed.notify_all()
+            for wake in [*self._waiters]:
+                wake()
+
+    # -- the program's side -----------------------------------------------------------------------
+
+    def start(self, run: Callable[[Handover], None]) -> None:
+        with self._changed:
+            if self._thread is None and not self.ended.is_set():
+                work = partial(contextvars.copy_context().run, self._work, run)
+                self._thread = THREADS.once("follower", work)
+
+    @contextmanager
+    def waiting(self, wake: Callable[[], object], thread: int = 0) -> Iterator[None]:
+        """Ask for a version during the block. ``thread`` is the one that blocks meanwhile."""
+        try:
+            with self._changed:
+                self._waiters[wake] = thread
+                self._changed.notify_all()
+            yield
+        finally:
+            with self._changed:
+                self._waiters.pop(wake, None)
+
+    def take(self, wake: Callable[[], object], end: type[Exception]) -> Fetched | None:
+        """Return a new version, if there is one. At the end, raise the error or else ``end``."""
+        with self._changed:
+            if self._is_new and not self.closed.is_set():
+                del self._waiters[wake]
+                self._is_new = False
+                return self.last
+            if not self.ended.is_set():
+                return None
+        self._join()
+        try:
+            raise end if self._error is None or self.closed.is_set() else self._error
+        finally:
+            self._error = None  # its traceback refers to this object
+
+    def close(self, limit_s: float | None = None) -> None:
+        if self.process != os.getpid():
+            return
+        self.closed.set()
+        with self._changed:
+            if self._thread is None:
+                self.ended.set()
+            # A callback may close the follower, and so may a signal handler during a wait.
+            is_inside = threading.get_ident() in self._waiters.values()
+        if (
+            not is_inside
+            and threading.current_thread() is not self._thread
+            and self.ended.wait(limit_s)
+        ):
+            self._join()
+
+    def _join(self) -> None:
+        if self._thread is not None:
+            self._thread.join()
+
+
+class Following(AsyncClosing, Generator[Fetched, None, None]):
     """Gives each version of a name once it has arrived, in a ``for`` or ``async for`` loop.
 
-    It changes the files only when the loop asks for the next version, so give each follower its
-    own destination. A step that is cancelled or times out under asyncio loses no version.
-    ``close()``, from any thread, ends the loop, and so does the end of a ``with`` block.
+    Without ``load``, it changes the files only while the loop asks for the next version, so give
+    each follower its own destination. With ``load``, it works from the start of the ``with`` block
+    or the first step on, and each step gives the newest version that has loaded.
+
+    A step that times out or is interrupted loses no version, and the download goes on. ``close()``,
+    from any thread, ends the loop, and so does the end of a ``with`` block.
     """
 
-    def __init__(
-        self,
-        name: str,
-        owner: Callable[[], AbstractContextManager[_Owner]],
-        versions: Versions[_Owner],
-        cancel: threading.Event | None,
-    ) -> None:
-        self._name = name
-        self._control = _Control()
-        self._steps = _steps(owner, versions, cancel, self._control)
-        self._lock = threading.RLock()
-        self._is_stepping = False
+    def __init__(self, name: str, run: Callable[[Handover], None], *, is_eager: bool) -> None:
+        self._name, self._run, self._is_eager = name, run, is_eager
+        self._is_awaited = False
+        self._adopt(Handover())
         self._reminder = Reminder(
             "follow() does nothing until it is iterated; write 'for ... in follow(...):'", 3
         )
 
-    def __next__(self) -> Fetched:
+    def _adopt(self, handover: Handover) -> None:
+        self._handover = handover
+        weakref.finalize(self, close_outside_collector, partial(handover.close, EXIT_S))
+
+    def _own(self, loop: AbstractEventLoop | None = None) -> Handover:
+        """Return the handover of this process, because a forked child has no thread yet."""
         self._reminder.cancel()
-        waiter = interrupting()
-        with self._lock, waiter.waking(self._control.pause) if waiter else nullcontext():
-            self._is_stepping = True
-            try:
-                for fetched in self._steps:
-                    if fetched is not None:
-                        return fetched
-                    if waiter is not None and waiter.is_set():
+        if self._handover.process != os.getpid() and not self._handover.ended.is_set():
+            self._adopt(Handover(self._handover.last))
+        self._handover.loop = loop or self._handover.loop
+        return self._handover
+
+    def _start(self, handover: Handover) -> None:
+        # An eager follower's thread refers to this object, so the program need not keep it.
+        handover.start((lambda own: self._run(own)) if self._is_eager else self._run)
+
+    def __next__(self) -> Fetched:
+        handover, woken, waiter = self._own(), threading.Event(), interrupting() or Cancel()
+        try:
+            with handover.waiting(woken.set, threading.get_ident()), waiter.waking(woken.set):
+                self._start(handover)
+                while (fetched := handover.take(woken.set, StopIteration)) is None:
+                    if waiter.is_set():
                         raise Cancelled(f"the wait for a version of {self._name} was cancelled")
-                    self._control.resume()
-                    if waiter is not None and waiter.is_set():  # it has paused the former run
-                        self._control.pause()
-            finally:
-                self._is_stepping = False
-        raise StopIteration
+                    woken.wait()
+                    woken.clear()
+                return fetched
+        finally:
+            handover.settled.wait()
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> Fetched:
+        import asyncio
+
+        if self._is_awaited:
+            raise RuntimeError(f"another task already waits for the next item of {self!r}")
+        loop, woken = asyncio.get_running_loop(), asyncio.Event()
+
+        def wake() -> None:
+            with suppress(RuntimeError):  # the loop is closed
+                loop.call_soon_threadsafe(woken.set)
+
+        handover, self._is_awaited = self._own(loop), True
+        try:
+            with handover.waiting(wake):
+                self._start(handover)
+                while (fetched := handover.take(wake, StopAsyncIteration)) is None:
+                    await woken.wait()
+                    woken.clear()
+                return fetched
+        except asyncio.CancelledError:
+            if not handover.settled.is_set():
+                await completed(handover.settled.wait)
+            raise
+        finally:
+            self._is_awaited = False
 
     def send(self, value: None, /) -> Fetched:
         return next(self)
 
     def throw(self, *error: Any) -> Fetched:
-        """Raise an error inside the iterator, which ends it."""
-        self._reminder.cancel()
-        with self._lock:
-            return self._steps.throw(*error) or next(self)
+        """End the iterator, and raise the error."""
+        self.close()
+        return (one for one in list[Fetched]()).throw(*error)
 
     def close(self) -> None:
         """Stop following. The files stay. Calling it again does nothing."""
-        self._reminder.cancel()
-        self._control.closed.set()
-        with self._lock:
-            if not self._is_stepping:  # a callback or a signal handler may call this during a step
-                self._steps.close()
+        close_outside_collector(self._own().close)
 
     def __enter__(self) -> Self:
+        if self._is_eager:
+            self._start(self._own())
+        return self
+
+    async def __aenter__(self) -> Self:
+        import asyncio
+
+        if self._is_eager:
+            self._start(self._own(asyncio.get_running_loop()))
         return self
 
     def __exit__(self, *exc_info: object) -> None:
@@ -90,53 +241,3 @@ class Following(AsyncIteration[Fetched], Generator[Fetched, None, None]):
 
     def __repr__(self) -> str:
         return f"<Following {self._name}>"
-
-
-class _Control:
-    """Holds the tokens that stop the steps. The steps do not refer to their :class:`Following`, so
-    dropping it ends them at once."""
-
-    def __init__(self) -> None:
-        self.closed = Cancel()
-        self.paused = Cancel()
-
-    def pause(self) -> None:
-        self.paused.set()
-
-    def resume(self) -> None:
-        self.paused = Cancel()
-
-
-def _steps(
-    owner: Callable[[], AbstractContextManager[_Owner]],
-    versions: Versions[_Owner],
-    cancel: threading.Event | None,
-    control: _Control,
-) -> Generator[Fetched | None, None, None]:
-    """Yield each fetched version, and None when ``control`` pauses the follower. After a pause, a
-    new run of ``versions`` continues from the last version."""
-    last: Fetched | None = None
-    with owner() as peer, cancelled_by(cancel, control.closed) as ended:
-
-        def is_ended() -> bool:
-            return ended.is_set() or (cancel is not None and cancel.is_set())
-
-        while not is_ended():
-            stop = Cancel(ended, control.paused)
-            with closing(versions(peer, stop, last)) as run:
-                while not is_ended() and (fetched := _next(run, stop)) is not None:
-                    last = fetched
-                    yield fetched
-            if is_ended() or not stop.is_set():
-                return
-            yield None
-
-
-def _next(run: Iterator[Fetched], stop: Cancel) -> Fetched | None:
-    try:
-        with interrupted_by(stop):
-            return next(run, None)
-    except P2PError:
-        if stop.is_set():
-            return None
-        raise

@@ -20,16 +20,11 @@ from peer.store.local.link_history import LinkHistory
 from peer.store.local.location import find_store
 from peer.support.agent_socket.location import connect, sockets_of
 from peer.trackers import Trackers
-from tracker_raft.client.transport.deadline import Deadline
-from tracker_raft.client.transport.dial import ConnectionLost, PinnedTls, dial
 from tracker_raft.errors import BadRequest, LocalError
-from tracker_raft.identity import credentials
-from tracker_raft.identity.credentials import Trust
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.settings import NO_AGENT
 from tracker_raft.support.system import real_time as time
 
-PROBE_MIN_S: Final = 0.1
 ASK_S: Final = 1.0
 """The time limit for each question to the trackers about a link that an ended agent has left."""
 VERDICT_S: Final = 5.0
@@ -224,18 +219,3 @@ class Host:
                 bindings.end(reference, self.cluster(), whole_name=whole_name)
         except LocalError as error:
             _log.warning("%s; without trackers, jobs may still get it", error)
-
-    def is_expired_in_outage(self, until_s: float) -> bool:
-        """Whether this peer's certificate has ended, and no tracker shows itself by the monotonic
-        time ``until_s``. The client refuses such a certificate itself, without any tracker."""
-        if (identity := self._trackers.identity) is None or not identity.has_expired():
-            return False
-        authorities = credentials.read(identity.directory / Trust.TRACKERS)
-        tls = PinnedTls(*credentials.certificates_in(authorities))
-        addresses = self._trackers.endpoints
-        for done, address in enumerate(addresses):
-            share_s = (until_s - time.monotonic()) / (len(addresses) - done)
-            with suppress(ConnectionLost):
-                dial(address, Deadline(max(share_s, PROBE_MIN_S)), tls)[0].close()
-                return False
-        return True

@@ -6,6 +6,7 @@ file comes from the store, or from peers through the program's own reader.
 
 from __future__ import annotations
 
+import io
 import threading
 from collections.abc import Callable
 from contextlib import ExitStack
@@ -19,7 +20,7 @@ from peer.fetching.reader_backend import ReaderBackend
 from peer.fetching.stored_file import StoredFileReader
 from peer.files.missing import NoSuchFile
 from peer.reading.file_object import FileObject, SeekableFile, VersionFile, buffered
-from peer.reading.index import Index
+from peer.reading.index import Index, listing_of
 from peer.reading.reader import Reader
 from peer.support.at_exit import close_at_exit
 from peer.tasks import Scope
@@ -58,7 +59,9 @@ class Opener:
             file = self._open(request, path, on_close, on_demand)
         except (NothingSelected, NotFound) as error:
             if not path:
-                raise
+                if (index := self._reader.index(request.content, request)).is_file:
+                    raise
+                return _listed(index, request, on_close)
             if path in MODES:
                 raise BadArgument(
                     f"the second argument of open is a path inside the version, not a mode, and "
@@ -141,3 +144,14 @@ class Opener:
     def close(self) -> None:
         """End the downloads and remove their data. Idempotent."""
         self._scope.close()
+
+
+def _listed(
+    index: Index, request: ResolvedRequest, on_close: Callable[[], object] | None
+) -> VersionFile:
+    """Return the list of a directory's files as a file, as the agent does."""
+    if on_close is not None:
+        on_close()  # the file needs nothing more
+    file = VersionFile(io.BytesIO(listing_of(index.manifest)))
+    file.record = request.record
+    return file

@@ -32,6 +32,7 @@ from peer.trackers import Trackers
 from peer.transfer.download.request import FetchRequest
 from peer.transfer.download.request import Resolved as Resolved  # pickles of 0.4.0 look here
 from peer.transfer.protocol.replies import checked_record
+from tracker_raft.client.transport.outages import NO_ANSWER, are_reported
 from tracker_raft.client.trust.decision import ANYBODY, signers_of
 from tracker_raft.client.trust.verification import Verification
 from tracker_raft.errors import (
@@ -39,7 +40,6 @@ from tracker_raft.errors import (
     Forbidden,
     NotFound,
     NotTrusted,
-    OutcomeUnknown,
     P2PError,
     Unavailable,
 )
@@ -59,17 +59,11 @@ OUTAGE_S: Final = 10.0
 OUTAGE_PATIENCE_S: Final = 0.25
 """The shorter wait for the trackers that applies for :data:`OUTAGE_S` after they did not answer,
 because a job may read many files by name."""
+WARNED_MAX: Final = 1024
 WARN_S: Final = 60.0
 """The shortest time between two warnings about one version."""
 
 _log = logging.getLogger(__name__)
-
-
-class _Expired(Forbidden):
-    """This peer's certificate has ended, and no tracker is there to refuse it."""
-
-
-_NO_ANSWER: Final = Unavailable, OutcomeUnknown, _Expired
 
 
 class Resolver:
@@ -116,12 +110,13 @@ class Resolver:
             except NotFound as error:
                 known.pop(name, None)
                 refusal = error
-            except _NO_ANSWER as error:
+            except NO_ANSWER:
                 if not any(known.values()):
                     raise
                 if left_s == PATIENCE_S:
                     self._silent_s = time.monotonic()
-                expired = " and the certificate has expired" if isinstance(error, Forbidden) else ""
+                has_expired = (own := self._trackers.identity) is not None and own.has_expired()
+                expired = " and the certificate has expired" if has_expired else ""
                 return self._last_known(request, [*known.values()], f"no tracker answers{expired}")
         raise refusal
 
@@ -156,8 +151,10 @@ class Resolver:
 
     def _is_warning_due(self, *about: object) -> bool:
         now_s = time.monotonic()
-        if now_s - self._warned_s.get(about, -math.inf) < WARN_S:
+        if now_s - self._warned_s.get(about, -math.inf) < (math.inf if are_reported() else WARN_S):
             return False
+        if len(self._warned_s) >= WARNED_MAX:
+            self._warned_s = {}
         self._warned_s[about] = now_s
         return True
 
@@ -204,7 +201,8 @@ class Resolver:
             )
         may_be_local = not _needs_trackers(request)
         if request.offline or (may_be_local and self._host.store_with(content) is not None):
-            return Resolved(asked, content, self._host.record_of(content), is_local=True)
+            record = request.known or self._host.record_of(content)
+            return Resolved(asked, content, record, is_local=True)
         return Resolved(asked, content, request.known or self.record_of(request, content))
 
     def record_of(self, request: FetchRequest, content: bytes) -> FileRecord | None:
@@ -236,7 +234,7 @@ class Resolver:
             elif named is None or (not named.is_local and len(digits) == short_ids.SHOWN_CHARS):
                 required = named is None and not contents
                 contents |= self._published(request, digits, required=required)
-        except _NO_ANSWER:
+        except NO_ANSWER:
             if _needs_trackers(request) or not (contents or named):
                 raise
         content = short_ids.only(text, contents | ({named.content} if named else set()))
@@ -281,6 +279,15 @@ class Resolver:
         """Check the signature of a version that ``asked`` stood for earlier. This records only the
         signers. Raises :class:`NotTrusted`."""
         self._check(record, asked, (), earlier=True)
+
+    def check_kept(
+        self, record: FileRecord, signed_by: str | Sequence[str], *, only_given: bool = False
+    ) -> None:
+        """Check the signature of a version that this host has verified before, and ask no tracker.
+        ``only_given`` skips that unless the caller names signers. Raises :class:`NotTrusted`."""
+        signers = signers_of(signed_by or self._signed_by)
+        if ANYBODY not in signers and (signers or not only_given):
+            self._check(replace(record, publishers_ms=0), record.versioned, signers, is_stored=True)
 
     def _check(
         self,
@@ -344,9 +351,7 @@ class Resolver:
         except NotFound:
             self._host.end(asked, whole_name="@" not in asked)
             raise
-        except Forbidden as error:
-            if self._host.is_expired_in_outage(until_s or time.monotonic() + PATIENCE_S):
-                raise _Expired(error.message) from error
+        except Forbidden:
             self._host.end(asked, whole_name=True)
             raise
 

@@ -32,9 +32,10 @@ from peer.files.final_name import RENAME_EXCHANGE, give_name
 from peer.files.open_files import sync_path
 from peer.files.removal import make_writable
 from peer.files.written import KnownFiles, WrittenVersions
+from tracker_raft.support.output.last_resort import always_heard
 from tracker_raft.support.system import syscalls
 
-_log = logging.getLogger(__name__)
+_log = always_heard(logging.getLogger(__name__))
 
 
 def deliver_keeping(
@@ -182,7 +183,10 @@ class _Switch:
             if not exists(aside) and not is_needed:
                 break
         give_name(source, aside, update=False)
-        _warn(f"follow did not write {str(target)!r} and needs its path; it is now {str(aside)!r}")
+        _log.warning(
+            "%s",
+            f"follow did not write {str(target)!r} and needs its path; it is now {str(aside)!r}",
+        )
 
 
 def _join(directory: str, name: str) -> str:
@@ -191,20 +195,3 @@ def _join(directory: str, name: str) -> str:
 
 def _shortened(name: str) -> str:
     return os.fsencode(name)[:PART_NAME_BYTES_MAX].decode(errors="ignore")
-
-
-def _warn(text: str) -> None:
-    """Log a warning, and print it if the program has set up no logging. A Python warning would end
-    a follower that runs with ``-W error``."""
-    _log.warning("%s", text)
-    handlers: list[logging.Handler] = []
-    logger: logging.Logger | None = _log
-    while logger is not None:
-        handlers += logger.handlers
-        logger = logger.parent if logger.propagate else None
-    # Without any handler, logging has printed it.
-    if handlers and all(isinstance(one, logging.NullHandler) for one in handlers):
-        from tracker_raft.support.output.printing import echo  # few programs need its library
-
-        with suppress(OSError, ValueError):  # standard error may be closed
-            echo(f"warning: {text}", err=True)

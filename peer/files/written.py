@@ -25,14 +25,19 @@ from tracker_raft.support.system.user_dirs import user_state
 _log = logging.getLogger(__name__)
 
 
+def record_directory(destination: Path) -> Path | None:
+    """Return the directory with the records about a follower's destination."""
+    place = os.fsencode(destination.parent.resolve() / destination.name)
+    state, key = user_state(), hashlib.sha256(place).hexdigest()[:32]
+    return None if state is None else state / "followed" / key
+
+
 class WrittenVersions:
     """The record of the versions whose files a follower may have left at ``destination``. It works
     from memory if the user's state cannot be written."""
 
     def __init__(self, destination: Path) -> None:
-        place = os.fsencode(destination.parent.resolve() / destination.name)
-        state, key = user_state(), hashlib.sha256(place).hexdigest()[:32]
-        self._directory = None if state is None else state / "followed" / key
+        self._directory = record_directory(destination)
         self.manifests: dict[bytes, Manifest] = {}
 
     def load(self) -> None:

@@ -28,6 +28,7 @@ from peer.agent.shared_layers import warn_of_sharing
 from peer.agent.shell_commands import check_commands, shell_commands
 from peer.fetching.reader_backend import ReaderBackend
 from peer.gateways.http.interface import Interface
+from peer.gateways.http.worker_routes import with_workers
 from peer.gateways.hub.options import MirrorOptions
 from peer.gateways.oci.options import OciOptions
 from peer.gateways.s3.gateway import S3Gateway
@@ -38,7 +39,12 @@ from peer.store import ContentStore
 from peer.store.local.directory import Readers
 from peer.support.http_thread import HttpThread
 from peer.trackers import Trackers, native
-from tracker_raft.settings.switches import command_of, name_commands_of, timeout_of
+from tracker_raft.settings.switches import (
+    command_and_limit,
+    command_of,
+    name_commands_of,
+    timeout_of,
+)
 from tracker_raft.support.http.port import DATA
 
 if TYPE_CHECKING:
@@ -100,7 +106,7 @@ class HostAgent:
         )
         check_commands(settings, store.directory, paths)
         place = Path(listener.getsockname().removesuffix(".new"))  # it was renamed since
-        fetcher = fetcher_of(peer)
+        fetcher, limits = fetcher_of(peer), (settings.switch, None, settings.switch_timeout_s)
         with ExitStack() as ends:
             self.agent = agent = Agent(
                 store,
@@ -114,6 +120,7 @@ class HostAgent:
                 paths=paths,
                 readers=readers,
                 commands=shell_commands(settings, store.directory, on_event),
+                switch_limit_s=lambda name: command_and_limit(name, *limits)[1],
             )
             ends.callback(agent.close)
             self.paths, core = agent.paths, agent.core
@@ -177,7 +184,9 @@ class HostAgent:
                 ends.callback(self.s3.close)
             store.watch_removals(self._removed)
             agent.start(bound=bound, repos=self._preheat)
-            ends.callback(HttpThread(scope, listener, interface.answer, limits=DATA).close)
+            answer = with_workers(interface.answer, agent.workers, peer.host.cluster)
+            ends.callback(HttpThread(scope, listener, answer, limits=DATA).close)
+            ends.callback(agent.workers.close)
             peer.add_pages(interface.answer_web)
             self._ends = ends.pop_all()
 

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
+from contextlib import suppress
 from difflib import get_close_matches
 
 from peer.pushing.request import NotPushed, PushRequest
 from tracker_raft.client import TrackerClient
+from tracker_raft.client.results import Rollout
+from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import FileRecord, split_reference
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.units import first_few
@@ -46,6 +49,20 @@ def moved(
 def movable(placed: Collection[str], request: PushRequest) -> list[str]:
     """Return the references among ``placed`` that the push may move away from another version."""
     return [one for one in _references(request) if one in placed]
+
+
+def unproven(client: TrackerClient, record: FileRecord, complete: Sequence[Rollout]) -> str:
+    """Return a warning if no server has loaded a release, although one has loaded an earlier
+    release of its reference. Otherwise return empty text."""
+    names = [one.name for one in complete if one.release and not one.release.proven]
+    with suppress(P2PError):  # the push has succeeded
+        histories = client.releases(record.name) if names else {}
+        if names := [one for one in names if any(old.proven for old in histories.get(one, ()))]:
+            return (
+                f"no server has loaded v{record.version} of {first_few(names)}, although servers "
+                f"loaded earlier releases, so it is untested. Check that the servers run"
+            )
+    return ""
 
 
 def place_command(request: PushRequest) -> str:

@@ -312,7 +312,9 @@ class Push:
             self._close_base(published=True)
         pushed = replace(pushed, rollouts=seen)
         if error is None:
-            return pushed
+            if untested := rollouts.unproven(self._client, record, seen):
+                _log.warning("%s", untested)
+            return replace(pushed, warning=". ".join(filter(None, [pushed.warning, untested])))
         if undoing is not None and (failed := undoing.failed(seen, record)):
             raise self._undo(undoing, pushed, failed[0], show, on_undone) from error
         found = error.rollout if isinstance(error, RolloutFailed) else None

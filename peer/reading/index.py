@@ -6,6 +6,7 @@ texts.
 
 from __future__ import annotations
 
+import json
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from functools import cached_property
@@ -88,3 +89,8 @@ class Index:
 def _end_of(files: Sequence[FileEntry], prefix: str, start: int) -> int:
     """The position behind the last file that begins with ``prefix``."""
     return bisect_right(files, prefix, start, key=lambda file: file.path[: len(prefix)])
+
+
+def listing_of(manifest: Manifest) -> bytes:
+    """Return the JSON that a program gets when it opens a directory."""
+    return json.dumps([{"path": file.path, "size": file.size} for file in manifest.files]).encode()

@@ -1,7 +1,7 @@
 """No healthy leader is deposed: looked at after every event.
 
 A leader is healthy while it runs, and a majority with it that it is linked to both ways, with
-nothing cut between them and no full or hanging disk. Slow disks, slow links and clocks that run fast
+nothing cut between them and only disks that work. Slow disks, slow links and clocks that run fast
 or slow are no excuse. Once it has been so for :data:`SETTLED_S`, nobody else may take its place,
 unless it was told to hand over. (It may have to lead on in a higher term: a member that stood in
 vain while it was cut off comes back with one.)
@@ -9,7 +9,10 @@ vain while it was cut off comes back with one.)
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from tests.sim.cluster import SimCluster, SimNode
+from tests.sim.world import World
 from tracker_raft.raft.engine.engine import Role
 
 SETTLED_S = 1.0
@@ -92,3 +95,13 @@ class Steadiness:
             return False
         linked = one.links.linked(two.node) and two.links.linked(one.node)
         return linked and self._cluster.network.reachable(one.node, two.node)
+
+
+def until(world: World, condition: Callable[[], bool]) -> None:
+    world.run_until(world.now_s + 10.0, stop=condition)
+    assert condition()
+
+
+def leading(cluster: SimCluster) -> list[SimNode]:
+    nodes = [node for node in cluster.nodes.values() if node.replica is not None]
+    return [node for node in nodes if node.replica is not None and node.replica.engine.leads]

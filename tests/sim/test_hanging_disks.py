@@ -9,7 +9,7 @@ from tests.sim.faults import HANGING, draw
 from tests.sim.invariants import Watch
 from tests.sim.run import FAULTY_S, ids_of, library_globals, run
 from tests.sim.seeds import seeds
-from tests.sim.test_slow_disks import leading, until
+from tests.sim.steadiness import leading, until
 from tests.sim.workload import SimClient
 from tests.sim.world import World
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 import pytest
 
 from tests.sim.cluster import SEGMENT_BYTES, SimCluster, SimNode
@@ -11,6 +9,7 @@ from tests.sim.disk import SimDisk, SimWriter
 from tests.sim.invariants import Watch
 from tests.sim.run import library_globals
 from tests.sim.seeds import seeds
+from tests.sim.steadiness import leading, until
 from tests.sim.workload import SimClient
 from tests.sim.world import Process, World
 from tracker_raft.errors import LocalError
@@ -21,16 +20,6 @@ from tracker_raft.raft.log.segments import Identity
 SEEDS = seeds(*range(4))
 SLOW_S = (0.03, 0.12)
 """Longer than a sign of life may be late, shorter than an election time-out."""
-
-
-def until(world: World, condition: Callable[[], bool]) -> None:
-    world.run_until(world.now_s + 10.0, stop=condition)
-    assert condition()
-
-
-def leading(cluster: SimCluster) -> list[SimNode]:
-    nodes = [node for node in cluster.nodes.values() if node.replica is not None]
-    return [node for node in nodes if node.replica is not None and node.replica.engine.leads]
 
 
 @pytest.mark.full

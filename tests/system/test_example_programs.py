@@ -37,14 +37,15 @@ def short_directory():
 
 
 @pytest.mark.full
-@pytest.mark.seconds(40)
+@pytest.mark.seconds(90)
+@pytest.mark.parametrize("test", ["is_lost", "long_outage", "broken_checkpoint"])
 def test_the_chaos_test_of_the_trainer_and_the_server_passes(
-    packages, short_directory, own_machine, monkeypatch
+    packages, short_directory, own_machine, monkeypatch, test
 ):
     monkeypatch.setenv("TMPDIR", str(short_directory))
     monkeypatch.setenv("TORCHINDUCTOR_CACHE_DIR", str(own_machine / "torch"))
     copy = shutil.copytree(EXAMPLES, own_machine / "examples")
-    assert "1 passed" in run("-m", "pytest", "-q", "-p", "no:cacheprovider", cwd=copy)
+    assert "1 passed" in run("-m", "pytest", "-q", "-k", test, "-p", "no:cacheprovider", cwd=copy)
 
 
 @pytest.mark.full

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import dataclasses
+import os
 import sys
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import asdict
 from datetime import UTC, datetime
+from pathlib import Path
 
 import click
 
@@ -23,9 +25,10 @@ from tracker_raft.client import AuthorityState, KeyState, OpenJoinLine, TrackerC
 from tracker_raft.client.calls.access import JOIN_LINE_S
 from tracker_raft.client.calls.authorities import ROTATE_S
 from tracker_raft.client.calls.users import invited_by, joined_like, keys_of
-from tracker_raft.client.trust.joining import Joined, ensure_joined, join_cluster
+from tracker_raft.client.trust.joining import Joined, ensure_joined, join_cluster, restore_key
 from tracker_raft.config import NODE_ID, Address, MachineLimits
 from tracker_raft.errors import BadRequest, Conflict, LocalError
+from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.join_line import ADDRESSES_MAX, TEXT_CHARS_MAX, JoinLine, secret_in
 from tracker_raft.identity.own_clusters import own_name
 from tracker_raft.identity.signer_trust import SignerTrust
@@ -164,7 +167,8 @@ def _addresses_in(via: str) -> tuple[Address, ...]:
 
     This stores a key and a certificate in the user's configuration directory. All commands then
     find the cluster by themselves. To add a tracker, use 'node --join'. Joining the same cluster
-    again only renews an expired certificate, so a service may run it at every start.
+    again only renews an expired certificate, so a service may run it at every start. A key that
+    has lapsed keeps its namespaces, also the key in P2P_IDENTITY.
 
     \b
     Examples:
@@ -197,7 +201,7 @@ def join(line: str, name: str | None, replace: bool) -> None:
         joined, how = join_cluster(meant, place, name), Joined.NEW
     else:
         try:
-            joined, how = ensure_joined(meant, place, name)
+            joined, how = _restored(meant) or ensure_joined(meant, place, name)
         except Conflict as error:
             raise click.UsageError(error.message) from None
     remember_cluster(None)
@@ -209,6 +213,8 @@ def join(line: str, name: str | None, replace: bool) -> None:
         )
     elif how is Joined.RENEWED:
         echo(f"renewed the certificate of {who}; the line was not used")
+    elif how is Joined.RETURNED:
+        echo(f"joined again as {who}; your key and your namespaces stay the same")
     else:
         echo(f"joined as {who}; the certificate is in {place}")
     if joined.signer_trust is not meant.trust:
@@ -221,6 +227,15 @@ def join(line: str, name: str | None, replace: bool) -> None:
         echo("this host accepts every publisher whom the cluster admits", err=True)
     if how is Joined.REPLACED:
         echo("the old key was revoked or forgotten, so its roles in namespaces are gone", err=True)
+
+
+def _restored(line: JoinLine) -> tuple[Credentials, Joined] | None:
+    """Restore the identity in ``P2P_IDENTITY`` if it has expired, as its commands advise."""
+    named = os.environ.get("P2P_IDENTITY")
+    given = Credentials.found(Path(named).expanduser()) if named else None
+    if given is None or not given.has_expired() or not given.is_of(line.authority):
+        return None
+    return None if (how := restore_key(line, given)) is None else (given, how)
 
 
 def _typed_line() -> str:

@@ -14,6 +14,7 @@ from tracker_raft.admin.doctor.diagnosis import Diagnosis, ok, problem, warning
 from tracker_raft.admin.doctor.host import host_facts
 from tracker_raft.admin.doctor.host_checks import check_host
 from tracker_raft.admin.doctor.missing_copies import check_copies
+from tracker_raft.admin.doctor.owners import check_owners
 from tracker_raft.admin.doctor.rollouts import check_rollouts
 from tracker_raft.cli.common import emit_json, error_text, json_option
 from tracker_raft.cli.selection import (
@@ -105,7 +106,8 @@ def _check_cluster(trackers: str | None, data_dir: Path | None) -> list[Diagnosi
         with TrackerClient(settings=settings) as client:
             facts = cluster_facts(client, reports, more.get("silent", {}), inside=inside)
             has_leader = leader_of(reports) is not None
-            fleet = [*check_copies(client), *check_rollouts(client)] if has_leader else []
+            checks = (check_owners, check_copies, check_rollouts) if has_leader else ()
+            fleet = [one for check in checks for one in check(client)]
     except click.UsageError as error:
         if trackers is not None or data_dir is not None:
             raise

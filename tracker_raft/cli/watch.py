@@ -56,7 +56,7 @@ def _place(ctx: click.Context, param: click.Parameter, value: str | None) -> Pla
     short_help="Show new versions and tags as they appear.",
     help="""\
     Show each change to names that start with PREFIX, once and in log order, until Ctrl-C. The watch
-    survives the failure of a tracker. When it stops, it prints a command to resume.
+    survives outages of the trackers. When it stops, it prints a command to resume.
 
     \b
     Examples:
@@ -76,15 +76,14 @@ def _place(ctx: click.Context, param: click.Parameter, value: str | None) -> Pla
 )
 @time_option(
     "--timeout",
-    "Fail after this time without an answer from any tracker.",
-    default=30.0,
+    "Fail after this time without an answer from any tracker. Default: outlast every outage.",
     least_s=0.1,
     most_s=86_400,
 )
 @trackers_option
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object per change.")
 def watch(
-    prefix: str, place: Place | None, timeout_s: float, trackers: str | None, as_json: bool
+    prefix: str, place: Place | None, timeout_s: float | None, trackers: str | None, as_json: bool
 ) -> None:
     index, position = place or (None, 0)
     with (
@@ -107,11 +106,11 @@ def watch(
             raise
 
 
-def _require_reached(client: TrackerClient, place: Place, timeout_s: float) -> None:
+def _require_reached(client: TrackerClient, place: Place, timeout_s: float | None) -> None:
     """Raise :class:`BadRequest` if ``place`` is beyond the end of the log, because the watch would
     miss all changes before it."""
     try:
-        end = client.list(limit=1, deadline_s=min(timeout_s, LOOK_S)).index
+        end = client.list(limit=1, deadline_s=min(timeout_s or LOOK_S, LOOK_S)).index
     except Unavailable:
         return  # the watch itself reports the error
     if place > (end + 1, 0):

@@ -4,8 +4,16 @@ from __future__ import annotations
 
 from typing import Any
 
+from tracker_raft.client.calls.waiting import rollout_polls
 from tracker_raft.client.tracker_client import TrackerClient
-from tracker_raft.support.async_wrappers import Wrapper, arguments_of, awaitable, listing, opening
+from tracker_raft.support.async_wrappers import (
+    Wrapper,
+    arguments_of,
+    awaitable,
+    listing,
+    opening,
+    polling,
+)
 
 
 class AsyncTrackerClient(Wrapper[TrackerClient]):
@@ -27,6 +35,9 @@ class AsyncTrackerClient(Wrapper[TrackerClient]):
     def __init__(self, *arguments: Any, **named: Any) -> None:
         self.blocking = TrackerClient(*arguments, **named)
 
+    def _usual_deadline_s(self) -> float:
+        return self.blocking.config.deadline_s
+
     lookup = awaitable(TrackerClient.lookup)
     versions = awaitable(TrackerClient.versions)
     list = awaitable(TrackerClient.list)
@@ -45,7 +56,7 @@ class AsyncTrackerClient(Wrapper[TrackerClient]):
     placements = listing(TrackerClient.placements)
     agents = listing(TrackerClient.agents)
     rollout = awaitable(TrackerClient.rollout)
-    wait_for_rollout = awaitable(TrackerClient.wait_for_rollout)
+    wait_for_rollout = polling(TrackerClient.wait_for_rollout, rollout_polls)
     retry_rollout = awaitable(TrackerClient.retry_rollout)
     skip_host = awaitable(TrackerClient.skip_host)
     undo_rollout = awaitable(TrackerClient.undo_rollout)

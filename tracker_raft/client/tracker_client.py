@@ -7,7 +7,7 @@
         record = tracker.lookup("models/a")
 
 Any number of threads may share one client, which uses blocking sockets. Asynchronous callers use
-``asyncio.to_thread``.
+:class:`~tracker_raft.AsyncTrackerClient`.
 
 Content ids are accepted as 32 bytes or 64 hexadecimal digits, and returned as
 :class:`~tracker_raft.protocol.commands.ContentId`.
@@ -69,7 +69,7 @@ from tracker_raft.client.calls.steering import SteeringCalls
 from tracker_raft.client.calls.turns import TurnCalls
 from tracker_raft.client.calls.users import UserCalls
 from tracker_raft.client.calls.waiting import WaitingCalls
-from tracker_raft.client.calls.watch import Watch
+from tracker_raft.client.calls.watch import Watch, Watches
 from tracker_raft.client.colon_names import colon_hint
 from tracker_raft.client.references import Reference, check_prefix, reference_of
 from tracker_raft.client.results import Page, PeerPage
@@ -77,7 +77,7 @@ from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Clock, Deadline
 from tracker_raft.client.transport.dial import TlsClient
 from tracker_raft.client.transport.requester import Requester
-from tracker_raft.client.trust.addresses import keep_learned
+from tracker_raft.client.trust.addresses import SavedTrackers
 from tracker_raft.client.trust.renewing import CertificateRenewal
 from tracker_raft.client.trust.signed_writes import Write
 from tracker_raft.config import Address, ClientConfig
@@ -101,7 +101,10 @@ FILES_PAGE = 500
 """Names per page of :meth:`TrackerClient.files`. They have up to 1 KiB each, so together half the
 limit of a frame."""
 
-_CONNECTED = {"identity", "tickets", "_clock", "_requester", "_signed", "_push_signer", "_renewal"}
+_CONNECTED = {
+    *("identity", "tickets", "_clock", "_requester"),
+    *("_signed", "_push_signer", "_renewal", "_watches"),
+}
 """The attributes that an unpickled client makes anew."""
 
 _log = logging.getLogger(__name__)
@@ -244,6 +247,8 @@ class TrackerClient(
         if self.identity is not None:
             self._renewal = CertificateRenewal(self.identity, self._requester, self.config, clock)
             self.tickets = Tickets(self.identity.principal, clock)
+            self._requester.known_trackers.on_learned = SavedTrackers(self.identity, given).add
+        self._watches = Watches(self._requester, self._renewal)
 
     @property
     def configured(self) -> tuple[Address, ...]:
@@ -438,7 +443,8 @@ class TrackerClient(
                 plus 1 gives all changes after that listing.
             from_position: The position within that index.
             idle_s: End after this time without a change. None never ends.
-            deadline_s: Fail when no tracker has answered for this time.
+            deadline_s: Fail when no tracker has answered for this time. With None, the watch
+                outlasts every outage once a tracker has answered this client.
 
         Returns:
             A :class:`Watch` that gives each :class:`Change` once. Close it, or use it in a ``with``
@@ -473,6 +479,8 @@ class TrackerClient(
             idle_s=in_seconds(idle_s),
             deadline_s=self.config.deadline_s if deadline_s is None else in_seconds(deadline_s),
             clock=self._clock,
+            among=self._watches,
+            lasts=deadline_s is None,
         )
 
     # -- swarm ------------------------------------------------------------------------------------
@@ -711,8 +719,6 @@ class TrackerClient(
         LocalError.
         """
         self._requester.close()
-        if self.identity is not None:
-            keep_learned(self.identity, self.configured, self.endpoints)
 
     def __enter__(self) -> Self:
         return self

@@ -66,6 +66,7 @@ from tracker_raft.versions import (
     CONVERGES_SINCE,
     COPIES_SINCE,
     IMAGES_SINCE,
+    KEYS_REMEMBERED_SINCE,
     KEYS_RENEWABLE_SINCE,
     META_SINCE,
     NEWEST,
@@ -295,6 +296,7 @@ class TrackerMachine:
             self._tables.namespaces.line_of = self._tables.access.line_of
             self._tables.access.on_other_line = self._tables.namespaces.line_changed
         self._tables.access.keeps_long = version >= KEYS_RENEWABLE_SINCE
+        self._tables.access.remembers = version >= KEYS_REMEMBERED_SINCE
 
     def on_changes(self, changed: Callable[[], None] | None) -> None:
         """Call ``changed`` after each entry that changed files. It must return quickly and not

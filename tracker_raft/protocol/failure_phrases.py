@@ -15,3 +15,6 @@ NO_SPACE: Final = "no space"
 words too, with a capital."""
 NO_PEER: Final = "no peer"
 """The phrase in a failure report when no peer has sent the files."""
+
+LAPSED: Final = "has lapsed"
+"""Marks the refusal to renew a key that is not revoked, so that a join keeps that key."""

@@ -27,8 +27,10 @@ from tracker_raft.protocol import commands
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.commands import Level, Operation
 from tracker_raft.protocol.entries import pack_operation
+from tracker_raft.protocol.failure_phrases import LAPSED
 from tracker_raft.raft.proposals.pending import NOWHERE, Position, Reply, ReplyCallback, opened
 from tracker_raft.raft.replica import Replica
+from tracker_raft.versions import KEYS_REMEMBERED_SINCE
 
 if TYPE_CHECKING:
     from tracker_raft.identity.issuer import Issuer
@@ -160,10 +162,13 @@ class Certificates:
             )
 
         def renew() -> None:
-            known = self._replica.machine.owner_of(key)
+            machine = self._replica.machine
+            known = machine.owner_of(key)
             if known is None and owner is not None:  # its certificate was made beside the log
                 known = str(owner.role), owner.name
             if known is None:
+                if machine.version >= KEYS_REMEMBERED_SINCE and not machine.is_revoked(key):
+                    raise Forbidden(f"key {key[:16]} {LAPSED}, or never joined; nothing was issued")
                 raise Forbidden(f"key {key[:16]} is revoked, or never joined; nothing was issued")
             role, name = known
             if role == AccessRole.TRACKER:

@@ -248,9 +248,19 @@ def _either(forms: list[_Form]) -> _Form:
                 detail = detail or str(mismatch)
         raise _Mismatch(detail)
 
+    if _FORMS[os.PathLike] in forms:
+        expected = ", or ".join(dict.fromkeys(one.expected for one in forms))
+        return _Form(expected, lambda value: _with_home(read(value)))
     plain = (kind for form in forms for kind in form.plain)
     numbers = (kind for form in forms for kind in form.numbers)
     return _Form(", or ".join(dict.fromkeys(one.expected for one in forms)), read, plain, numbers)
+
+
+def _with_home(path: Any) -> Any:
+    """Expand a leading ``~`` of a path, as a shell would."""
+    text = os.fspath(path) if isinstance(path, os.PathLike) else path
+    is_home = isinstance(text, str) and text.partition("/")[0] == "~"
+    return os.path.expanduser(text) if is_home else path  # noqa: PTH111 a last slash must stay
 
 
 def _member_of(kind: type[Enum]) -> _Form:

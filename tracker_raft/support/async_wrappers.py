@@ -12,11 +12,15 @@ from __future__ import annotations
 
 import functools
 from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Iterator
+from contextlib import suppress
 from itertools import islice
 from typing import Any, Concatenate, Final, Generic, ParamSpec, Protocol, Self, TypeVar
 
-from tracker_raft.support.awaiting import awaited, completed
+from tracker_raft.errors import BadRequest
+from tracker_raft.support.arguments import in_seconds
+from tracker_raft.support.awaiting import Polls, awaited, completed, in_lane, polled
 
+LEAST_S: Final = 0.001
 BATCH: Final = 500
 """The number of items that an asynchronous listing takes from the blocking one in one thread."""
 
@@ -53,6 +57,16 @@ class Wrapper(Generic[_Blocking]):
         wrapper = cls.__new__(cls)
         wrapper.blocking = blocking
         return wrapper
+
+    def _usual_deadline_s(self) -> float | None:
+        """Return the deadline of a call that names none."""
+        return None
+
+    def _deadline_s(self, given: Any) -> float | None:
+        with suppress(BadRequest, TypeError):  # the call itself explains a wrong value
+            seconds = self._usual_deadline_s() if given is None else in_seconds(given)
+            return seconds if seconds is not None and seconds > 0 else None
+        return None
 
     async def aclose(self) -> None:
         """Close without blocking the event loop. A cancelled task still closes completely."""
@@ -111,13 +125,33 @@ def awaitable(
     run: Callable[[functools.partial[Any]], Any] = lambda call: call(),
 ) -> Callable[Concatenate[Wrapper[Any], _P], Coroutine[Any, Any, _T]]:
     """Make a method that awaits ``method`` of the blocking object. ``run`` makes the call in its
-    thread, and may add arguments."""
+    thread, and may add arguments. The wait for a thread counts towards the call's deadline."""
 
     @functools.wraps(method)
     async def call(self: Wrapper[Any], /, *arguments: _P.args, **named: _P.kwargs) -> _T:
         bound = functools.partial(getattr(self.blocking, method.__name__), *arguments, **named)
-        result: _T = await awaited(lambda: run(bound))
+        limit_s = self._deadline_s(named.get("deadline_s"))
+        async with in_lane(
+            (id(self.blocking), method, named.get("wait") is True), limit_s
+        ) as late_s:
+            if late_s and limit_s is not None:
+                bound.keywords["deadline_s"] = max(limit_s - late_s, LEAST_S)
+            result: _T = await awaited(lambda: run(bound))
         return result
+
+    return call
+
+
+def polling(
+    method: Callable[Concatenate[Any, _P], _T], polls: Callable[..., Polls[_T]]
+) -> Callable[Concatenate[Wrapper[Any], _P], Coroutine[Any, Any, _T]]:
+    """Make a method that waits as ``method`` does. ``polls`` takes the same arguments, and leaves
+    the pauses to its caller."""
+
+    @functools.wraps(method)
+    async def call(self: Wrapper[Any], /, *arguments: _P.args, **named: _P.kwargs) -> _T:
+        lane = id(self.blocking), method
+        return await polled(polls(self.blocking, *arguments, **named), lambda: lane)
 
     return call
 
@@ -164,7 +198,13 @@ def listing(
         self: Wrapper[Any], /, *arguments: _P.args, **named: _P.kwargs
     ) -> AsyncIterator[_T]:
         items = getattr(self.blocking, method.__name__)(*arguments, **named)
-        while batch := await awaited(lambda: [*islice(items, BATCH)]):
+        while True:
+            async with in_lane(
+                (id(self.blocking), method), self._deadline_s(named.get("deadline_s"))
+            ):
+                batch = await awaited(lambda: [*islice(items, BATCH)])
+            if not batch:
+                return
             for item in batch:
                 yield item
 

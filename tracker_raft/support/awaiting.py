@@ -1,6 +1,7 @@
 """Lets asyncio await the blocking calls of this library, and stop them by cancelling a task.
 
-Each call gets a thread of its own, so a long fetch or watch never occupies the loop's executor. The
+Calls of one kind share a *lane*, which lets a bounded number of them run. So long calls hold up
+neither other kinds of calls nor the loop's executor. A running call has a thread of its own. The
 thread runs under :func:`~tracker_raft.support.system.cancel.interrupted_by`, and a cancelled task
 sets that token. Only a running coroutine imports asyncio, so blocking programs do not pay for it.
 """
@@ -9,14 +10,54 @@ from __future__ import annotations
 
 import contextvars
 import threading
-from collections.abc import Callable
-from contextlib import suppress
-from typing import Generic, Self, TypeVar
+from collections.abc import AsyncIterator, Callable, Generator, Hashable
+from contextlib import asynccontextmanager, suppress
+from typing import TYPE_CHECKING, Final, Generic, Self, TypeAlias, TypeVar
 
+from tracker_raft.errors import Busy
 from tracker_raft.support.system import forks
 from tracker_raft.support.system.cancel import Cancel, interrupted_by
 
+if TYPE_CHECKING:
+    from asyncio import Semaphore
+
 _T = TypeVar("_T")
+Polls: TypeAlias = Generator[float, None, _T]
+"""A wait that asks again and again. It yields each pause in seconds, and returns its result."""
+
+LANE_CALLS_MAX: Final = 32
+
+_lanes: dict[Hashable, tuple[Semaphore, set[object]]] = {}
+"""The lanes that are in use, by event loop and name, each with its running and waiting calls."""
+
+
+@asynccontextmanager
+async def in_lane(name: Hashable, limit_s: float | None = None) -> AsyncIterator[float]:
+    """Hold a place in a lane during the block, and give the seconds that it took to get one. Raises
+    :class:`Busy` after ``limit_s``."""
+    import asyncio
+
+    loop, call = asyncio.get_running_loop(), object()
+    places, calls = _lanes.setdefault((loop, name), (asyncio.Semaphore(LANE_CALLS_MAX), set()))
+    calls.add(call)
+    try:
+        began_s, waits = loop.time(), places.locked()
+        try:
+            async with asyncio.timeout(limit_s if waits else None):
+                await places.acquire()
+        except TimeoutError:
+            raise Busy(
+                f"this call waited {limit_s:g} s for {LANE_CALLS_MAX} others of its kind, and did "
+                f"not begin. Check the trackers, or give it a longer deadline_s"
+            ) from None
+        try:
+            yield loop.time() - began_s if waits else 0.0
+        finally:
+            places.release()
+    finally:
+        calls.remove(call)
+        if not calls:
+            del _lanes[loop, name]
 
 
 class _Work(Generic[_T]):
@@ -29,9 +70,6 @@ class _Work(Generic[_T]):
         self._cancel = Cancel() if is_stoppable else None
         self.has_result = False
         self.error: BaseException | None = None
-        self.was_stopped = False
-        """Whether the call had been cancelled when it failed, which then probably caused the
-        error."""
 
     async def run(self) -> _T:
         """Run the call in a new thread, and return or raise as it does. A cancelled task also waits
@@ -76,7 +114,6 @@ class _Work(Generic[_T]):
             self.has_result = True
         except BaseException as error:  # noqa: BLE001 the task raises it
             self.error = error
-            self.was_stopped = self._cancel is not None and self._cancel.is_set()
 
     def _stop(self) -> None:
         if self._cancel is not None:
@@ -104,7 +141,47 @@ async def awaited(call: Callable[[], _T]) -> _T:
 
 async def completed(call: Callable[[], _T]) -> _T:
     """Run ``call`` as :func:`awaited` does, but never interrupt it. This suits a ``close``."""
-    return await _Work(call, is_stoppable=False).run()
+    import asyncio
+
+    cancelled: asyncio.CancelledError | None = None
+    work, has_begun = _Work(call, is_stoppable=False), False
+    while not has_begun:
+        try:
+            async with in_lane(completed):
+                has_begun = True
+                await work.run()
+        except asyncio.CancelledError as error:
+            cancelled = cancelled or error
+    if cancelled is not None:
+        raise cancelled
+    return work.result
+
+
+def run_polls(polls: Polls[_T], pause: Callable[[float], object]) -> _T:
+    """Run a wait in this thread, and return its result."""
+    while not isinstance(step := _advance(polls), tuple):
+        pause(step)
+    return step[0]
+
+
+async def polled(polls: Polls[_T], lane: Callable[[], Hashable]) -> _T:
+    """Run a wait, and return its result. It has no thread and no place in its lane while it
+    pauses, so any number of waits make progress."""
+    import asyncio
+
+    while True:
+        async with in_lane(lane()):
+            step = await awaited(lambda: _advance(polls))
+        if isinstance(step, tuple):
+            return step[0]
+        await asyncio.sleep(step)
+
+
+def _advance(polls: Polls[_T]) -> float | tuple[_T]:
+    try:
+        return next(polls)
+    except StopIteration as end:
+        return (end.value,)
 
 
 class AsyncClosing:
@@ -124,52 +201,3 @@ class AsyncClosing:
 
     async def __aexit__(self, *exc_info: object) -> None:
         await self.aclose()
-
-
-class AsyncIteration(AsyncClosing, Generic[_T]):
-    """Gives ``async for`` to a class that has a blocking ``__next__`` and ``close``.
-
-    ``__next__`` must end when the ambient token is set, with any error, and must work again
-    afterwards. A cancelled step then loses nothing: the next step gets what it found.
-    """
-
-    _is_awaited = False
-    _unclaimed: tuple[_T] | BaseException | None = None
-
-    def __next__(self) -> _T:
-        raise NotImplementedError
-
-    def __aiter__(self) -> Self:
-        return self
-
-    async def __anext__(self) -> _T:
-        import asyncio
-
-        if self._is_awaited:
-            raise RuntimeError(f"another task already waits for the next item of {self!r}")
-        unclaimed, self._unclaimed = self._unclaimed, None
-        if isinstance(unclaimed, BaseException):
-            raise unclaimed
-        if unclaimed is not None:
-            return unclaimed[0]
-        work, self._is_awaited = _Work(self._step), True
-        try:
-            return await work.run()
-        except asyncio.CancelledError:
-            if work.has_result:
-                self._put_back(work.result)
-            elif not work.was_stopped:
-                self._unclaimed = work.error
-            raise
-        finally:
-            self._is_awaited = False
-
-    def _step(self) -> _T:
-        try:
-            return next(self)
-        except StopIteration:
-            raise StopAsyncIteration from None
-
-    def _put_back(self, item: _T) -> None:
-        """Keep the item that a cancelled step has taken. A class with a queue may use that."""
-        self._unclaimed = (item,)

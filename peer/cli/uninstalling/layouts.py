@@ -62,6 +62,8 @@ STATE: Final[Shape] = {
     **RENEWED,
     **BINDINGS,
     "downloads/": {r"\.?\d+-\d+@.*": None},
+    "followed/": {"[0-9a-f]{32}/": None},
+    "loaded/": {"[0-9a-f]{16}/": None},
     "pushed/": {_ID: None, _WHOLE.format(_ID): None},
     "stores/": {"default|[0-9a-f]{32}": None, _UNFINISHED: None},
     "places/": {"[a-z]+-[0-9a-f]{32}": None, _UNFINISHED: None},

@@ -38,6 +38,7 @@ from peer.gateways.access import Access
 from peer.gateways.http.bound import BoundFiles
 from peer.gateways.http.responses import BYTES, Responder, Unread, held_back, refusal, unmet
 from peer.node import Peer
+from peer.reading.index import listing_of
 from peer.reading.reader import Reader
 from peer.reading.references import meanings
 from peer.store import ContentStore
@@ -345,8 +346,7 @@ def _is_fresh(request: Request) -> bool:
 
 
 def _listed(manifest: Manifest, tag: str = "") -> Response:
-    files = [{"path": file.path, "size": file.size} for file in manifest.files]
-    return replace(_json(files), headers=(("ETag", tag),) if tag else ())
+    return Response(200, listing_of(manifest), JSON, (("ETag", tag),) if tag else ())
 
 
 def _json(value: Any) -> Response:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import math
+import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
@@ -16,12 +17,14 @@ from peer.support.agent_socket.location import connect
 from tracker_raft.config import Address
 from tracker_raft.errors import from_wire
 from tracker_raft.support.net.waking import shut_down_by
+from tracker_raft.support.system import forks
 from tracker_raft.support.system.cancel import Cancel
 
 if TYPE_CHECKING:
     from http.client import HTTPResponse
 
 LINE_BYTES_MAX: Final = 1024 * 1024
+FAILURE_CHARS_MAX: Final = 2000
 ENDED: Final = "the agent has stopped"
 
 
@@ -101,24 +104,52 @@ class LocalAgent:
             yield _events(response)
 
     @contextmanager
+    def orders(
+        self, reference: str, cluster: Sequence[str], cancel: Cancel
+    ) -> Iterator[Iterator[events.Order]]:
+        """Be a worker for ``reference`` during the block, and yield the agent's orders."""
+        query = urlencode({"cluster": ",".join(cluster), "process": os.getpid()})
+        path = f"/orders/{quote(reference)}?{query}"
+        with self.get(path, cancel=cancel, is_endless=True) as response, response, explained():
+            yield (events.Order.of(one) for one in _events(response) if one.get("event") == "order")
+
+    def report(
+        self, order: events.Order, failure: str | None, cancel: Cancel | None = None
+    ) -> None:
+        """Send the outcome of ``order``, as :meth:`peer.agent.workers.Workers.report` takes it."""
+        failure = failure and failure[:FAILURE_CHARS_MAX].encode(errors="replace").decode()
+        body = json.dumps({"worker": order.worker, "number": order.number, "failure": failure})
+        with self.get("/outcome", cancel=cancel, body=body) as response:
+            response.close()
+
+    @contextmanager
     def get(
-        self, path: str, headers: Mapping[str, str] | None = None, cancel: Cancel | None = None
+        self,
+        path: str,
+        headers: Mapping[str, str] | None = None,
+        cancel: Cancel | None = None,
+        *,
+        body: str | None = None,
+        is_endless: bool = False,
     ) -> Iterator[HTTPResponse]:
-        """Send a GET request to the agent, and yield the response if it succeeds."""
+        """Send a request to the agent, and yield the response if it succeeds. A ``body`` is posted.
+        An endless response may pause for any time."""
         from http.client import HTTPConnection  # it takes longer to load than a small fetch
 
         with closing(HTTPConnection("localhost")) as connection, ExitStack() as waking:
             with explained():
-                connection.sock = connect(self.place, self._answer_s)
+                connection.sock = sock = connect(self.place, self._answer_s)
                 if cancel is not None:  # the response takes the socket over, so use a second handle
                     waking.enter_context(
-                        shut_down_by(cancel, waking.enter_context(connection.sock.dup()))
+                        shut_down_by(cancel, waking.enter_context(forks.uninherited(sock.dup)))
                     )
-                connection.request("GET", path, headers=dict(headers or {}))
+                connection.request("POST" if body else "GET", path, body, dict(headers or {}))
                 response = connection.getresponse()
                 if response.status not in (200, 206):
                     text = response.read(LINE_BYTES_MAX).decode("utf-8", "replace").strip()
                     raise AgentFailed(text, quiet=response.status == 404)
+                if is_endless:
+                    sock.settimeout(None)
             yield response
 
     def _json(self, path: str) -> dict[str, Any]:

@@ -1,7 +1,8 @@
-"""Encodes and decodes the JSON events with which an agent reports on a fetch. Pure.
+"""Encodes and decodes the JSON events with which an agent reports on a fetch, or orders a
+worker to load a version. Pure.
 
-They are those of ``get --json`` (``docs/fetching.md``), and ``failed`` with the keys of an error.
-Readers ignore what they do not know, so that releases can be mixed.
+The former are those of ``get --json`` (``docs/fetching.md``), and ``failed`` with the keys of an
+error. Readers ignore what they do not know, so that releases can be mixed.
 """
 
 from __future__ import annotations
@@ -9,10 +10,13 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping
 from dataclasses import asdict, fields
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
+
+import msgpack
 
 from peer.progress import Fetched, Progress
 from tracker_raft.errors import P2PError
+from tracker_raft.protocol.commands import FileRecord
 
 INTERFACE: Final = 1
 """The version number of the agent's socket interface. Increase it when an older program would
@@ -70,3 +74,33 @@ def progress_in(event: Mapping[str, Any]) -> Progress:
     except TypeError:
         pass
     raise ValueError(f"expected the progress of a fetch, not {str(dict(event))[:200]!a}")
+
+
+class Order(NamedTuple):
+    """What the agent wants of a worker (:mod:`peer.agent.workers`). The default says that the name
+    is not placed on this host."""
+
+    worker: str = ""
+    number: int = 0
+    record: FileRecord | None = None
+    """The version to load. None means that the host has none yet."""
+    is_switch: bool = False
+    """Whether a rollout waits for the outcome."""
+
+    @property
+    def is_placed(self) -> bool:
+        return bool(self.worker)
+
+    def to_event(self) -> dict[str, Any]:
+        record = "" if self.record is None else msgpack.packb(self.record.to_wire()).hex()
+        return {"event": "order", **self._asdict(), "record": record}
+
+    @classmethod
+    def of(cls, event: Mapping[str, Any]) -> Order:
+        """Decode an event. Raises :class:`ValueError` if it is malformed."""
+        try:
+            packed = bytes.fromhex(event["record"])
+            record = FileRecord.from_wire(msgpack.unpackb(packed)) if packed else None
+            return cls(str(event["worker"]), int(event["number"]), record, bool(event["is_switch"]))
+        except (KeyError, TypeError, P2PError) as error:
+            raise ValueError(f"expected an order: {error}") from error

@@ -18,6 +18,7 @@ from typing import Final
 
 from peer.tasks import Loop, Scope, interrupted_by
 from peer.trackers import Trackers, adapted
+from tracker_raft.client.transport.outages import NO_ANSWER, Trouble
 from tracker_raft.errors import NotFound, P2PError, UnknownOperation, Unsupported
 from tracker_raft.protocol.swarm import JOINED_MAX
 
@@ -73,6 +74,7 @@ class PeerLease:
         """Swarms that may still list this peer, although it has left them."""
         self._loop: Loop | None = None
         self._problem = ""
+        self._trouble = Trouble(_log, f"peer {peer}")
 
     def join(self, content: bytes, *, complete: bool) -> None:
         """Announce that this peer serves ``content``, and keep announcing it.
@@ -269,12 +271,12 @@ class PeerLease:
             for content in sorted(self._stale.copy())[:JOINS_MAX]:
                 self._leave(content)
         except P2PError as error:
-            before, self._problem = self._problem, type(error).__name__
-            is_news = before != self._problem and not self._scope.cancel.is_set()
-            level = logging.WARNING if is_news else logging.INFO
-            _log.log(level, "the lease of %s was not renewed: %s", self._peer, error)
+            self._problem = "outage" if isinstance(error, NO_ANSWER) else type(error).__name__
+            if not self._scope.cancel.is_set():
+                self._trouble.began(f"the lease was not renewed: {error}", self._problem)
             return min(RETRY_S, self._pause_s)
         self._problem = ""
+        self._trouble.ended("the lease is renewed again")
         return 0.0 if self._unlisted or self._stale else self._pause_s
 
     def _announce_move(self) -> None:

@@ -6,7 +6,8 @@ import logging
 from collections.abc import Callable
 
 from peer.trackers import Trackers
-from tracker_raft.errors import Unavailable
+from tracker_raft.client.transport.outages import NO_ANSWER
+from tracker_raft.support.awaiting import Polls
 from tracker_raft.support.system import real_time as time
 
 COPIES_POLL_S = 0.5
@@ -16,7 +17,7 @@ PEERS_ASKED = 200
 _log = logging.getLogger(__name__)
 
 
-def wait_for_copies(
+def await_copies(
     trackers: Trackers,
     own_peer: str,
     content: bytes,
@@ -24,8 +25,8 @@ def wait_for_copies(
     *,
     poll_s: float,
     deadline_s: float | None,
-    wait: Callable[[float], bool],
-) -> bool:
+    wait: Callable[[float], bool] | None,
+) -> Polls[bool]:
     """Wait until ``copies`` other peers have had the whole content, and return whether they did.
 
     This implements :meth:`peer.node.Peer.wait_for_copies`. Unavailable trackers are asked again,
@@ -37,10 +38,11 @@ def wait_for_copies(
         try:
             found = trackers.peers(content, limit=PEERS_ASKED, deadline_s=COPIES_DEADLINE_S)
             seen.update(peer.peer for peer in found.peers if peer.complete)
-        except Unavailable as error:
+        except NO_ANSWER as error:
             _log.info("cannot ask the trackers for copies: %s", error)
         if len(seen - {own_peer}) >= copies:
             return True
         left_s = poll_s if until_s is None else until_s - time.monotonic()
-        if left_s <= 0 or wait(min(poll_s, left_s)):
+        if left_s <= 0 or (wait is not None and wait(min(poll_s, left_s))):
             return False
+        yield min(poll_s, left_s) if wait is None else 0.0

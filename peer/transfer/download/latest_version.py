@@ -16,6 +16,8 @@ from tracker_raft.protocol.changes import Place
 from tracker_raft.protocol.commands import FileRecord, split_reference
 from tracker_raft.support.system import real_time as time
 
+LOOK_S = 300.0
+"""The watch begins again at this interval, because its place means nothing after a restore."""
 RETRY_S = 5.0
 """A version that was not fetched is reported again after this time, or at the next change."""
 
@@ -48,11 +50,13 @@ class Follow:
         retry_s: float = RETRY_S,
         on_wait: Callable[[FileRecord | None], object] | None = None,
         cancel: Cancel | None = None,
+        on_answer: Callable[[], object] = lambda: None,
     ) -> None:
         """Prepare to follow ``name``.
 
         ``on_wait`` is called once for each wait for another version. It gets the present version,
-        or None if the name does not exist. Setting ``cancel`` ends the iteration.
+        or None if the name does not exist. Setting ``cancel`` ends the iteration. ``on_answer`` is
+        called when a watch has begun, so the trackers answer.
         """
         self.name = check_followed(name)
         self._bare, _ = split_reference(name)
@@ -64,7 +68,7 @@ class Follow:
         self._fetched: FileRecord | None = None
         self._missed = False
         """Whether the caller failed to fetch the present version."""
-        self._on_wait = on_wait
+        self._on_wait, self._on_answer = on_wait, on_answer
         self._cancel = cancel or Cancel()
         self.place: Place | None = None
         """The position in the trackers' log from just before the name was last looked up."""
@@ -102,12 +106,14 @@ class Follow:
                 watch = self._client.watch(
                     self._bare, idle_s=self._retry_s, deadline_s=self._deadline_s
                 )
+                until_s = time.monotonic() + LOOK_S
                 with watch, self._cancel.waking(watch.close):
-                    while not self._cancel.is_set():
+                    self._on_answer()
+                    while not self._cancel.is_set() and time.monotonic() < until_s:
                         self.place = watch.place
                         yield from self._wanted()
                         self._notify_wait()
-                        self._wait(watch, polls=polls)
+                        self._wait(watch, until_s, polls=polls)
             except Compacted:
                 continue  # the history is gone after a long fetch: look up again
 
@@ -129,7 +135,7 @@ class Follow:
             self._notified = (self._seen,)
             self._on_wait(self._seen)
 
-    def _wait(self, watch: Watch, *, polls: bool) -> None:
+    def _wait(self, watch: Watch, until_s: float, *, polls: bool) -> None:
         """Wait until the name changes; for a limited time if its version was not fetched."""
         if self._again:
             self._again = False
@@ -142,5 +148,5 @@ class Follow:
                     return
                 if retries and time.monotonic() >= retry_at_s:  # other names keep the watch busy
                     return
-            if retries:
+            if retries or time.monotonic() >= until_s:
                 return

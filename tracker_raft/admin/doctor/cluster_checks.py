@@ -246,7 +246,7 @@ def _renew(what: str) -> str:
     if what == "the authority":
         return "Replace it with 'p2p-cluster rotate-ca'"
     if what == "your certificate":
-        return "Any command renews it up to a day after it expires; later, run 'p2p-cluster join'"
+        return "Any command renews it up to 30 days after it expires; later, run 'p2p-cluster join'"
     return "The tracker renews it by itself while it is connected; its log says what failed"
 
 

@@ -21,8 +21,10 @@ from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.releases import ReadReleases
 from tracker_raft.support.arguments import (
     Duration,
+    checked,
     in_seconds,
 )
+from tracker_raft.support.awaiting import Polls, run_polls
 from tracker_raft.support.output.hints import quoted_command
 
 POLL_S: Final = 1.0
@@ -78,11 +80,26 @@ class WaitingCalls(PlacementCalls, shows=""):
         Example:
             >>> rollout = client.wait_for_rollout("models/a@stable", deadline_s="30m")
         """
-        name = placed_reference(name)
-        if version is not None:
-            check_int("version", version, 1, VERSION_MAX)
-        limit = None if deadline_s is None else Deadline(in_seconds(deadline_s), self._clock)
-        return Waiter(self, [name], limit, version=version, has_released=False).run(progress)[0]
+        polls = rollout_polls(self, name, version=version, progress=progress, deadline_s=deadline_s)
+        return run_polls(polls, self._requester.pause)
+
+
+@checked
+def rollout_polls(
+    client: WaitingCalls,
+    name: Reference,
+    *,
+    version: int | None = None,
+    progress: Callable[[Rollout], object] | None = None,
+    deadline_s: Duration | None = None,
+) -> Polls[Rollout]:
+    """Do :meth:`WaitingCalls.wait_for_rollout`, but leave the pauses to the caller."""
+    name = placed_reference(name)
+    if version is not None:
+        check_int("version", version, 1, VERSION_MAX)
+    limit = None if deadline_s is None else Deadline(in_seconds(deadline_s), client._clock)
+    waiter = Waiter(client, [name], limit, version=version, has_released=False)
+    return (yield from waiter.polls(progress))[0]
 
 
 def is_unreachable(client: WaitingCalls, error: P2PError) -> bool:
@@ -126,6 +143,9 @@ class Waiter:
     def run(self, progress: Callable[[Rollout], object] | None = None) -> tuple[Rollout, ...]:
         """Poll until all rollouts are complete, and return them. Raises the errors of
         :meth:`WaitingCalls.wait_for_rollout`."""
+        return run_polls(self.polls(progress), self._client._requester.pause)
+
+    def polls(self, progress: Callable[[Rollout], object] | None) -> Polls[tuple[Rollout, ...]]:
         least_s = FIRST_POLL_S
         while True:
             outage = self._read()
@@ -144,7 +164,7 @@ class Waiter:
             hosts = sum(len(one.hosts) for one in self.rollouts)
             pause_s = min(POLL_S, max(least_s, hosts / HOSTS_PER_S), self._left_s())
             least_s = min(2 * least_s, POLL_S_MIN)
-            self._client._requester.pause(pause_s)
+            yield pause_s
 
     def _open(self) -> list[str]:
         waits = self.waits

@@ -7,13 +7,18 @@ after a failure the next tracker gets the same request. Each watch has a
 
 from __future__ import annotations
 
+import logging
 import math
 from collections import deque
+from contextlib import nullcontext, suppress
 from typing import TYPE_CHECKING, Any, Final, Self
+from weakref import WeakSet
 
 from tracker_raft.client.calls.decode import read_reply
 from tracker_raft.client.transport.deadline import Clock, Deadline
+from tracker_raft.client.transport.outages import NO_ANSWER, RETRY_S, Outage, reporting_outages
 from tracker_raft.client.transport.requester import Requester
+from tracker_raft.client.trust.renewing import CertificateRenewal
 from tracker_raft.config import ClientConfig
 from tracker_raft.errors import LocalError
 from tracker_raft.protocol import commands
@@ -25,7 +30,8 @@ from tracker_raft.protocol.changes import (
     Place,
     place_of,
 )
-from tracker_raft.support.awaiting import AsyncIteration
+from tracker_raft.support.awaiting import AsyncClosing, Polls, polled
+from tracker_raft.support.system.cancel import Cancel, interrupted_by, interrupting
 
 if TYPE_CHECKING:
     from tracker_raft.client.tracker_client import TrackerClient
@@ -38,7 +44,36 @@ SILENCE_S: Final = 0.5
 because a waiting watch is usually silent, and there may be thousands."""
 
 
-class Watch(AsyncIteration[Change]):
+LONG_POLLS_MAX: Final = 32
+"""The most watches of one client that wait on a connection of their own."""
+POLL_S, POLLS_PER_S = 0.25, 100
+"""The shortest pause between two requests of any further watch, and the rate of all of them."""
+
+_log = logging.getLogger(__name__)
+
+
+class Watches:
+    """What the watches of one client share. Thread-safe."""
+
+    def __init__(self, requester: Requester, renewal: CertificateRenewal | None = None) -> None:
+        self.requester, self.renewal = requester, renewal
+        self._waiting, self._polling = WeakSet[object](), WeakSet[object]()
+
+    def pause_s(self, watch: Watch) -> float:
+        """Return the time between two requests of ``watch``, or 0 if it may long-poll."""
+        if watch in self._waiting or len(self._waiting) < LONG_POLLS_MAX:
+            self._waiting.add(watch)
+            self._polling.discard(watch)
+            return 0.0
+        self._polling.add(watch)
+        return max(POLL_S, len(self._polling) / POLLS_PER_S)
+
+    def leave(self, watch: Watch) -> None:
+        self._waiting.discard(watch)
+        self._polling.discard(watch)
+
+
+class Watch(AsyncClosing):
     """An iterator over the changes of names in log order. It gives each exactly once, also across
     failovers.
 
@@ -47,7 +82,7 @@ class Watch(AsyncIteration[Change]):
     * :class:`~tracker_raft.errors.Compacted`: changes from :attr:`place` on are no longer kept.
       List the files again, and start a new watch from the ``index`` of the listing + 1.
     * :class:`~tracker_raft.errors.Unavailable`: no tracker answered, or none had a leader, for
-      ``deadline_s``.
+      ``deadline_s``. Without one, a watch logs the outage and goes on, until ``idle_s`` is over.
     * :class:`~tracker_raft.errors.BadRequest`: invalid prefix or position, or a reply that this
       version cannot decode.
     * :class:`~tracker_raft.errors.LocalError`: the client that made this watch was closed.
@@ -68,7 +103,13 @@ class Watch(AsyncIteration[Change]):
         idle_s: float | None,
         deadline_s: float,
         clock: Clock,
+        among: Watches | None = None,
+        lasts: bool = False,
     ) -> None:
+        self._among, self._lasts = among or Watches(requester), lasts
+        self._outage = Outage(_log, f"the watch of {prefix!r}")
+        self._has_answer = self._among.requester.seen > 0
+        self._is_awaited = False
         self.prefix = prefix
         self._subject = Subject(prefix) if "@" in prefix else None
         self._place = place
@@ -79,7 +120,7 @@ class Watch(AsyncIteration[Change]):
         self._clock = clock
         self._told: deque[Change] = deque()
         """Changes received and not returned yet."""
-        self._closed = False
+        self._closed = Cancel()
         self._request(0.0)  # raises errors in the arguments now
         Deadline(deadline_s, clock)
 
@@ -93,22 +134,59 @@ class Watch(AsyncIteration[Change]):
         return self
 
     def __next__(self) -> Change:
-        idle_until_s = self._clock() + self._idle_s
-        while not self._told:
-            idle_s = idle_until_s - self._clock()
-            if self._closed or idle_s <= 0:
-                raise StopIteration
-            try:
-                # Half of the deadline remains for finding another tracker.
-                self._poll(min(idle_s, self._config.watch_wait_s, self._deadline_s / 2))
-            except LocalError:
-                if self._closed:
-                    raise StopIteration from None
-                raise
+        for pause_s in self._receive():
+            with suppress(LocalError):  # the next request meets the same end
+                self._requester.pause(pause_s)
+        if not self._told:
+            raise StopIteration
         return self._told.popleft()
 
-    def _put_back(self, item: Change) -> None:
-        self._told.appendleft(item)  # so that ``place`` does not pass it
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> Change:
+        if self._is_awaited:
+            raise RuntimeError(f"another task already waits for the next item of {self!r}")
+        self._is_awaited = True
+        try:
+            # The long polls are bounded already, and must not fill the lane of the short ones.
+            await polled(self._receive(), lambda: self._among if self._pause_s() else self)
+        finally:
+            self._is_awaited = False
+        if not self._told:
+            raise StopAsyncIteration
+        return self._told.popleft()
+
+    def _pause_s(self) -> float:
+        return 0.0 if self._closed.is_set() else self._among.pause_s(self)
+
+    def _receive(self) -> Polls[None]:
+        """Ask until a change has come, or the watch is closed or idle."""
+        idle_until_s = self._clock() + self._idle_s
+        while not self._told and not self._closed.is_set():
+            if (idle_s := idle_until_s - self._clock()) <= 0:
+                return
+            pause_s = self._pause_s()
+            # Half of the deadline remains for finding another tracker.
+            wait_s = (
+                0.0 if pause_s else min(idle_s, self._config.watch_wait_s, self._deadline_s / 2)
+            )
+            try:
+                with reporting_outages() if self._lasts and self._has_answer else nullcontext():
+                    self._poll(wait_s)
+            except LocalError:
+                if not self._closed.is_set():
+                    raise
+            except NO_ANSWER as error:
+                if not (self._lasts and self._has_answer) or self._clock() >= idle_until_s:
+                    raise
+                self._outage.failed(error)
+                pause_s = RETRY_S
+            else:
+                self._has_answer = True
+                self._outage.answered()
+            if pause_s and not self._told:
+                yield min(pause_s, idle_s)
 
     def _request(self, wait_s: float) -> commands.WatchChanges:
         index, position = self._place
@@ -119,12 +197,19 @@ class Watch(AsyncIteration[Change]):
     def _poll(self, wait_s: float) -> None:
         """Receive the next changes; there may be none."""
         request = self._request(wait_s)
-        reply = self._requester.wait(
-            request,
-            Deadline(self._deadline_s, self._clock),
-            attempt_s=wait_s + self._config.attempt_timeout_s,
-            silence_s=max(SILENCE_S, self._config.silence_s),
-        )
+        deadline = Deadline(self._deadline_s, self._clock)
+        if wait_s:
+            reply = self._requester.wait(
+                request,
+                deadline,
+                attempt_s=wait_s + self._config.attempt_timeout_s,
+                silence_s=max(SILENCE_S, self._config.silence_s),
+            )
+        else:
+            with interrupted_by(Cancel(self._closed, interrupting() or Cancel())):
+                reply = self._among.requester.call(request, deadline)
+        if self._among.renewal is not None:
+            self._among.renewal.after_call()
         changes, place = read_reply(request, reply, _changes)
         for change in changes:
             # Ignore changes before the requested position: they would be repeats.
@@ -139,7 +224,8 @@ class Watch(AsyncIteration[Change]):
 
         Idempotent. Changes received already are still returned.
         """
-        self._closed = True
+        self._closed.set()
+        self._among.leave(self)
         self._requester.close()
 
     def __enter__(self) -> Self:
@@ -150,7 +236,7 @@ class Watch(AsyncIteration[Change]):
 
     def __repr__(self) -> str:
         index, position = self.place
-        return f"<Watch {self.prefix!r} from {index}.{position} closed={self._closed}>"
+        return f"<Watch {self.prefix!r} from {index}.{position} closed={self._closed.is_set()}>"
 
 
 class Subject:

@@ -8,5 +8,6 @@
   :mod:`.patience` decides how long an attempt waits.
 * :mod:`.dial` opens connections, and :mod:`.connection` pools them.
 * :mod:`.known_trackers` shares the addresses of new trackers within a client.
+* :mod:`.outages` serves the loops that outlast a failed call.
 * :mod:`.spans` reports calls to OpenTelemetry.
 """

@@ -32,9 +32,6 @@ HANDSHAKE_SILENCES = 4.0
 """The time allowed for a TLS handshake, as a multiple of the silence after which a tracker is
 pinged. A tracker that gets many new connections at once begins one handshake every few
 milliseconds."""
-RENEWABLE_S = 30 * 86_400.0
-"""How long after a certificate has expired the trackers may still know its key and renew it. A
-mounted certificate may be older, because other processes have renewed the same key."""
 WITHOUT = "'--identity none' connects without TLS"
 ASK_PORT_S = 1.0
 """Time for a Raft port to name the port for clients."""
@@ -169,7 +166,7 @@ class TlsClient:
             raise ConnectionLost(
                 f"was sent nothing: the certificate of this client ended on {until}; {JOIN}",
                 forbidden=True,
-                outdated=self._credentials.is_mounted or self._credentials.left_s() > -RENEWABLE_S,
+                outdated=True,  # another process may have kept its key alive
             )
 
     def handshake(self, sock: socket.socket, deadline: Deadline) -> ssl.SSLSocket:

@@ -35,7 +35,9 @@ def sleep(seconds: float, closed: Cancel) -> None:
     (closed if cancel is None else Cancel(closed, cancel)).wait(seconds)
 
 
-def acquire(lock: threading.Lock | threading.RLock, deadline: Deadline) -> bool:
+def acquire(
+    lock: threading.Lock | threading.RLock | threading.Semaphore, deadline: Deadline
+) -> bool:
     """Acquire ``lock``, or return False if the deadline or an interruption comes first."""
     if interrupting() is None:
         return lock.acquire(timeout=deadline.left_s())

@@ -27,6 +27,14 @@ class KnownTrackers:
         self._rotations = WeakSet([rotation])
         self.on_hello: Callable[[Mapping[str, Any]], None] = lambda hello: None
         """The callback that gets the tracker's hello on each connection."""
+        self.on_learned: Callable[[list[Address]], None] = lambda addresses: None
+        """The callback that gets each announced list of trackers."""
+
+    def after_fork(self, rotation: Rotation) -> KnownTrackers:
+        """Return a copy for a forked child, with the same callbacks and a lock of its own."""
+        fresh = KnownTrackers(rotation)
+        fresh.on_hello, fresh.on_learned = self.on_hello, self.on_learned
+        return fresh
 
     def share(self, rotation: Rotation) -> None:
         """Send new addresses to ``rotation`` too."""
@@ -59,3 +67,4 @@ class KnownTrackers:
             rotations = list(self._rotations)
         for rotation in rotations:
             rotation.learn(addresses, index if type(index) is int else 0)
+        self.on_learned(addresses)

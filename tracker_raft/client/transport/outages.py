@@ -8,16 +8,11 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Final
 
-from tracker_raft.errors import Forbidden, OutcomeUnknown, Unavailable
+from tracker_raft.errors import OutcomeUnknown, Unavailable
 from tracker_raft.support.output.units import duration
 from tracker_raft.support.system import real_time as time
 
-
-class ExpiredInOutage(Forbidden):
-    """This client's certificate has ended, and no tracker is there to renew or refuse it."""
-
-
-NO_ANSWER: Final = Unavailable, OutcomeUnknown, ExpiredInOutage
+NO_ANSWER: Final = Unavailable, OutcomeUnknown
 """The errors that say only that the trackers could not serve a call."""
 RETRY_S: Final = 0.5
 """The pause of a loop after such an error."""
@@ -47,10 +42,10 @@ class Trouble:
         self._log, self._subject = log, subject
         self._since: tuple[float, Hashable] | None = None
 
-    def began(self, text: str, cause: Hashable = None) -> None:
+    def began(self, text: str, cause: Hashable = None, traced: BaseException | None = None) -> None:
         """Log ``text``, unless the trouble already lasts for the same ``cause``."""
         if self._since is None or self._since[1] != cause:
-            self._log.warning("%s: %s", self._subject, text)
+            self._log.warning("%s: %s", self._subject, text, exc_info=traced)
             self._since = time.monotonic() if self._since is None else self._since[0], cause
 
     def ended(self, text: str) -> None:

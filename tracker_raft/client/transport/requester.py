@@ -58,6 +58,7 @@ from tracker_raft.client.transport.connection import ConnectionPool, TrackerConn
 from tracker_raft.client.transport.deadline import Clock, Deadline
 from tracker_raft.client.transport.dial import ConnectionLost, TlsClient
 from tracker_raft.client.transport.known_trackers import KnownTrackers
+from tracker_raft.client.transport.outages import are_reported
 from tracker_raft.client.transport.patience import Limits, Patience
 from tracker_raft.client.transport.request_session import RequestSession
 from tracker_raft.client.transport.rotation import Choice, Rotation
@@ -95,6 +96,8 @@ RENEWALS_MAX = 3
 may change again meanwhile."""
 NOTICE_S = 2.0
 """How long a call may find no tracker that can serve it before a warning is logged."""
+CALLS_MAX = 64
+"""The most calls of one client that run at once, each on a connection. Long polls do not count."""
 REST_JITTER = 0.5
 """The largest random share by which a client extends a pause that a tracker requested."""
 _IN_SESSION = tuple(cls for cls in commands.WRITES if cls is not commands.OpenSession)
@@ -129,7 +132,7 @@ class Requester:
         self._siblings: WeakSet[Requester] = WeakSet()
         self.renew: Callable[[Deadline], bool] = lambda deadline: False
         """The callback that renews a certificate which trackers refuse. It returns whether there is
-        a new one now."""
+        a new one now, and raises :class:`Unavailable` if no tracker answers."""
         self.rotation = Rotation(trackers, config, random)
         self.known_trackers = KnownTrackers(self.rotation)
         self._start_afresh()
@@ -186,7 +189,8 @@ class Requester:
         which it is pinged. Raises the errors of :meth:`call`.
         """
         self._check_usable()
-        return self._carry(Call(operation, deadline, attempt_s=attempt_s, silence_s=silence_s))
+        call = Call(operation, deadline, attempt_s=attempt_s, silence_s=silence_s)
+        return traced(self._until_replied, call)
 
     def ask(
         self,
@@ -268,7 +272,17 @@ class Requester:
             session.answered(call.seq)
 
     def _carry(self, call: Call) -> Reply:
-        return traced(self._until_replied, call)
+        places = self._places
+        if not interruption.acquire(places, call.deadline):
+            interruption.require_uninterrupted()
+            raise Busy(
+                f"{in_words(call.operation.op)} was not sent within {call.deadline.seconds:g} s, "
+                f"because {CALLS_MAX} other calls of this client were waiting for the trackers"
+            )
+        try:
+            return traced(self._until_replied, call)
+        finally:
+            places.release()
 
     def _until_replied(self, call: Call) -> Reply:
         config = self._config
@@ -281,7 +295,7 @@ class Requester:
                     self._has_warned = False
                     return reply
                 patience = patience or Deadline(NOTICE_S, self._clock)
-                if patience.over and not self._has_warned and not self._ended():
+                if patience.over and not (self._has_warned or self._ended() or are_reported()):
                     self._has_warned = True
                     left_s, story = call.deadline.left_s(), call.story(self.rotation.addresses)
                     log.warning("waiting up to %.0f s more for the trackers: %s", left_s, story)
@@ -325,12 +339,10 @@ class Requester:
                 call.note_lost(choice.address, "had not answered yet", sent=lost.sent)
                 self.rotation.abandoned(choice)
                 return None
-            if lost.outdated and call.renewals < RENEWALS_MAX:
-                call.renewals += 1
-                if self.renew(call.deadline):
-                    call.note_lost(choice.address, "refused the old certificate", sent=False)
-                    self.rotation.abandoned(choice)
-                    return None
+            if lost.outdated and call.renewals < RENEWALS_MAX and (why := self._renew_for(call)):
+                call.note_lost(choice.address, why, sent=False)
+                self.rotation.abandoned(choice)
+                return None
             if lost.forbidden:
                 call.note_forbidden(choice.address, str(lost))
             else:
@@ -342,6 +354,16 @@ class Requester:
             self.rotation.abandoned(choice)
             raise
         return self._judge(choice, call, answer)
+
+    def _renew_for(self, call: Call) -> str:
+        """Renew a refused certificate. Return what the tracker did if the call should try again,
+        and otherwise empty text. Without trackers, an expiry is only part of the outage."""
+        try:
+            is_renewed = self.renew(call.deadline)
+        except (Unavailable, OutcomeUnknown):
+            return "did not answer a request to renew this client's certificate"
+        call.renewals += 1
+        return "refused the old certificate" if is_renewed else ""
 
     def _judge(self, choice: Choice, call: Call, answer: wire.Message) -> Reply | None:
         """Turn a tracker's ``answer`` into the call's reply or raise its error. Return None if
@@ -496,7 +518,7 @@ class Requester:
             # writes would get the replies to the parent's writes.
             self._pool.abandon()
             self.rotation = Rotation(self._trackers, self._config, self._random)
-            self.known_trackers = KnownTrackers(self.rotation)
+            self.known_trackers = self.known_trackers.after_fork(self.rotation)
             self._start_afresh()
 
     def _start_afresh(self) -> None:
@@ -504,6 +526,7 @@ class Requester:
         self._pool = ConnectionPool(self._config, self.known_trackers.notified, self._tls)
         self._session = None
         self._has_warned = False  # whether the present outage of the trackers was logged
+        self._places = threading.Semaphore(CALLS_MAX)
         self._opening = threading.Lock()
         self._seen_lock = threading.Lock()
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Sequence
+from contextlib import suppress
 
 from tracker_raft.config import Address
 from tracker_raft.errors import P2PError
@@ -18,19 +19,30 @@ from tracker_raft.identity.principal import AccessRole
 _log = logging.getLogger(__name__)
 
 
-def keep_learned(own: Credentials, given: Sequence[Address], known: Sequence[Address]) -> None:
-    """Add ``known`` to the saved addresses, if those are the ``given`` ones. Raises nothing.
+class SavedTrackers:
+    """Saves new addresses as soon as a client learns them, because its process may be killed. A
+    client that was ``given`` other addresses than the saved ones saves nothing, nor does a
+    tracker."""
 
-    A renewal drops the addresses of former members. A tracker maintains its own list.
-    """
-    merged = [*dict.fromkeys([*given, *known])][:ADDRESSES_MAX]
-    if set(merged) <= set(given) or own.principal.role is AccessRole.TRACKER:
-        return
-    try:
-        if set(own.trackers()) == set(given):
-            own.keep_trackers(map(str, merged))
-    except (P2PError, OSError) as error:
-        _log.debug("cannot save the addresses of the trackers: %s", error)
+    def __init__(self, own: Credentials, given: Sequence[Address]) -> None:
+        self._own, self._known, self._saves = own, set(given), False
+        if own.principal.role is not AccessRole.TRACKER:
+            with suppress(P2PError, OSError):
+                self._saves = set(own.trackers()) == self._known
+
+    def add(self, announced: Sequence[Address]) -> None:
+        """Add ``announced`` to the saved addresses. A full list drops those that are not among
+        them, except the first, which may be a load balancer's. Raises nothing."""
+        if not self._saves or self._known.issuperset(announced):
+            return
+        try:
+            merged = [*dict.fromkeys([*self._own.trackers(), *announced])]
+            former = [one for one in merged[1:] if one not in announced]
+            dropped = former[: max(len(merged) - ADDRESSES_MAX, 0)]
+            self._own.keep_trackers(str(one) for one in merged if one not in dropped)
+            self._known = set(announced)
+        except (P2PError, OSError) as error:
+            _log.debug("cannot save the addresses of the trackers: %s", error)
 
 
 def after_renewal(

@@ -26,6 +26,7 @@ from pathlib import Path
 from typing import Any
 
 from tracker_raft.client.calls.decode import bytes_of, read_reply
+from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.connection import TrackerConnection
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.dial import ConnectionLost, PinnedTls, broken, dial
@@ -48,6 +49,7 @@ from tracker_raft.identity.locking import locked
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.identity.protection import offer
 from tracker_raft.protocol import commands
+from tracker_raft.protocol.failure_phrases import LAPSED
 from tracker_raft.support.net import blocking_tls
 from tracker_raft.support.system import real_time as time
 
@@ -62,6 +64,8 @@ class Joined(Enum):
     ALREADY = auto()
     RENEWED = auto()
     """The certificate was renewed for the same key, and the join line was not used."""
+    RETURNED = auto()
+    """The key had lapsed, and the line admitted it again."""
     REPLACED = auto()
     """The cluster refused the old key, so the line admitted a new one."""
 
@@ -71,8 +75,8 @@ def ensure_joined(
 ) -> tuple[Credentials, Joined]:
     """Have a valid certificate of the line's cluster in ``directory``. Safe at every boot.
 
-    A valid one needs no tracker. An expired one is renewed. A key that the cluster refuses is never
-    enrolled again: it may have been revoked, and would get its roles in namespaces back. Raises as
+    A valid one needs no tracker. An expired one is renewed. A key that has lapsed joins again, and
+    keeps its roles in namespaces. One that may have been revoked is replaced. Raises as
     :func:`join_cluster`, :class:`Conflict` for credentials of another cluster, :class:`Damaged`.
     """
     before = _usable(directory)
@@ -94,13 +98,28 @@ def ensure_joined(
             return before, Joined.RENEWED
         if not before.has_expired():
             return before, Joined.ALREADY
-        trackers = tuple(dict.fromkeys([*line.trackers, *before.trackers()]))
-        try:
-            renew_by_key(before, trackers, Deadline(deadline_s), ClientConfig())
-        except Forbidden:
-            line = replace(line, trust=before.signer_trust)  # its owner may have changed it
-            return join_cluster(line, directory, name, deadline_s=deadline_s), Joined.REPLACED
-        return before, Joined.RENEWED
+        if (how := restore_key(line, before, deadline_s)) is not None:
+            return before, how
+        line = replace(line, trust=before.signer_trust)  # its owner may have changed it
+        return join_cluster(line, directory, name, deadline_s=deadline_s), Joined.REPLACED
+
+
+def restore_key(line: JoinLine, own: Credentials, deadline_s: float = JOIN_S) -> Joined | None:
+    """Get a new certificate for the key of ``own``, and use ``line`` only if that has lapsed.
+    Returns None if the key may have been revoked. Raises as :func:`join_cluster`."""
+    trackers = tuple(dict.fromkeys([*line.trackers, *own.trackers()]))
+    try:
+        renew_by_key(own, trackers, Deadline(deadline_s), ClientConfig())
+    except Forbidden as refusal:
+        if LAPSED not in refusal.message:
+            return None
+    else:
+        return Joined.RENEWED
+    key = credentials.read(own.directory / credentials.KEY)
+    files, _ = _admit(line, key, own.principal.name, False, Deadline(deadline_s))
+    own.renewed(files[credentials.CERTIFICATE], {trust: files[trust] for trust in Trust})
+    own.keep_trackers(files[credentials.ADDRESSES].decode().split())
+    return Joined.RETURNED
 
 
 def _usable(directory: Path) -> Credentials | None:
@@ -136,15 +155,30 @@ def _enroll(
     line: JoinLine, directory: Path, name: str, tracker: bool, deadline: Deadline
 ) -> Credentials:
     # Imported here: it is slow, and only joining needs it.
-    from tracker_raft.identity.authority import new_key, request_for
+    from tracker_raft.identity.authority import new_key
 
-    config = ClientConfig()
     kept = credentials.staging(directory) / credentials.KEY
     if kept.exists():
         key = credentials.read(kept)
     else:
         key = new_key()
         credentials.write(kept, key)
+    files, reply = _admit(line, key, name, tracker, deadline)
+    if line.trust is not signer_trust.SignerTrust.PINNED:
+        files[signer_trust.FILE_NAME] = line.trust.file
+    if tracker and reply.body.get("offered") is True:
+        offer(directory)
+    credentials.install(directory, {credentials.KEY: key, **files})
+    return Credentials(directory)
+
+
+def _admit(
+    line: JoinLine, key: bytes, name: str, tracker: bool, deadline: Deadline
+) -> tuple[dict[str, bytes], Reply]:
+    """Use ``line`` for ``key``. Return the files of the new credentials, and the reply."""
+    from tracker_raft.identity.authority import request_for  # as in _enroll
+
+    config = ClientConfig()
     authority = _authority(line, deadline, config)
     requester = Requester(
         *(line.trackers, config, random.Random(), time.monotonic), PinnedTls(authority)
@@ -155,12 +189,7 @@ def _enroll(
     finally:
         requester.close()
     files = read_reply(operation, reply, lambda body: _files_of(body, line.trackers))
-    if line.trust is not signer_trust.SignerTrust.PINNED:
-        files[signer_trust.FILE_NAME] = line.trust.file
-    if tracker and reply.body.get("offered") is True:
-        offer(directory)
-    credentials.install(directory, {credentials.KEY: key, **files})
-    return Credentials(directory)
+    return files, reply
 
 
 def join_as_tracker(

@@ -19,6 +19,9 @@ from tracker_raft.protocol.publishers import EARLIER_CLUSTERS_MAX, LISTED_MAX, P
 from tracker_raft.protocol.signatures import Signature
 
 NOT_SIGNED: Final = "Nothing was signed"
+CI_ADVICE: Final = (
+    "Machines that are thrown away should share one key through P2P_IDENTITY; see docs/ci.md"
+)
 _KEY: Final = re.compile(rf"[0-9a-f]{{{KEY_CHARS_MIN},64}}")
 
 
@@ -133,13 +136,14 @@ def signer_refusal(
     if pinned is not None:
         return (
             f"your key {key[:KEY_CHARS_MIN]} is not in the list of publishers of {namespace!r}. To "
-            f"admit it, an owner of the namespace runs `{grant_command(name, key)}`"
+            f"admit it, an owner of the namespace runs `{grant_command(name, key)}`. {CI_ADVICE}"
         )
     if trusts_cluster or not before:
         return None
     return (
         f"hosts know key {before[0].signer[:KEY_CHARS_MIN]} as the signer of {name}, and not "
-        f"yours. To admit it, the agent's user on each host runs `{admit_command(name, [key])}`"
+        f"yours. To admit it, the agent's user on each host runs `{admit_command(name, [key])}`. "
+        f"{CI_ADVICE}"
     )
 
 

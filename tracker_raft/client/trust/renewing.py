@@ -21,7 +21,7 @@ from tracker_raft.client.transport.dial import PinnedTls, TlsClient
 from tracker_raft.client.transport.requester import Requester
 from tracker_raft.client.trust.addresses import after_renewal
 from tracker_raft.config import Address, ClientConfig
-from tracker_raft.errors import P2PError
+from tracker_raft.errors import Busy, OutcomeUnknown, P2PError, Unavailable
 from tracker_raft.identity import credentials, own_clusters
 from tracker_raft.identity.credentials import Credentials, Trust
 from tracker_raft.identity.principal import AccessRole
@@ -100,10 +100,10 @@ class CertificateRenewal:
 
     def _refused(self, deadline: Deadline) -> bool:
         """Try to replace a certificate that the trackers refuse, and return whether there is a new
-        one now."""
+        one now. Raises :class:`Unavailable` if no tracker answers."""
         before = self._own.certificate
         if not interruption.acquire(self._busy, deadline):
-            return False
+            raise Busy("another thread is renewing the certificate")
         try:
             if self._own.certificate == before:
                 self._own.reload()  # another process may have renewed it
@@ -111,6 +111,8 @@ class CertificateRenewal:
                 trackers = self._requester.rotation.addresses
                 limit = deadline.within(RENEW_S)
                 renew_by_key(self._own, trackers, limit, self._config, self._clock)
+        except (Unavailable, OutcomeUnknown):
+            raise
         except (P2PError, OSError) as error:
             log.info("the certificate is refused, and was not renewed: %s", error)
         finally:

@@ -9,6 +9,9 @@ Rules
 * From cluster version 4 on that time is :data:`RENEWABLE_MS`, so a host that was switched off keeps
   its key. A full table goes back to :data:`KEPT_MS`, to make room. And a revoked key stays
   while it has a role in a namespace, or its thief could join again and have that role.
+* From cluster version 8 on, a key then *lapses* if it is revoked, has a role or owns names.
+  Its row stays with the end 0, so it can still be revoked by name, and joins again only if it is
+  not. Only a full table drops such rows, and never one with a role.
 * Revoking a key ends the token that it joined with, whose secret its owner knows, and the tokens
   that it made. Each key has the one that invited it, so an operator can find those who joined with
   them.
@@ -21,7 +24,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import replace
-from itertools import islice
+from itertools import filterfalse, islice
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
@@ -60,6 +63,8 @@ ENDED_MAX: Final = 64
 """The most expired keys that one operation removes."""
 
 
+_FIRST_ALIVE: Final = 1, ""
+"""The place in the order of expiry that follows all lapsed keys."""
 FOUND_MAX: Final = 8
 """The most keys that a search for a user examines by name, and again by id prefix."""
 
@@ -120,6 +125,8 @@ class AccessTable(StatePart):
         """A pair (ends_ms, key) for each key, in order of expiry."""
         self.keeps_long = False
         """Whether the cluster version keeps expired keys for :data:`RENEWABLE_MS`."""
+        self.remembers = False
+        """Whether the cluster version keeps lapsed keys."""
         self.has_role: Callable[[str], bool] = lambda key: False
         """A callback that returns whether a key has a role in any namespace."""
         self.on_other_line: Callable[[str, str], None] = lambda before, after: None
@@ -283,9 +290,9 @@ class AccessTable(StatePart):
     def owner_of(self, key: str, now_ms: int) -> tuple[str, str] | None:
         """Role and name of the owner of a key; None if it is revoked, or not known any more."""
         known = self._keys.get(key)
-        if known is None or known.revoked or known.ends_ms + self._kept_ms() <= now_ms:
+        if known is None or known.revoked or not known.ends_ms:
             return None
-        return known.role, known.name
+        return None if known.ends_ms + self._kept_ms() <= now_ms else (known.role, known.name)
 
     def key_left_ms(self, key: str, now_ms: int) -> int:
         known = self._keys.get(key)
@@ -338,7 +345,9 @@ class AccessTable(StatePart):
             ]
         else:
             some = islice(self._keys.irange(user, user + "g"), FOUND_MAX) if is_id else ()
-            both = dict.fromkeys([*islice(self._named.get(user, ()), FOUND_MAX), *some])
+            named = self._named.get(user, {})
+            alive = [*islice((key for key in named if self._keys[key].ends_ms), FOUND_MAX)]
+            both = dict.fromkeys([*(alive or sorted(named)[:FOUND_MAX]), *some])
             found = [key for key in both if not self._keys[key].revoked]
         if len(found) > 1:
             ids = ", ".join(key[:16] for key in sorted(found))
@@ -402,12 +411,24 @@ class AccessTable(StatePart):
         for token in [one.token for one in self._tokens.values() if one.ends_ms <= now_ms]:
             self._drop_token(token)
         first_kept = now_ms - self._kept_ms() + 1, ""
-        for _, key in list(islice(self._ends.irange(None, first_kept), ENDED_MAX)):
+        if self.remembers and len(self._keys) >= self._limits.keys_max:
+            lapsed = (key for _, key in self._ends.irange(None, _FIRST_ALIVE))
+            for key in list(islice(filterfalse(self.has_role, lapsed), ENDED_MAX)):
+                self._drop_key(key)
+        for _, key in list(islice(self._ends.irange(_FIRST_ALIVE, first_kept), ENDED_MAX)):
             known = self._keys[key]
-            if known.revoked and self.keeps_long and self.has_role(key):
+            if self.remembers and self._matters(known):
+                self._put_key(known._replace(ends_ms=0))
+            elif known.revoked and self.keeps_long and self.has_role(key):
                 self._put_key(known._replace(ends_ms=now_ms))
             else:
                 self._drop_key(key)
+
+    def _matters(self, key: Key) -> bool:
+        """Return whether the cluster remembers ``key`` after its time."""
+        if len(self._keys) >= self._limits.keys_max or key.role == AccessRole.TRACKER:
+            return self.has_role(key.key)
+        return key.revoked or self.has_role(key.key) or self._accounts.of(key.key).names > 0
 
     def _put_token(self, token: Token) -> None:
         if token.token in self._tokens:

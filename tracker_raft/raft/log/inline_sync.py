@@ -1,5 +1,4 @@
-"""Decides whether the event loop waits for a sync of the journal, as it does while the disk is fast.
-Pure.
+"""Decides whether the event loop waits for a sync of the journal, as it does on a fast disk. Pure.
 
 A sync beside the loop competes with it for the interpreter, and must wake it afterwards. On a fast
 disk that costs more than the sync itself, and a single write pays it on each tracker. A wait costs

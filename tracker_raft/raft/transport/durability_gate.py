@@ -19,7 +19,7 @@ from typing import NamedTuple
 from tracker_raft.protocol.wire import Message
 
 REPEATS_MAX = 256
-"""A longer queue takes no repeated message, because each heartbeat brings one while a disk hangs."""
+"""A longer queue takes no repeated message: each heartbeat brings one while a disk hangs."""
 
 
 class _Promise(NamedTuple):

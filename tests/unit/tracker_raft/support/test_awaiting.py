@@ -7,9 +7,10 @@ import threading
 
 import pytest
 
-from tracker_raft.errors import LocalError
-from tracker_raft.support.async_wrappers import awaitable
-from tracker_raft.support.awaiting import AsyncIteration, awaited, completed
+from tracker_raft.errors import Busy, LocalError
+from tracker_raft.support import awaiting
+from tracker_raft.support.async_wrappers import Wrapper, awaitable
+from tracker_raft.support.awaiting import LANE_CALLS_MAX, awaited, completed, polled
 from tracker_raft.support.system.cancel import interrupting
 
 LONG_S = 60
@@ -121,63 +122,62 @@ def test_an_awaitable_method_keeps_its_signature_and_docstring():
     assert Awaiting.add.__doc__ == "Add them."
 
 
-class Steps(Resource, AsyncIteration):
-    def __init__(self, *steps):
-        self._steps = iter(steps)
+class Gated(Resource):
+    def __init__(self):
+        self.gate, self.begun = threading.Event(), []
 
-    def __next__(self):
-        return next(self._steps)()
+    def long(self, deadline_s=None):
+        self.begun.append(deadline_s)
+        return self.gate.wait(LONG_S)
+
+    def short(self):
+        return "short"
 
 
-def interrupted():
-    interrupting().wait(LONG_S)
-    raise LocalError("interrupted")
+class AwaitingGated(Wrapper):
+    long, short = awaitable(Gated.long), awaitable(Gated.short)
 
 
-def test_a_cancelled_step_loses_no_item_and_the_iteration_goes_on():
-    def late():
-        interrupting().wait(LONG_S)
-        return "late"
+def test_long_calls_share_few_threads_and_starve_no_other_kind():
+    async def main():
+        one, threads = AwaitingGated.around(Gated()), threading.active_count()
+        calls = asyncio.gather(*(one.long(deadline_s="1h") for _ in range(300)))
+        assert await one.short() == "short"
+        with pytest.raises(Busy, match="did not begin"):
+            await one.long(deadline_s=0.01)
+        assert threading.active_count() <= threads + LANE_CALLS_MAX
+        one.blocking.gate.set()
+        assert await calls == [True] * 300
+        late = [limit for limit in one.blocking.begun if limit != "1h"]
+        assert len(late) == 300 - LANE_CALLS_MAX
+        assert max(late) < 3600
+
+    asyncio.run(main())
+    assert not awaiting._lanes
+
+
+def test_endless_waits_do_not_hold_up_one_that_can_end():
+    def wait(pause_s):
+        yield pause_s
+        return "ended"
 
     async def main():
-        async with Steps(interrupted, late, lambda: "last") as steps:
-            for _ in range(2):
-                with pytest.raises(TimeoutError):
-                    await asyncio.wait_for(anext(steps), 0.01)
-            assert [one async for one in steps] == ["late", "last"]
-        assert steps.closed_in is not None
+        tasks = [asyncio.create_task(polled(wait(s), str)) for s in [3600] * 100 + [0]]
+        assert await tasks.pop() == "ended"
+        await asyncio.gather(*map(cancel, tasks))
 
     asyncio.run(main())
 
 
-def test_a_cancelled_step_keeps_an_error_that_came_first():
-    threads, failing = [], threading.Event()
-
-    def fail():
-        threads.append(threading.current_thread())
-        failing.set()
-        raise LocalError("the disk is full")
-
+def test_a_close_that_is_cancelled_in_its_queue_still_happens():
     async def main():
-        steps = Steps(fail)
-        task = asyncio.create_task(anext(steps))
+        gate, last = threading.Event(), Resource()
+        others = asyncio.gather(*(completed(gate.wait) for _ in range(LANE_CALLS_MAX)))
+        task = asyncio.create_task(completed(last.close))
         await asyncio.sleep(0)
-        failing.wait(LONG_S)
-        threads[0].join()  # the loop stands still, so the task does not learn of the error
+        asyncio.get_running_loop().call_soon(gate.set)
         await cancel(task)
-        with pytest.raises(LocalError, match="disk is full"):
-            await anext(steps)
-
-    asyncio.run(main())
-
-
-def test_two_tasks_cannot_wait_for_the_same_item():
-    async def main():
-        steps = Steps(interrupted)
-        task = asyncio.create_task(anext(steps))
-        await asyncio.sleep(0)
-        with pytest.raises(RuntimeError, match="another task already waits"):
-            await anext(steps)
-        await cancel(task)
+        assert last.closed_in is not None
+        await others
 
     asyncio.run(main())

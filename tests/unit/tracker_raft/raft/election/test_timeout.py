@@ -12,9 +12,9 @@ from tracker_raft.raft.election.timeout import (
     SLOT_S,
     SLOTS,
     SYNC_FACTOR,
-    SYNC_MAX_S,
     SYNCS_OF_A_VOTE,
     TIMEOUTS_MAX,
+    VOTE_SYNC_MAX_S,
     ElectionTimeout,
 )
 

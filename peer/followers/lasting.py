@@ -1,0 +1,176 @@
+"""Keeps a follower going through outages.
+
+Rules
+-----
+* A follower *runs* once a tracker has answered it, or once it has a version. From then on, only its
+  caller's deadline lets an outage end it. Before, silence may mean a wrong address.
+* A follower that cannot get the present version at its start begins with the one that it kept.
+* It forgets that version when the trackers refuse the name.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator
+from contextlib import closing, suppress
+from dataclasses import replace
+from typing import Final, Protocol
+
+from peer.fetching.fetcher import Fetcher
+from peer.followers.kept import KeptFile, KeptVersion
+from peer.followers.options import LOG, FollowOptions
+from peer.followers.versions import Failure, after_first, fetch_versions
+from peer.progress import Fetched
+from peer.tasks import Cancel
+from peer.transfer.download.request import FetchRequest
+from tracker_raft.client import TrackerClient
+from tracker_raft.client.transport.outages import (
+    NO_ANSWER,
+    RETRY_S,
+    Outage,
+    Trouble,
+    reporting_outages,
+)
+from tracker_raft.errors import Forbidden, NoTracker, NotTrusted, P2PError, Refused
+from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.support.system.cancel import interrupted_by
+
+START_S: Final = 3.0
+"""How long a follower that has kept a version waits for the trackers before it begins with that."""
+
+
+class Destination(Protocol):
+    """The place where a follower has its files."""
+
+    kept: KeptFile
+
+    def fetch(self, request: FetchRequest) -> Fetched: ...
+
+    def reopen(self, kept: KeptVersion, stop: Cancel) -> Fetched:
+        """Check the files of a kept version, and ask no tracker. Raises :class:`P2PError`."""
+
+
+class Lasting:
+    """Gives the versions that the trackers name, across their outages. One thread uses it."""
+
+    def __init__(
+        self, fetcher: Fetcher, client: TrackerClient, options: FollowOptions, to: Destination
+    ) -> None:
+        self.last: Fetched | None = None
+        """The version that was given last, and is not given again."""
+        self._fetcher, self._client, self._options, self._to = fetcher, client, options, to
+        self._outage, self._fetches = Outage(LOG, options.name), Trouble(LOG, options.name)
+        self._has_answer = self._has_looked_back = self._is_absent = False
+
+    def versions(self, stop: Cancel) -> Generator[Fetched, None, None]:
+        """Yield each version until ``stop`` is set. Raises as :func:`peer.following.follow`."""
+        with closing(self._versions(stop)) as versions:
+            while True:
+                try:
+                    with interrupted_by(stop), reporting_outages():
+                        fetched = next(versions, None)
+                except P2PError:
+                    if stop.is_set():
+                        return
+                    raise
+                if fetched is None:
+                    return
+                self.last = fetched
+                yield fetched
+
+    def _versions(self, stop: Cancel) -> Generator[Fetched, None, None]:
+        options = self._options
+        if self.last is None and self._starts_alone():
+            yield from self._begin_with_kept(stop)
+        while not stop.is_set():
+            try:
+                yield from self._while_answered(stop)
+                return
+            except Forbidden:
+                self._to.kept.forget()
+                raise
+            except NO_ANSWER as error:
+                yield from self._begin_with_kept(stop)
+                if options.offline and self.last is not None:
+                    return
+                runs = self._has_answer or self.last or not isinstance(error, NoTracker)
+                if options.offline or options.deadline_s is not None or not runs:
+                    raise
+                self._outage.failed(error)
+                stop.wait(RETRY_S)
+
+    def _starts_alone(self) -> bool:
+        """Return whether only the follower has a version, and no tracker answers soon."""
+        options, host = self._options, self._fetcher.sources.host
+        if options.fresh or options.offline or self._to.kept.read() is None:
+            return False
+        if not options.seed and host.binding(options.name) is not None:
+            return False
+        with suppress(Refused):
+            try:
+                self._client.lookup(options.name, deadline_s=START_S)
+            except NO_ANSWER as error:
+                self._outage.failed(error)
+                return True
+        return False
+
+    def _while_answered(self, stop: Cancel) -> Generator[Fetched, None, None]:
+        options = replace(self._options, on_wait=self._waits)
+        if self.last is not None and self.last.binding_age_s is None:
+            options = replace(options, signed_by=after_first(options.signed_by))
+        parts = self._fetcher, self._client, options, self._to.fetch
+        with closing(fetch_versions(*parts, stop, self.last, self._heard)) as outcomes:
+            for outcome in outcomes:
+                if isinstance(outcome, Failure):
+                    self._failed(*outcome)
+                    yield from self._begin_with_kept(stop)
+                else:
+                    self._is_absent = False
+                    self._fetches.ended(f"v{outcome.version} has arrived")
+                    yield outcome
+
+    def _heard(self, has_answer: bool) -> None:
+        if has_answer:
+            self._has_answer = True
+            self._outage.answered()
+        elif not self._options.offline:
+            self._outage.failed("this host's stored version is in use")
+
+    def _failed(self, record: FileRecord, error: P2PError) -> None:
+        if self._options.on_failed is not None:
+            self._options.on_failed(record, error)
+        else:
+            text = f"cannot fetch v{record.version}, and keeps trying: {error}"
+            self._fetches.began(text, record.content)
+
+    def _waits(self, present: FileRecord | None) -> None:
+        self._fetches.ended("that version is no longer wanted")
+        was_absent, self._is_absent = self._is_absent, present is None
+        if present is None:
+            self._to.kept.forget()
+        if self._options.on_wait is not None:
+            self._options.on_wait(present)
+        elif self._is_absent and not was_absent:
+            name = self._options.name
+            LOG.warning("%s is not published; waiting for it. Check the name and tag", name)
+
+    def _begin_with_kept(self, stop: Cancel) -> Generator[Fetched, None, None]:
+        if self.last is None and not self._options.fresh and (kept := self.reopen(stop)):
+            assert kept.record is not None
+            self._options.on_version(kept.record)
+            yield kept
+
+    def reopen(self, stop: Cancel) -> Fetched | None:
+        """Return the version of an earlier run, if it is intact. Only the first call does."""
+        has_looked, self._has_looked_back = self._has_looked_back, True
+        if has_looked or (kept := self._to.kept.read()) is None:
+            return None
+        name, version = self._options.name, kept.record.version
+        try:
+            self._fetcher.resolver.check_kept(kept.record, self._options.signed_by)
+            fetched = self._to.reopen(kept, stop)
+        except P2PError as error:
+            why = error if isinstance(error, NotTrusted) else f"{kept.path} has changed or is gone"
+            LOG.warning("%s: cannot begin with v%d of the last run: %s", name, version, why)
+            return None
+        LOG.warning("%s: begins with v%d, which the last run has kept", name, version)
+        return replace(fetched, record=kept.record, binding_age_s=kept.age_s)

@@ -1,0 +1,91 @@
+"""Lets a follower act as the switch command of this host's agent (:mod:`peer.agent.workers`).
+
+The follower keeps a connection to the agent's socket open. The agent says there whether the name is
+placed, and which version to load. It takes the end of that connection for the worker's death.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from peer.followers.options import LOG
+from peer.support.agent_socket.connection import AgentFailed, LocalAgent
+from peer.support.agent_socket.events import Order
+from peer.tasks import Cancel, Scope
+from tracker_raft.client.transport.outages import Trouble
+
+RETRY_S: Final = 0.5
+RESTART_S: Final = 60.0
+"""How long a follower waits for an agent that has gone, before it asks the trackers instead."""
+LEAVE_S: Final = 2.0
+
+
+class Standing(NamedTuple):
+    """The order in force."""
+
+    order: Order | None
+    """None means that the agent has not answered yet."""
+    replaced: Cancel
+    agent: Path | None = None
+
+
+class Orders:
+    """The connection of one follower to the agent at one of ``sockets``, which may come and go."""
+
+    def __init__(self, sockets: Sequence[Path], reference: str, cluster: Sequence[str]) -> None:
+        self.standing = Standing(None if sockets else Order(), Cancel())
+        self._sockets, self._reference, self._cluster = sockets, reference, cluster
+        self._absence, self._heard_s = Trouble(LOG, reference), -math.inf
+        self._scope = (
+            Scope()
+        )  # it outlives the peer's, so that a clean end is not taken for a death
+        if sockets:
+            self._scope.every("follower-orders", self._listen)
+
+    def _listen(self, _now_s: float) -> float:
+        for place in self._sockets:
+            with suppress(AgentFailed, OSError):
+                if place.is_socket():
+                    self._listen_at(place)
+        order = self.standing.order
+        if order is not None and order.is_placed and not self._scope.cancel.is_set():
+            self._absence.began("the agent has stopped; the loaded version stays in use")
+        if self._scope.now_s() > self._heard_s + RESTART_S:
+            self._set(Order())
+        return RETRY_S
+
+    def _listen_at(self, place: Path) -> None:
+        with LocalAgent(place).orders(self._reference, self._cluster, self._scope.cancel) as orders:
+            try:
+                for order in orders:
+                    self._absence.ended("the agent is back")
+                    self._set(order if order.is_placed else Order(), place)
+            finally:
+                self._heard_s = self._scope.now_s()
+
+    def _set(self, order: Order, agent: Path | None = None) -> None:
+        if order != (before := self.standing).order:
+            self.standing = Standing(order, Cancel(), agent)
+            before.replaced.set()
+
+    def report(self, standing: Standing, failure: str, until: Cancel) -> None:
+        """Send the outcome of an order to the agent. An empty ``failure`` is a success."""
+        assert standing.agent is not None
+        assert standing.order is not None
+        while not until.is_set():
+            with suppress(AgentFailed):
+                LocalAgent(standing.agent).report(standing.order, failure, until)
+                return
+            until.wait(RETRY_S)
+
+    def close(self) -> None:
+        """Leave, without a verdict on a version that is being loaded."""
+        order, _, agent = self.standing
+        if order is not None and order.is_placed and agent is not None:
+            with suppress(AgentFailed):
+                LocalAgent(agent, answer_s=LEAVE_S).report(order, None)
+        self._scope.close()

@@ -1,0 +1,55 @@
+"""The destination of a follower without a ``load`` function."""
+
+from __future__ import annotations
+
+from contextlib import ExitStack
+from dataclasses import replace
+from pathlib import Path
+
+from peer.fetching.fetcher import Fetcher
+from peer.files.destination import partials_of_others, place_for
+from peer.files.partial import remove_left
+from peer.files.written import WrittenVersions, record_directory
+from peer.followers.kept import KeptFile, KeptVersion, key_of
+from peer.followers.options import LOG, FollowOptions
+from peer.progress import Fetched
+from peer.tasks import Cancel
+from peer.transfer.download.downloader import DownloadOptions
+from peer.transfer.download.request import FetchRequest
+
+
+class ReplacedInPlace:
+    """A destination whose files each version replaces."""
+
+    def __init__(self, fetcher: Fetcher, options: FollowOptions) -> None:
+        self._fetcher = fetcher
+        self._held, self._claimed = ExitStack(), set[Path]()
+        directory = record_directory(place_for(options.dest, options.name, None, update=True))
+        file = directory and directory / f"kept-{key_of(options.name)}"
+        self.kept = KeptFile(file, options.name, fetcher.sources.host.cluster())
+
+    def fetch(self, request: FetchRequest) -> Fetched:
+        fetched = self._fetch(request)
+        self.kept.write(fetched)
+        for left in partials_of_others(fetched.path, fetched.content):  # no fetch will resume them
+            remove_left(left)
+        return fetched
+
+    def reopen(self, kept: KeptVersion, stop: Cancel) -> Fetched:
+        request = FetchRequest(kept.record.content.hex(), DownloadOptions(), kept.path)
+        return self._fetch(replace(request, offline=True, known=kept.record, cancel=stop))
+
+    def _fetch(self, request: FetchRequest) -> Fetched:
+        fetched = self._fetcher.fetch(replace(request, follows=True))
+        if fetched.path not in self._claimed:
+            self._claimed.add(fetched.path)
+            if not self._held.enter_context(WrittenVersions(fetched.path).claimed()):
+                LOG.warning(
+                    "another follower writes to %s, so its files may change while you read them. "
+                    "Give each follower its own destination",
+                    fetched.path,
+                )
+        return fetched
+
+    def close(self) -> None:
+        self._held.close()

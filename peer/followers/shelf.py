@@ -1,0 +1,249 @@
+"""Keeps the files of the versions that a program loads, each at a path that never changes.
+
+A version stays in the host's store if there is one. Otherwise it gets a *slot* on the *shelf*, a
+directory that the program's workers share::
+
+    SHELF/lock                    is held while slots come and go
+    SHELF/kept-PROGRAM            the last version that this program has loaded
+    SHELF/loading-PROGRAM-SLOT    a byte for each attempt to load that has not ended
+    SHELF/SLOT/.lock              is shared by all workers that use the slot
+    SHELF/SLOT/.manifest
+    SHELF/SLOT/NAME               the version's file or directory
+
+A slot is removed once no worker uses it and no program has kept it. The kernel releases the locks
+of a worker that dies, so a kill leaves nothing behind for long.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import re
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from peer.content.manifest import Kind, Manifest, content_id, decode
+from peer.fetching.fetcher import Fetcher
+from peer.fetching.followed import files_at, intact, unmoved
+from peer.files.destination import explained, place_for
+from peer.files.removal import remove
+from peer.files.scan import Scanned, scan
+from peer.files.written import WrittenVersions
+from peer.followers.kept import KeptFile, KeptVersion, key_of
+from peer.followers.options import LOG, FollowOptions
+from peer.progress import Fetched
+from peer.store.copying import copy_out
+from peer.store.local.versions import VersionPaths
+from peer.tasks import Cancel
+from peer.transfer.download.downloader import DownloadOptions
+from peer.transfer.download.request import FetchRequest
+from tracker_raft.errors import LocalError, NotFound, P2PError, Unavailable
+from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.support.system import forks
+from tracker_raft.support.system.locks import lock_within
+from tracker_raft.support.system.own_files import make_directories, open_own, write_whole
+from tracker_raft.support.system.user_dirs import user_state
+
+DEATHS_MAX: Final = 2
+"""A version is not tried again once this many runs have ended while they loaded it."""
+_SLOT: Final = re.compile("[0-9a-f]{32}")
+
+
+class _Held(NamedTuple):
+    files: Scanned
+    locks: ExitStack
+
+
+class Shelf:
+    """The versions of one follower, which implements :class:`~peer.followers.lasting.Destination`.
+    ``program`` tells it from other programs that follow the name. One thread uses it."""
+
+    def __init__(self, fetcher: Fetcher, options: FollowOptions, program: str) -> None:
+        self._fetcher, self._options, self._host = fetcher, options, fetcher.sources.host
+        self._leaf = options.name.partition("@")[0].rpartition("/")[2]
+        self._dest = None
+        if options.dest is not None:
+            self._dest = place_for(options.dest, options.name, None, update=True)
+        self._directory = _directory_for(self._dest) / key_of(options.name)
+        self._program = key_of(program)
+        self.kept = self._kept_in(self._directory / f"kept-{self._program}")
+        self._held: dict[Path, _Held] = {}
+        self._loaded: Path | None = None
+
+    def _kept_in(self, file: Path) -> KeptFile:
+        return KeptFile(file, self._options.name, self._host.cluster())
+
+    # -- getting a version ------------------------------------------------------------------------
+
+    def fetch(self, request: FetchRequest) -> Fetched:
+        self._release_others()
+        try:
+            wanted = self._fetcher.resolved(request)
+        except NotFound:  # a name at its origin has no content id yet
+            return self._into_slot(request, os.urandom(16))
+        assert wanted.record is not None
+        request = replace(request, name=wanted.content.hex(), known=wanted.record, signed_by=())
+        request = replace(request, offline=wanted.offline)
+        if not request.seed:
+            try:
+                self._fetcher.path(request)
+                request.options.confirm()
+                return self.stored(wanted.record)
+            except (LocalError, Unavailable, NotFound):  # no agent runs, or it has no room
+                if request.cancelled():
+                    raise
+        return self._into_slot(request, wanted.content)
+
+    def stored(self, record: FileRecord) -> Fetched:
+        """Keep the store from evicting a version, and return it. Raises :class:`NotFound`."""
+        self._release_others()
+        if (store := self._host.store_with(record.content)) is None:
+            raise NotFound("this process cannot see the version in the agent's store; mount that")
+        with ExitStack() as locks:
+            files = locks.enter_context(store.hold(record.content))
+            path = VersionPaths(store).use(record.content)
+            self._hold(path, files, locks)
+        return replace(unmoved(path, record.content, record.size), record=record, by_agent=True)
+
+    def reopen(self, kept: KeptVersion, stop: Cancel) -> Fetched:
+        with suppress(NotFound):
+            return self.stored(kept.record)
+        request = FetchRequest(kept.record.content.hex(), DownloadOptions(), cancel=stop)
+        request = replace(request, offline=True, known=kept.record)
+        return self._into_slot(request, kept.record.content)
+
+    def _into_slot(self, request: FetchRequest, content: bytes) -> Fetched:
+        slot = self._directory / content.hex()[:32]
+        path = slot / self._leaf
+        with ExitStack() as locks, explained(f"keep {self._options.name} in {self._directory}"):
+            with self._alone():
+                slot.mkdir(exist_ok=True)
+                fcntl.flock(locks.enter_context(_opened(slot / ".lock")), fcntl.LOCK_SH)
+            if not request.offline:  # else the partial of a newer version may still be needed
+                self._prune()
+            manifest = None if request.seed else _manifest_in(slot, content)
+            if manifest and (files := intact(manifest, path, request.stopped)):
+                fetched = replace(unmoved(path, content, manifest.size), record=request.known)
+            else:
+                fetched, files = self._download(request, path)
+                write_whole(slot / ".manifest", files.manifest.encode())
+            self._hold(path, files, locks)
+        return fetched
+
+    def _download(self, request: FetchRequest, path: Path) -> tuple[Fetched, Scanned]:
+        seen: list[Manifest] = []
+        base = None if self._loaded is None else self._held[self._loaded].files
+        options = replace(request.options, update=True, durable=True, previous=base)
+        options = replace(options, on_manifest=seen.append)
+        fetched = self._fetcher.fetch(replace(request, options=options, dest=path, link=False))
+        if seen and content_id(seen[-1].encode()) == fetched.content:
+            return fetched, files_at(seen[-1], path)
+        return fetched, scan(path, piece_bytes=request.known.piece_bytes if request.known else None)
+
+    def _hold(self, path: Path, files: Scanned, locks: ExitStack) -> None:
+        if path not in self._held:
+            self._held[path] = _Held(files, locks.pop_all())
+
+    # -- loading it -------------------------------------------------------------------------------
+
+    @contextmanager
+    def attempt(self, fetched: Fetched) -> Iterator[None]:
+        """Count a death of this process during the block. Raises :class:`LocalError` if there were
+        too many, and another version can serve."""
+        mark = self._directory / f"loading-{self._program}-{fetched.content.hex()[:32]}"
+        kept = self.kept.read()
+        with ExitStack() as held:
+            if kept is not None and kept.record.content != fetched.content:
+                with suppress(OSError), self._alone():
+                    handle = held.enter_context(_opened(mark))
+                    if lock_within(handle, 0):  # else another worker counts this attempt
+                        if (deaths := os.fstat(handle).st_size) >= DEATHS_MAX:
+                            raise LocalError(
+                                f"this program has ended {deaths} times while it loaded that "
+                                f"version. To try it again, remove {mark} and restart"
+                            )
+                        os.ftruncate(handle, deaths + 1)
+                    fcntl.flock(handle, fcntl.LOCK_SH)
+                    held.callback(remove, mark)
+            yield
+
+    def accept(self, fetched: Fetched) -> None:
+        """Record that the program has loaded a version, and copy it to the destination. Requests
+        may still read the version before, so its slot stays until the next one is fetched."""
+        self._loaded = fetched.path
+        self.kept.write(fetched)
+        self._release_others()
+        try:
+            if fetched.binding_age_s is None:
+                for mark in self._directory.glob(f"loading-{self._program}-*"):
+                    remove(mark)
+            if self._dest is not None:
+                with self._alone():
+                    self._copy(self._held[fetched.path].files, self._dest)
+        except (OSError, P2PError) as error:
+            LOG.warning("v%d is loaded, but %s lacks it: %s", fetched.version, self._dest, error)
+
+    def _copy(self, files: Scanned, dest: Path) -> None:
+        if files.manifest.kind is Kind.FILE and dest.is_dir():
+            dest /= self._leaf
+        (written := WrittenVersions(dest)).load()
+        is_known = [*written.manifests.values()] == [files.manifest]
+        if not (is_known and intact(files.manifest, dest, lambda: False)):
+            copy_out(files, dest, update=True, link=self._options.link, written=written)
+
+    # -- making room ------------------------------------------------------------------------------
+
+    def _release_others(self) -> None:
+        for path in self._held.keys() - {self._loaded}:
+            self._held.pop(path).locks.close()
+
+    def _prune(self) -> None:
+        with suppress(OSError, LocalError), self._alone():
+            kept = (self._kept_in(file).read() for file in self._directory.glob("kept-*"))
+            needed = {one.record.content.hex()[:32] for one in kept if one is not None}
+            for slot in [*self._directory.iterdir()]:
+                if _SLOT.fullmatch(slot.name) and slot.name not in needed:
+                    with _opened(slot / ".lock") as lock:
+                        if lock_within(lock, 0):
+                            remove(slot)
+
+    @contextmanager
+    def _alone(self) -> Iterator[None]:
+        make_directories(self._directory)
+        with _opened(self._directory / "lock") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            yield
+
+    def close(self) -> None:
+        self._loaded = None
+        self._release_others()
+
+
+def _directory_for(dest: Path | None) -> Path:
+    """Choose the parent of a shelf on the destination's disk. A directory that the program has made
+    may be a mount point, or temporary, so the shelf lies inside it."""
+    if dest is not None:
+        beside = dest.with_name(f".{dest.name}.versions")
+        return dest / ".versions" if dest.is_dir() and not beside.exists() else beside
+    if (state := user_state()) is None:
+        raise LocalError("this user has no home directory; give follow() a destination")
+    return state / "loaded"
+
+
+def _manifest_in(slot: Path, content: bytes) -> Manifest | None:
+    with suppress(OSError):
+        if content_id(encoded := (slot / ".manifest").read_bytes()) == content:
+            return decode(encoded)
+    return None
+
+
+@contextmanager
+def _opened(file: Path) -> Iterator[int]:
+    handle = forks.uninherited(lambda: open_own(file, os.O_RDWR | os.O_CREAT))
+    try:
+        yield handle
+    finally:
+        forks.close(handle)

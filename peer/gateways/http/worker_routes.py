@@ -1,0 +1,71 @@
+"""The routes of the agent's socket through which followers take part in switches.
+
+``GET /orders/REFERENCE`` streams the orders of :mod:`peer.agent.workers` for as long as the worker
+lives, and ``POST /outcome`` reports on one. The agent's TCP port serves neither.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import AsyncGenerator, Callable, Collection
+from contextlib import suppress
+from typing import Final
+
+from peer.agent.workers import Worker, Workers
+from tracker_raft.support.http.connection import HttpConnection
+from tracker_raft.support.http.messages import EVENTS, Request, Response, said
+from tracker_raft.support.http.port import Handler
+from tracker_raft.support.http.streams import event
+
+LOOK_S: Final = 0.5
+"""The interval at which a stream checks whether its reference is placed."""
+
+
+def with_workers(
+    other: Handler, workers: Workers, cluster: Callable[[], Collection[str]]
+) -> Handler:
+    """Return a handler that serves the workers of ``cluster``, and passes on all other requests."""
+
+    async def answer(request: Request, connection: HttpConnection) -> Response:
+        match request.method, *request.path.split("/", 2)[1:]:
+            case "GET", "orders", reference:
+                if set(cluster()).isdisjoint(request.query.get("cluster", [""])[0].split(",")):
+                    return said(404, "this agent belongs to another cluster")
+                process = request.query.get("process", ["?"])[0][:20]
+                return Response(200, kind=EVENTS, parts=_orders(workers, reference, process))
+            case "POST", "outcome":
+                return _outcome(workers, request.body)
+        return await other(request, connection)
+
+    return answer
+
+
+def _outcome(workers: Workers, body: bytes) -> Response:
+    with suppress(ValueError):
+        match json.loads(body):
+            case {"worker": str(id), "number": int(number), "failure": str() | None as failure}:
+                workers.report(id, number, failure)
+                return said(200, "noted")
+    return said(400, "expected JSON with worker, number and failure")
+
+
+async def _orders(workers: Workers, reference: str, process: str) -> AsyncGenerator[bytes, None]:
+    woken, loop, sent = asyncio.Event(), asyncio.get_running_loop(), None
+
+    def wake() -> None:
+        with suppress(RuntimeError):  # the loop is closed
+            loop.call_soon_threadsafe(woken.set)
+
+    workers.join(worker := Worker(reference, process, wake))
+    try:
+        while True:
+            woken.clear()
+            if (order := workers.order_of(worker)) is not None and order != sent:
+                sent = order
+                yield event(json.dumps(order.to_event()).encode())
+            with suppress(TimeoutError):
+                async with asyncio.timeout(LOOK_S):
+                    await woken.wait()
+    finally:
+        workers.lose(worker)

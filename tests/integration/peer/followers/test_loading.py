@@ -1,0 +1,147 @@
+"""A version that does not load replaces nothing, and stops its rollout."""
+
+import asyncio
+import subprocess
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+
+import pytest
+import services
+from services import Program, logged
+from waiting import wait_until
+
+import peer
+
+pytestmark = pytest.mark.tracker_cluster(nodes=1, fresh=True)
+WORKER = [sys.executable, services.__file__]
+
+
+@pytest.mark.parametrize("exists", [False, True])
+def test_the_old_version_stays_across_a_failure_and_a_restart(publisher, tmp_path, caplog, exists):
+    dest, program, restarted = tmp_path / "d", Program(), Program()
+    if exists:
+        dest.mkdir()
+    with publisher.share("one"), peer.follow("m", dest, load=program.load) as versions:
+        next(versions)
+        publisher.share("broken")
+        logged(caplog, "v2 did not load, so v1 stays in use: ValueError")
+        assert program.text == (dest / "weights").read_text() == "one"
+    with peer.follow("m", dest, load=restarted.load) as versions:
+        assert next(versions).version == 1
+        publisher.share("three")
+        assert next(versions).version == 3
+    assert restarted.tried == ["broken", "one", "three"]
+    assert (dest / "weights").read_text() == "three"
+
+
+def test_workers_share_their_files_and_old_versions_leave(publisher):
+    with peer.follow("m", load=str) as one, peer.follow("m", load=str) as other:
+        for number in range(8):
+            publisher.share(str(number))
+            assert (path := next(one).path) == next(other).path
+    assert len([*path.parents[1].rglob("weights")]) == 2
+
+
+def test_an_async_load_runs_in_the_programs_loop_and_ends_with_it(publisher):
+    async def main():
+        async def load(fetched):
+            loops.put_nowait(asyncio.get_running_loop())
+            await asyncio.Event().wait()
+
+        loops = asyncio.Queue()
+        async with peer.follow("m", load=load):
+            assert await loops.get() is asyncio.get_running_loop()
+
+    publisher.share("one")
+    asyncio.run(main())
+
+
+@pytest.mark.full
+def test_a_version_that_kills_the_program_is_skipped_at_last(publisher):
+    def start():
+        return subprocess.run(WORKER, input="", capture_output=True, text=True)
+
+    publisher.share("one")
+    assert start().stdout == "1\n"
+    publisher.share("poison")
+    runs = [start() for _ in range(4)]
+    assert [one.returncode for one in runs] == [9, 9, 0, 0]
+    assert runs[-1].stdout == "1\n"
+    assert "has ended 2 times" in runs[-1].stderr
+
+
+@pytest.mark.full
+@pytest.mark.tracker_cluster(agents=1)
+class TestUnderAnAgent:
+    @pytest.fixture
+    def start(self, publisher):
+        def start(load):
+            next(versions := running.enter_context(peer.follow("m@stable", load=load)))
+            wait_until(lambda: client.rollout("m@stable").release.proven, "a server has it")
+            return versions
+
+        client = publisher.host.client
+        client.place("m@stable", at_once=1, ahead=True)
+        assert not publisher.release("one").warning
+        with ExitStack() as running:
+            yield start
+
+    def test_all_workers_succeed_or_all_return(self, publisher, start):
+        easy, picky = Program(), Program("two")
+
+        def load_last(fetched):
+            wait_until(lambda: easy.fetched.version == fetched.version, "the other has it")
+            picky.load(fetched)
+
+        start(easy.load)
+        start(load_last)
+        with pytest.raises(peer.NotRolledOut, match="ValueError: cannot use two"):
+            publisher.release("two")
+        assert (easy.tried, picky.tried) == (["one", "two", "one"], ["one", "two"])
+        assert not publisher.release("three").warning
+        assert easy.text == picky.text == "three"
+
+    def test_a_worker_that_dies_has_failed(self, publisher, start):
+        start((other := Program()).load)
+        with subprocess.Popen(WORKER, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as worker:
+            assert worker.stdout.readline() == b"1\n"
+            with pytest.raises(peer.NotRolledOut, match=f"process {worker.pid} has died in load"):
+                publisher.release("poison")
+        assert other.text == "one"
+
+    def test_a_worker_that_closes_judges_nothing_and_the_push_warns(self, publisher, start):
+        def load(fetched):
+            if fetched.version == 2:
+                versions.close()
+
+        versions = start(load)
+        assert "no server has loaded v2" in publisher.release("two").warning
+
+    def test_a_switch_survives_the_death_of_the_agent(self, publisher, start, tracker_cluster):
+        def load(fetched):
+            if fetched.version == 2:
+                loading.set()
+                restarted.wait()
+            program.load(fetched)
+
+        program, loading, restarted = Program(), threading.Event(), threading.Event()
+        start(load)
+        with ThreadPoolExecutor() as pool:
+            pushing = pool.submit(publisher.release, "broken")
+            loading.wait()
+            tracker_cluster.agents.kill("a1")
+            tracker_cluster.agents.start("a1")
+            restarted.set()
+            assert pushing.exception().is_restored
+        assert program.text == "one"
+        publisher.release("three")
+        assert program.text == "three"
+
+    def test_a_worker_goes_on_when_the_placement_ends(self, publisher, start):
+        versions = start((program := Program()).load)
+        publisher.host.client.unplace("m@stable")
+        publisher.share("two")
+        assert next(versions).version == 2
+        assert program.tried == ["one", "two"]
