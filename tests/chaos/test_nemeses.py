@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import closing
+from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
 from waiting import wait_until
 
 from tracker_raft import TrackerClient
+from tracker_raft.admin.doctor.cluster import cluster_facts
+from tracker_raft.admin.doctor.cluster_checks import check_cluster
 from tracker_raft.testing import (
     NEMESES,
     Chaos,
@@ -17,6 +21,7 @@ from tracker_raft.testing import (
     Workload,
     failing_disk,
     flip_bit,
+    hanging_disk,
     isolate,
     judge,
     kill,
@@ -53,6 +58,36 @@ def test_a_leader_that_nobody_hears_is_replaced(
             publish(client, "a")
             assert concerned == leader != tracker_cluster.leader()
         assert len({report.get("leader") for report in tracker_cluster.reports()}) == 1
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("who", ["leader", "follower"])
+def test_writes_go_on_beside_a_hanging_disk_and_the_tracker_names_it(tracker_cluster, client, who):
+    for number in range(100):  # the loops now wait for their disks
+        publish(client, f"n{number}")
+    with hanging_disk(tracker_cluster, who) as (node,):
+        publish(client, "a")
+        wait_until(lambda: "hangs" in tracker_cluster.status()["degraded"].get(node, ""), "status")
+        reports = tracker_cluster.reports()
+        findings = check_cluster(cluster_facts(client, reports, {}, inside=False))
+        assert any(f"{node} has a disk that hangs" in one.found for one in findings)
+        with closing(HTTPConnection(next(o.get("http") for o in reports if o.node == node))) as web:
+            web.request("GET", "/readyz")
+            assert b"disk failed: its disk hangs" in web.getresponse().read()
+    wait_until(lambda: not tracker_cluster.status()["degraded"], "the disk works again")
+
+
+@pytest.mark.full
+def test_a_failure_shows_a_timeline_of_faults_versions_and_tags(tracker_cluster, client):
+    chaos = Chaos(tracker_cluster, nemeses=[kill], duration_s="1h")
+    with pytest.raises(ZeroDivisionError) as failure, chaos:
+        wait_until(lambda: "begins" in str(chaos.timeline), "the fault begins")
+        publish(client, "line")
+        client.tag("line@v1", "stable")
+        raise ZeroDivisionError
+    (note,) = failure.value.__notes__
+    lines = "for 3600.0 s", "kill-leader begins on n", "line@v1 published", "line@v1 tagged stable"
+    assert sorted(lines, key=note.index) == [*lines]
 
 
 @pytest.mark.full

@@ -233,7 +233,7 @@ def trackers_meant(
         raise BadRequest(
             f"no trackers are given, neither {TRACKERS_ENV} nor {FILE_NAME} names any, and no "
             f"cluster was joined or started here: pass trackers=['host:port'], or start one with "
-            f"'{APP} up 3'"
+            f"'{APP} up 3'. After Cluster.up(), pass that cluster as trackers"
         )
     return list(listed)
 

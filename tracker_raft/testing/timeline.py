@@ -63,7 +63,7 @@ class Timeline:
 
     def _read(self, client: TrackerClient) -> None:
         with suppress(P2PError), reporting_outages():
-            end = client.list(limit=1, level="local" if self._place else "linearizable").index + 1
+            end = client.list(limit=1).index + 1
             self._place = self._place or (end, 0)
             if self._place >= (end, 0):
                 return

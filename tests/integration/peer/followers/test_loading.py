@@ -76,12 +76,13 @@ def test_a_version_that_kills_the_program_is_skipped_at_last(publisher):
 @pytest.mark.tracker_cluster(agents=1)
 class TestUnderAnAgent:
     @pytest.fixture
-    def start(self, publisher):
+    def start(self, publisher, tracker_cluster, monkeypatch):
         def start(load):
             next(versions := running.enter_context(peer.follow("m@stable", load=load)))
             wait_until(lambda: client.rollout("m@stable").release.proven, "a server has it")
             return versions
 
+        monkeypatch.setenv("P2P_AGENT", tracker_cluster.agents.socket("a1"))
         client = publisher.host.client
         client.place("m@stable", at_once=1, ahead=True)
         assert not publisher.release("one").warning

@@ -248,6 +248,27 @@ def test_a_join_never_revives_a_revoked_key(host: Host, tmp_path: Path) -> None:
     assert (how, again.principal.key == eve.principal.key) == (Joined.REPLACED, False)
 
 
+@pytest.mark.parametrize("newline", [b"\n", b"\r\n"])
+def test_an_old_copy_of_an_identity_works_while_its_key_is_in_use(host, tmp_path, newline):
+    own = join_cluster(host.line(), tmp_path / "ci", "ci")
+    aged(host, own, 300)
+    for file in own.directory.iterdir():
+        file.write_bytes(file.read_bytes().rstrip().replace(b"\n", newline))
+    assert works(own.directory)
+
+
+def test_a_key_that_has_lapsed_joins_again(host, tmp_path):
+    own = join_cluster(host.line(), tmp_path / "ann", "ann")
+    credentials.write(own.directory / credentials.KEY, authority.new_key())  # the log lacks it
+    aged(host, own, 100)
+    before = Credentials(own.directory).principal
+    with pytest.raises(Forbidden, match="join LINE"):
+        works(own.directory)
+    after, how = ensure_joined(host.line(), own.directory, "laptop")
+    assert (how, after.principal) == (Joined.RETURNED, before)
+    assert works(own.directory)
+
+
 def test_a_join_reports_a_key_that_does_not_fit(host: Host, tmp_path: Path) -> None:
     """Broken: 'already joined', although no command works."""
     line = host.line()

@@ -351,3 +351,31 @@ def test_a_revoked_key_stays_while_it_has_a_role(version, monkeypatch):
     later(driver, 300 * DAY_MS)
     driver.ok(invite())
     assert keys(driver) == {}
+
+
+def test_after_a_year_an_owner_may_join_again_and_a_revoked_key_may_not():
+    driver = Audited(("operator", "ops", content("ops").hex(), "10.0.0.1"))
+    driver.entry((0, 0, 0, {"op": "raise_version", "version": 8}))
+    for key, name in ((ANN, "ann"), (BOB, "bob"), (EVE, "eve")):
+        renew(driver, key, "publisher", name)
+    driver.ok({"op": "create_namespace", "namespace": "models", "owner": "ann"})
+    driver.ok({"op": "revoke", "key": EVE})
+    later(driver, 365 * DAY_MS)
+    driver.ok(invite(role="publisher", uses=2))
+    assert keys(driver).keys() == {ANN, EVE}
+    assert driver.machine.owner_of(ANN) is None, "it needs the invitation"
+    assert TrackerMachine.restore(driver.machine.snapshot()).state_hash == driver.machine.state_hash
+    assert use(driver, EVE)["error"] == "forbidden"
+    use(driver, ANN, "ann")
+    assert driver.machine.owner_of(ANN) == ("publisher", "ann")
+
+
+def test_lapsed_keys_keep_no_new_key_out():
+    driver = identified(MachineLimits(keys_max=2))
+    driver.entry((0, 0, 0, {"op": "raise_version", "version": 8}))
+    driver.ok({"op": "revoke", "key": EVE})
+    later(driver, 365 * DAY_MS)
+    driver.ok(invite(uses=2))
+    use(driver, ANN)
+    use(driver, BOB)
+    assert keys(driver).keys() == {ANN, BOB}
