@@ -33,7 +33,7 @@ Read the parts in this order, from the lowest layer up:
 * :mod:`.agent` keeps on its host what the trackers assign, and carries out rollouts.
 * :mod:`.node` puts a :class:`Peer` together.
 * :mod:`.api` has :func:`share`, :func:`fetch` and the other functions. :mod:`.following` keeps a
-  destination at the newest version with :mod:`.followers`, and :mod:`.pushing` has :func:`push`.
+  destination at the newest version, and :mod:`.pushing` has :func:`push`.
 * :mod:`.async_peer` has :class:`AsyncPeer`, for asyncio.
 * :mod:`.gateways` serves files to HTTP, Hugging Face, S3 and fsspec clients.
 * :mod:`.cli` has the commands.

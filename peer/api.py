@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, TypedDict, TypeVar, Unpack, cast
 
 from peer.content.manifest import Manifest
 from peer.fetching.follower import Following
-from peer.followers.start import iterator
+from peer.following.start import iterator
 from peer.node import Peer
 from peer.progress import Fetched, Progress
 from peer.transfer.announce.publishing import Shared

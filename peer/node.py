@@ -60,7 +60,7 @@ from peer.transfer.protocol.tls import PeerTls
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.references import Reference, record_of, reference_of
-from tracker_raft.client.tracker_client import AddressesOrCluster, HasTrackers
+from tracker_raft.client.tracker_client import AddressesOrCluster, addresses_and_identity
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, P2PError
@@ -74,7 +74,6 @@ from tracker_raft.protocol.commands import (
 from tracker_raft.protocol.meta import Meta
 from tracker_raft.settings import (
     NO_AGENT,
-    NO_IDENTITY,
     PieceEncryption,
     Settings,
     pieces_of,
@@ -192,9 +191,7 @@ class Peer(
         signed_by: str | Sequence[str] = (),
     ) -> None:
         self.id = check_peer(peer_id) if peer_id is not None else _new_peer_id()
-        if isinstance(trackers, HasTrackers):
-            own, trackers = trackers.identity, trackers.endpoints
-            identity = identity or (NO_IDENTITY if own is None else own.directory)
+        trackers, identity = addresses_and_identity(trackers, identity)
         trackers = () if client is not None and trackers is None else trackers
         meant = settings or Settings.load()
         usual_agent = meant.agent
@@ -768,7 +765,7 @@ class Peer(
             ...         print("now at", fetched.version)
             ...         break
         """
-        from peer.followers.start import iterator  # most programs follow nothing
+        from peer.following.start import iterator  # most programs follow nothing
 
         return iterator(
             reference_of(name),

@@ -20,6 +20,7 @@ from peer.tasks import Scope
 from peer.trackers import Trackers, is_outage
 from tracker_raft.client import Assignments
 from tracker_raft.client.results import Assignment, Turn
+from tracker_raft.client.transport.outages import reporting_outages
 from tracker_raft.errors import NotFound, P2PError, Unavailable
 from tracker_raft.protocol.commands import FileRecord, ready_mark
 from tracker_raft.protocol.placed_repos import is_repo
@@ -117,6 +118,7 @@ class AssignmentWatch:
         self._commits = scope.every("agent-commits", self._follow_staged, first_s=None)
         self.loop = scope.every("agent-assignments", self._step, first_s=None)
 
+    @reporting_outages()
     def _step(self, now_s: float) -> float | None:
         if not self._heartbeat.is_heard:
             return None  # the heartbeat wakes this loop once the agent is registered

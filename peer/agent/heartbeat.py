@@ -16,7 +16,7 @@ from typing import Final
 from peer.agent.reports import failures_of, in_turn
 from peer.tasks import Scope, interrupted_by
 from peer.trackers import Trackers
-from tracker_raft.client.transport.outages import NO_ANSWER, Trouble
+from tracker_raft.client.transport.outages import NO_ANSWER, Trouble, reporting_outages
 from tracker_raft.errors import (
     Forbidden,
     LocalError,
@@ -174,6 +174,7 @@ class Heartbeat:
             with suppress(P2PError), interrupted_by(None):
                 self._send(LAST_REPORT_S, (), 0, LAST_REPORT_S)
 
+    @reporting_outages()
     def _step(self, now_s: float) -> float | None:
         if self.fatal is not None or self._on_heard is None:
             return None

@@ -19,6 +19,7 @@ from peer.store import ContentStore
 from peer.store.under_way import calls_under_way
 from peer.tasks import Scope
 from peer.trackers import Trackers
+from tracker_raft.client.transport.outages import reporting_outages
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.agents import AgentReport, FetchState
 from tracker_raft.protocol.commands import ready_mark
@@ -91,6 +92,7 @@ class Stalls:
             self._probed_s, self._probing = now_s, self._scope.spawn("agent-probe", self._probe)
         return LOOK_S
 
+    @reporting_outages()
     def _awaited(self) -> Collection[bytes]:
         """Return the ids by which reports name the assignments that are not ready yet."""
         try:

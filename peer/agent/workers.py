@@ -1,6 +1,6 @@
 """Lets the programs of this host that follow a placed name act as its switch command.
 
-A *worker* is one follower with a ``load`` function (:mod:`peer.followers.orders`). It has one order
+A *worker* is one follower with a ``load`` function (:mod:`peer.following.orders`). It has one order
 at a time: the version that it should have.
 
 Rules
@@ -51,6 +51,8 @@ class Worker:
     id: str = field(default_factory=lambda: secrets.token_hex(8))
     order: Order = field(default_factory=Order)
     has_loaded: bool = False
+    loads: int = 0
+    """The version of the oldest order that it has not answered, or 0."""
 
 
 @dataclass
@@ -144,8 +146,10 @@ class Workers:
             if (left_s := until_s - time.monotonic()) > 0:
                 self._changed.wait(min(left_s, threading.TIMEOUT_MAX))
             elif loading:
-                limit = f"time limit of {limit_s:g} s, which --switch-timeout sets"
-                return f"process {loading[0].process} is still in load() after the {limit}"
+                return (
+                    f"process {loading[0].process} is still in load() of v{loading[0].loads} after "
+                    f"the time limit of {limit_s:g} s; restart it, or raise --switch-timeout"
+                )
             else:
                 return None if workers else NO_SERVER
         return cut_message(served.failure)
@@ -157,6 +161,7 @@ class Workers:
         record, is_switch = served.switch or served.running, served.switch is not None
         worker.order = Order(worker.id, next(self._numbers), record, is_switch)
         worker.has_loaded = False
+        worker.loads = worker.loads or (0 if record is None else record.version)
         worker.wake()
 
     def _notify(self) -> None:
@@ -212,7 +217,7 @@ class Workers:
                 worker.has_loaded = True
                 self.lose(worker)
             elif worker.order.number == number:
-                worker.has_loaded = not failure
+                worker.has_loaded, worker.loads = not failure, 0
                 self._judge(worker, failure)
 
     def lose(self, worker: Worker) -> None:

@@ -26,4 +26,4 @@ def test_the_table_has_every_call(column, cls):
     rows = TEXT.partition("## Calls\n\n")[2].partition("\n\n")[0].splitlines()[2:]
     listed = {name for row in rows for name in re.findall(r"`(\w+)`", row.split("|")[column])}
     calls = {name for name, one in vars(cls).items() if inspect.isfunction(one)}
-    assert listed == calls - {"__init__"}
+    assert listed == {name for name in calls if not name.startswith("_")}

@@ -76,7 +76,8 @@ def _place(ctx: click.Context, param: click.Parameter, value: str | None) -> Pla
 )
 @time_option(
     "--timeout",
-    "Fail after this time without an answer from any tracker. Default: outlast every outage.",
+    "Fail after this time without an answer from any tracker. Default: once one has answered, "
+    "outlast every outage.",
     least_s=0.1,
     most_s=86_400,
 )

@@ -127,6 +127,16 @@ class HasTrackers(Protocol):
 AddressesOrCluster: TypeAlias = Sequence[str | Address] | HasTrackers
 
 
+def addresses_and_identity(
+    trackers: AddressesOrCluster | None, identity: str | os.PathLike[str] | None
+) -> tuple[Sequence[str | Address] | None, str | os.PathLike[str] | None]:
+    """Replace a cluster by its addresses, and take its identity unless one is given."""
+    if not isinstance(trackers, HasTrackers):
+        return trackers, identity
+    own = trackers.identity
+    return trackers.endpoints, identity or (NO_IDENTITY if own is None else own.directory)
+
+
 @checked_methods
 class TrackerClient(
     PublishingCalls,

@@ -26,7 +26,7 @@ CHAR: Final = 6.4
 LANES: Final = {
     "processes": ("kill", "pause", "restart", "rolling"),
     "network": ("isolate", "bridge", "mute", "delay", "loss"),
-    "disks": ("slow", "full", "failing", "flip", "lose"),
+    "disks": ("slow", "hanging", "full", "failing", "flip", "lose"),
     "clocks": ("drift",),
     "members": ("add", "replace"),
     "agents": ("agent", "store"),

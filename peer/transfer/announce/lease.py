@@ -18,7 +18,7 @@ from typing import Final
 
 from peer.tasks import Loop, Scope, interrupted_by
 from peer.trackers import Trackers, adapted
-from tracker_raft.client.transport.outages import NO_ANSWER, Trouble
+from tracker_raft.client.transport.outages import NO_ANSWER, Trouble, reporting_outages
 from tracker_raft.errors import NotFound, P2PError, UnknownOperation, Unsupported
 from tracker_raft.protocol.swarm import JOINED_MAX
 
@@ -261,6 +261,7 @@ class PeerLease:
     def _pause_s(self) -> float:
         return min(self._granted_s / RENEWALS_PER_LEASE, RENEWAL_S_MAX)
 
+    @reporting_outages()
     def _step(self, now_s: float) -> float:
         self._tried_s = now_s
         try:

@@ -27,7 +27,6 @@ from peer.files import scan
 from peer.transfer.download.arriving import ArrivingFile
 from tracker_raft import Cluster, NotFound, testing
 from tracker_raft.client.transport.requester import Requester
-from tracker_raft.support.system.cancel import Cancel
 
 
 @pytest.fixture
@@ -194,7 +193,7 @@ async def test_a_cancelled_share_stops_hashing(cluster, tmp_path, monkeypatch, c
 async def test_cancelling_ends_the_pause_of_a_wait_for_copies(cluster, model, monkeypatch):
     async with async_client(cluster) as client, async_peer(client) as one:
         shared = await one.share(model, "m")
-        pauses = calls_of(monkeypatch, Cancel, "wait")
+        pauses = calls_of(monkeypatch, asyncio, "sleep")
         await cancelled_when(
             lambda: any(3600 in arguments for arguments in pauses),
             one.wait_for_copies(shared.content, 1, poll_s="1h"),

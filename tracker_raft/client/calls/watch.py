@@ -107,7 +107,7 @@ class Watch(AsyncClosing):
         lasts: bool = False,
     ) -> None:
         self._among, self._lasts = among or Watches(requester), lasts
-        self._outage = Outage(_log, f"the watch of {prefix!r}")
+        self._outage = Outage(_log, f"the watch of {repr(prefix) if prefix else 'all names'}")
         self._has_answer = self._among.requester.seen > 0
         self._is_awaited = False
         self.prefix = prefix

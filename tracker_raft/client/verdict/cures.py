@@ -54,7 +54,8 @@ def when_all_are_skipped(found: Rollout) -> str:
 
 
 def when_unproven(found: Rollout) -> str:
-    cure = f"Start an agent with --on-switch for it, then run {_rollout(found, '--wait')}"
+    start = "Start an agent with --on-switch for it, or restart the program that loads it"
+    cure = f"{start}, then run {_rollout(found, '--wait')}"
     return f"{cure}. To roll back, run {_undo(found)}" if _can_undo(found) else cure
 
 

@@ -7,6 +7,7 @@ ends a program that runs with ``-W error``.
 from __future__ import annotations
 
 import logging
+import traceback
 from contextlib import suppress
 
 
@@ -27,7 +28,10 @@ def _print_unheard(record: logging.LogRecord) -> bool:
     if is_unheard and record.levelno >= logging.WARNING:
         from tracker_raft.support.output.printing import echo  # few programs need its library
 
+        text = f"warning: {record.getMessage()}\n"
+        if record.exc_info:
+            text += "".join(traceback.format_exception(*record.exc_info))
         with suppress(OSError, ValueError):  # standard error may be closed
-            for line in f"warning: {logging.Formatter().format(record)}".split("\n"):
+            for line in text.rstrip("\n").split("\n"):
                 echo(line, err=True)
     return True

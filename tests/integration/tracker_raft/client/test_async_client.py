@@ -81,10 +81,9 @@ async def test_a_watch_outlasts_cancelled_steps_and_loses_no_change(cluster, mon
         assert [(await anext(changes)).file.name for _ in range(2)] == ["m/a", "m/b"]
 
         client.blocking.publish("m/c", **testing.placeholder("x"))
-        before = changes.place
         step = asyncio.create_task(anext(changes))
         await asyncio.sleep(0)
-        wait_until(lambda: changes.place > before, "the step has taken the change")
+        wait_until(lambda: changes._told, "the step has received the change")
         step.cancel()  # the loop stood still, so the task has not received it
         await asyncio.wait([step])
         change = await anext(changes)

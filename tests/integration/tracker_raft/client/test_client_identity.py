@@ -79,7 +79,8 @@ def test_a_refused_identity_is_explained_at_once(cluster: Authorities, tmp_path:
         ):
             with pytest.raises(Forbidden, match=text):
                 asking.list()
-            assert one.connections <= 1 and two.connections <= 1
+            # An expired certificate may have a living key, so each refusal asks for a renewal.
+            assert max(one.connections, two.connections) <= (2 if "ended" in text else 1)
             assert not one.requests and not two.requests
 
 

@@ -191,6 +191,7 @@ def test_status_says_null_for_what_only_a_silent_node_knows() -> None:
         "election_timeout_ms": None,
         "leader_changes": None,
         "disk_full": None,
+        "disk_hangs_ms": None,
         "lacks_descriptors": None,
         "open_files_max": None,
         "clients_max": None,

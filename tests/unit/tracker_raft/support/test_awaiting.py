@@ -112,7 +112,7 @@ def test_an_awaitable_method_keeps_its_signature_and_docstring():
             """Add them."""
             return one + other
 
-    class Awaiting:
+    class Awaiting(Wrapper):
         blocking = Blocking()
         add = awaitable(Blocking.add)
 

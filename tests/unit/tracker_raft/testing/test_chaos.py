@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from itertools import islice
 from types import SimpleNamespace
 from typing import Any
@@ -12,12 +12,15 @@ import pytest
 
 from tracker_raft.testing import NEMESES, Chaos, History
 from tracker_raft.testing.schedule import schedule
+from tracker_raft.testing.timeline import Timeline
 
 CLUSTER: Any = SimpleNamespace(nodes=("n1", "n2", "n3"))
 
 
 @pytest.fixture(autouse=True)
 def _faults(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Timeline, "recording", nullcontext)
+
     @contextmanager
     def harmless(cluster: object) -> Iterator[tuple[str, ...]]:
         assert cluster is CLUSTER

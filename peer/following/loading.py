@@ -6,17 +6,17 @@ trackers. Once the program has a version, no error but its caller's deadline end
 
 from __future__ import annotations
 
-import inspect
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from contextlib import closing, nullcontext
 from functools import partial
 from typing import Final
 
 from peer.fetching.follower import Handover
-from peer.followers.lasting import Lasting
-from peer.followers.options import LOG, FollowingPeer, FollowOptions
-from peer.followers.orders import Orders, Standing
-from peer.followers.shelf import Shelf
+from peer.following.lasting import Lasting
+from peer.following.load_call import call_load
+from peer.following.options import LOG, FollowingPeer, FollowOptions
+from peer.following.orders import Orders, Standing
+from peer.following.shelf import Shelf
 from peer.progress import Fetched
 from peer.support.agent_socket.location import sockets_of
 from peer.tasks import Cancel
@@ -25,10 +25,11 @@ from tracker_raft.client.transport.outages import NO_ANSWER, Trouble
 from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.support.output.hints import quoted_command
-from tracker_raft.support.system.cancel import interrupted_by
 
 FIRST_ORDER_S: Final = 10.0
 """How long a follower waits in silence for the agent's first version."""
+RELOAD_S: Final = 5.0
+"""The pause before a program that has no version at all tries again."""
 
 
 class Loader:
@@ -59,7 +60,8 @@ class Loader:
                 until = Cancel(self._stop, standing.replaced)
                 if standing.order is None or standing.order.is_placed:
                     self._obey(orders, standing, until)
-                    until.wait()
+                    is_switch = standing.order is not None and standing.order.is_switch
+                    until.wait(None if self._loaded or is_switch else RELOAD_S)
                 else:
                     self._follow_trackers(until)
                     if options.offline:
@@ -70,6 +72,10 @@ class Loader:
             for fetched in self._lasting.versions(until):
                 if self._try(fetched, counts_deaths=True):
                     self._fall_back()
+                if self._loaded is None and not self._options.offline:
+                    self._lasting.start_again()
+                    until.wait(RELOAD_S)
+                    return
         except P2PError as error:
             if not isinstance(error, (*NO_ANSWER, BadRequest)):
                 self._fall_back()
@@ -86,6 +92,7 @@ class Loader:
                 self._trouble.began(f"waiting for this host's agent; {shows} shows its progress")
                 self._fall_back()
             return
+        self._lasting.outage.ended("this host's agent gives the versions again")
         try:
             self._fetcher.resolver.check_kept(record, self._options.signed_by, only_given=True)
             self._lasting.last = fetched = self._shelf.stored(record)
@@ -114,7 +121,7 @@ class Loader:
         if loaded is None or not _is_same(loaded.record, fetched.record):
             try:
                 with self._shelf.attempt(fetched) if counts_deaths else nullcontext():
-                    self._call(fetched)
+                    call_load(self._load, fetched, self._handover.loop, self._stop, self._trouble)
             except BaseException as error:  # noqa: BLE001 even sys.exit() rejects only this version
                 why = f"{type(error).__name__}: {error}".removesuffix(": ")
                 stays = "" if loaded is None else f", so v{loaded.version} stays in use"
@@ -127,25 +134,6 @@ class Loader:
             self._trouble.ended(f"v{fetched.version} is loaded")
             self._handover.give(fetched)
         return ""
-
-    def _call(self, fetched: Fetched) -> None:
-        with interrupted_by(None):
-            if inspect.isawaitable(result := self._load(fetched)):
-                self._await(result)
-
-    def _await(self, result: Awaitable[object]) -> None:
-        """Await ``result`` in the program's event loop, or in a new one if it has none."""
-        import asyncio
-
-        async def load() -> None:
-            await result
-
-        if (loop := self._handover.loop) is None or loop.is_closed():
-            asyncio.run(load())
-            return
-        loading = asyncio.run_coroutine_threadsafe(load(), loop)
-        with self._stop.waking(loading.cancel):
-            loading.result()
 
 
 def _is_same(one: FileRecord | None, other: FileRecord | None) -> bool:

@@ -6,18 +6,21 @@ import os
 import threading
 from collections.abc import Callable, Generator, Sequence
 from contextlib import closing
+from typing import TYPE_CHECKING
 
 from peer.fetching.cancelling import cancellable
-from peer.followers.lasting import Lasting
-from peer.followers.options import FollowOptions
-from peer.followers.replaced import ReplacedInPlace
-from peer.followers.start import checked_for
-from peer.node import Peer
+from peer.following.lasting import Lasting
+from peer.following.options import FollowOptions
+from peer.following.replaced import ReplacedInPlace
+from peer.following.start import checked_for
 from peer.progress import Fetched, Progress
 from peer.tasks import Cancel
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import FileRecord
+
+if TYPE_CHECKING:
+    from peer.node import Peer
 
 
 def follow(
@@ -54,7 +57,7 @@ def follow(
     ``on_version`` gets each record before its version is yielded.
     ``on_withdrawn`` is called when a version served by ``seed`` is withdrawn, but not replaced.
     ``stall_timeout_s`` is for each fetch, ``deadline_s`` for silence of all trackers. Without
-    it, only the first start needs an answer (:mod:`peer.followers.lasting`).
+    it, only the first start needs an answer (:mod:`peer.following.lasting`).
     ``after`` is the last version of an earlier run, which this run does not repeat.
 
     Raises :class:`BadRequest`, :class:`LocalError`, :class:`NotTrusted`, and

@@ -10,8 +10,8 @@ from peer.fetching.fetcher import Fetcher
 from peer.files.destination import partials_of_others, place_for
 from peer.files.partial import remove_left
 from peer.files.written import WrittenVersions, record_directory
-from peer.followers.kept import KeptFile, KeptVersion, key_of
-from peer.followers.options import LOG, FollowOptions
+from peer.following.kept import KeptFile, KeptVersion, key_of
+from peer.following.options import LOG, FollowOptions
 from peer.progress import Fetched
 from peer.tasks import Cancel
 from peer.transfer.download.downloader import DownloadOptions

@@ -13,9 +13,9 @@ from typing import Any
 from peer.fetching.cancelling import cancellable
 from peer.fetching.fetcher import Fetcher
 from peer.fetching.follower import Following, Handover
-from peer.followers.lasting import Lasting
-from peer.followers.options import LOG, FollowingPeer, FollowOptions
-from peer.followers.replaced import ReplacedInPlace
+from peer.following.lasting import Lasting
+from peer.following.options import LOG, FollowingPeer, FollowOptions
+from peer.following.replaced import ReplacedInPlace
 from peer.progress import Fetched
 from peer.tasks import Cancel
 from peer.transfer.download.downloader import Cancelled, DownloadOptions
@@ -64,7 +64,7 @@ def _run(
             if load is None:
                 _on_demand(peer, options, handover, stop, cancel)
             else:
-                from peer.followers.loading import Loader  # most followers load nothing
+                from peer.following.loading import Loader  # most followers load nothing
 
                 Loader(peer, options, load, handover, stop).run()
         except Exception as error:

@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from peer.followers.options import LOG
+from peer.following.options import LOG
 from peer.support.agent_socket.connection import AgentFailed, LocalAgent
 from peer.support.agent_socket.events import Order
 from peer.tasks import Cancel, Scope

@@ -16,9 +16,9 @@ from dataclasses import replace
 from typing import Final, Protocol
 
 from peer.fetching.fetcher import Fetcher
-from peer.followers.kept import KeptFile, KeptVersion
-from peer.followers.options import LOG, FollowOptions
-from peer.followers.versions import Failure, after_first, fetch_versions
+from peer.following.kept import KeptFile, KeptVersion
+from peer.following.options import LOG, FollowOptions
+from peer.following.versions import Failure, after_first, fetch_versions
 from peer.progress import Fetched
 from peer.tasks import Cancel
 from peer.transfer.download.request import FetchRequest
@@ -58,7 +58,8 @@ class Lasting:
         self.last: Fetched | None = None
         """The version that was given last, and is not given again."""
         self._fetcher, self._client, self._options, self._to = fetcher, client, options, to
-        self._outage, self._fetches = Outage(LOG, options.name), Trouble(LOG, options.name)
+        self.outage, self._fetches = Outage(LOG, options.name), Trouble(LOG, options.name)
+        self._start = Trouble(LOG, options.name)
         self._has_answer = self._has_looked_back = self._is_absent = False
 
     def versions(self, stop: Cancel) -> Generator[Fetched, None, None]:
@@ -76,6 +77,10 @@ class Lasting:
                     return
                 self.last = fetched
                 yield fetched
+
+    def start_again(self) -> None:
+        """Give the same versions once more, because the program could not load any."""
+        self.last, self._has_answer, self._has_looked_back = None, True, False
 
     def _versions(self, stop: Cancel) -> Generator[Fetched, None, None]:
         options = self._options
@@ -95,7 +100,7 @@ class Lasting:
                 runs = self._has_answer or self.last or not isinstance(error, NoTracker)
                 if options.offline or options.deadline_s is not None or not runs:
                     raise
-                self._outage.failed(error)
+                self.outage.failed(error)
                 stop.wait(RETRY_S)
 
     def _starts_alone(self) -> bool:
@@ -109,7 +114,7 @@ class Lasting:
             try:
                 self._client.lookup(options.name, deadline_s=START_S)
             except NO_ANSWER as error:
-                self._outage.failed(error)
+                self.outage.failed(error)
                 return True
         return False
 
@@ -131,9 +136,9 @@ class Lasting:
     def _heard(self, has_answer: bool) -> None:
         if has_answer:
             self._has_answer = True
-            self._outage.answered()
+            self.outage.answered()
         elif not self._options.offline:
-            self._outage.failed("this host's stored version is in use")
+            self.outage.failed("this host's stored version is in use")
 
     def _failed(self, record: FileRecord, error: P2PError) -> None:
         if self._options.on_failed is not None:
@@ -164,13 +169,13 @@ class Lasting:
         has_looked, self._has_looked_back = self._has_looked_back, True
         if has_looked or (kept := self._to.kept.read()) is None:
             return None
-        name, version = self._options.name, kept.record.version
+        version = kept.record.version
         try:
             self._fetcher.resolver.check_kept(kept.record, self._options.signed_by)
             fetched = self._to.reopen(kept, stop)
         except P2PError as error:
             why = error if isinstance(error, NotTrusted) else f"{kept.path} has changed or is gone"
-            LOG.warning("%s: cannot begin with v%d of the last run: %s", name, version, why)
+            self._start.began(f"cannot begin with v{version} of the last run: {why}", "fails")
             return None
-        LOG.warning("%s: begins with v%d, which the last run has kept", name, version)
+        self._start.began(f"begins with v{version}, which the last run has kept")
         return replace(fetched, record=kept.record, binding_age_s=kept.age_s)

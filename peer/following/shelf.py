@@ -32,8 +32,8 @@ from peer.files.destination import explained, place_for
 from peer.files.removal import remove
 from peer.files.scan import Scanned, scan
 from peer.files.written import WrittenVersions
-from peer.followers.kept import KeptFile, KeptVersion, key_of
-from peer.followers.options import LOG, FollowOptions
+from peer.following.kept import KeptFile, KeptVersion, key_of
+from peer.following.options import LOG, FollowOptions
 from peer.progress import Fetched
 from peer.store.copying import copy_out
 from peer.store.local.versions import VersionPaths
@@ -58,7 +58,7 @@ class _Held(NamedTuple):
 
 
 class Shelf:
-    """The versions of one follower, which implements :class:`~peer.followers.lasting.Destination`.
+    """The versions of one follower, which implements :class:`~peer.following.lasting.Destination`.
     ``program`` tells it from other programs that follow the name. One thread uses it."""
 
     def __init__(self, fetcher: Fetcher, options: FollowOptions, program: str) -> None:
@@ -106,6 +106,7 @@ class Shelf:
             files = locks.enter_context(store.hold(record.content))
             path = VersionPaths(store).use(record.content)
             self._hold(path, files, locks)
+        self._prune()
         return replace(unmoved(path, record.content, record.size), record=record, by_agent=True)
 
     def reopen(self, kept: KeptVersion, stop: Cancel) -> Fetched:

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import msgpack
 
-from peer.followers.options import LOG
+from peer.following.options import LOG
 from peer.progress import Fetched
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import FileRecord

@@ -11,6 +11,10 @@ Modules, in reading order
 * :mod:`lasting` starts that again after an outage, and logs trouble and recovery.
 * :mod:`replaced` is the destination that each version replaces.
 * :mod:`kept` records the version with which a restart begins.
-* :mod:`loading` calls the program's ``load``, and :mod:`shelf` keeps the files for it.
+* :mod:`loading` decides what the program loads, :mod:`load_call` calls its ``load``, and
+  :mod:`shelf` keeps the files for it.
 * :mod:`orders` takes the versions from the host's agent instead, if the name is placed there.
+* :mod:`blocking` has :func:`follow`, which the command runs in its own thread.
 """
+
+from peer.following.blocking import follow as follow

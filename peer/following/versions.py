@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from peer.fetching.catching_up import Pace
 from peer.fetching.fetcher import Fetcher
 from peer.fetching.superseded import CancelWhenSuperseded, History
-from peer.followers.options import FollowOptions
+from peer.following.options import FollowOptions
 from peer.progress import Fetched
 from peer.tasks import Cancel
 from peer.transfer.download.downloader import DownloadOptions
