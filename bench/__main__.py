@@ -34,6 +34,7 @@ from bench.tracker.reads import reads
 from bench.tracker.scale import scale
 from bench.tracker.snapshot import snapshot
 from bench.tracker.steady import steady
+from bench.year.command import year
 from peer.files.hash_cache import ENVIRONMENT
 from tracker_raft.cli.common import Guarded
 
@@ -74,6 +75,7 @@ main.add_command(small)
 main.add_command(steady)
 main.add_command(swarm)
 main.add_command(swarm_costs)
+main.add_command(year)
 
 if __name__ == "__main__":
     main(prog_name="python -m bench")

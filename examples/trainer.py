@@ -29,7 +29,7 @@ def train(steps: int) -> None:
 
             save_file(model.state_dict(), Path(checkpoint, "model.safetensors"))
             meta = {"step": step, "loss": loss.item()}
-            pushed = host.push(checkpoint, NAME, tag="latest", meta=meta)
+            pushed = host.push(checkpoint, NAME, tag="latest", meta=meta, keep=3)
             print(f"step {step}: pushed {pushed.record.versioned}", flush=True)
 
 

@@ -428,6 +428,7 @@ class Peer(
         ask_hosts: bool = False,
         wait: bool = False,
         undo_on_failure: bool = False,
+        keep: int | None = None,
         progress: Callable[[VersionCopies], object] | None = None,
         deadline_s: Duration | None = None,
         cancel: threading.Event | None = None,
@@ -459,6 +460,8 @@ class Peer(
             wait: Also wait until the hosts of each placement that the push moved run the version.
             undo_on_failure: With ``wait``: if the release of this push halts, go back to the last
                 good version, wait for the hosts, and then raise :class:`NotRolledOut`.
+            keep: From now on, keep this many of the name's newest versions, besides tagged ones
+                and those that an undo needs. 0 returns to the retention of the cluster.
             progress: Receives the state of the copies.
             deadline_s: Fail after this time in total, including ``wait``. None sets no limit.
             cancel: Set this event from another thread to stop the call.
@@ -498,6 +501,7 @@ class Peer(
             wait,
             meta=meta,
             undo_on_failure=undo_on_failure,
+            keep=keep,
         )
         job = Push(self, request, self.settings.agent, in_seconds(deadline_s), cancel)
         with closing(job):

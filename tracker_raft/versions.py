@@ -95,6 +95,13 @@ KEYS_REMEMBERED_SINCE: Final = 8
 """The first cluster version that remembers revoked keys for good, so that a key which has only
 lapsed may join again."""
 
+OWN_RETENTION_SINCE: Final = 8
+"""The first cluster version in which a name can have its own retention and 1,000 tags, and a
+changed retention applies at once."""
+
+SERVICE_SINCE: Final = 8
+"""The first cluster version in which the limit of a rollout counts only hosts that have served."""
+
 MEMBERS: Final = "members"
 """An entry with the cluster's configuration (:mod:`tracker_raft.raft.membership.configuration`),
 which is not an operation."""

@@ -84,9 +84,12 @@ agents:
   # The size of each node's store. null: the free space of its disk.
   limit: 200G
   # The store keeps so much of its disk free (20% or 50G), because a kubelet evicts pods below 15%.
-  # A node refuses a version that fits only inside it. Lower it for a disk that the kubelet does not
+  # Cached versions give way to it, and never use it. Lower it for a disk that the kubelet does not
   # use. null: 5%, which a version may use.
   reserve: 20%
+  # Placed versions and pushed copies may use the reserve until only so much is free.
+  # "": 16% with the reserve of 20%, and otherwise the whole reserve.
+  reserveFloor: ""
   # Labels of all agents, for 'place --on': {site: berlin}
   labels: {}
   # Labels that each agent copies from its node, also later: {gpu: nvidia.com/gpu.product}

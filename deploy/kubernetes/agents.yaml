@@ -89,6 +89,7 @@ spec:
             - --store=/data/store
             - --limit=200G
             - --reserve=20%
+            - --reserve-floor=16%
             - --paths=/data/paths
             - --readable-by=all
             - --listen=[$(POD_IP)]:7100

@@ -38,6 +38,7 @@ A host fetches:
   their results into the store.
 * :mod:`serving` serves the store to other hosts.
 * :mod:`guard` asks the trackers before the store evicts a copy.
+* :mod:`dropped` frees the versions that retention has dropped.
 
 A host asks for its turn, and switches:
 

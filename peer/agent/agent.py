@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final, NoReturn, Self
 
 from peer.agent.core import AgentCore
+from peer.agent.dropped import DroppedVersions, dropped_among
 from peer.agent.heartbeat import Cloned
 from peer.agent.interfaces import AgentPeer, Origins
 from peer.agent.labels_file import LabelsFile
@@ -113,6 +114,8 @@ class Agent:
             # nothing.
             store.watch_removals(lambda _: fetcher.sources.service.close_idle_files())
             watch_reserve(store, self.scope, on_event)
+            dropped = DroppedVersions(store, partial(dropped_among, trackers))
+            self.scope.every("agent-dropped", dropped.step)
             self._ends = ends.pop_all()
 
     def start(self, bound: Origins | None = None, repos: Origins | None = None) -> None:

@@ -344,6 +344,7 @@ class Reconciler:
         good = {name: o.good for name, o in assigned.turns.items() if o.good in snapshot.stored}
         self._parts.fetches.giving_way = giving_way(good, placed, keep)
         keep.update(good.values())
+        self._parts.store.assign(keep.union(one.record.content for one in assigned.duties))
         if keep != self._protected or "protect the placed versions" in self._problems:
             self._protected = keep
             self._parts.store.place(keep)

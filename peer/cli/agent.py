@@ -7,6 +7,7 @@ import sys
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from shlex import quote
 from typing import TYPE_CHECKING, Any
@@ -155,6 +156,12 @@ def _share_or_size(text: str) -> Reserve | int:
     "which a version may use if nothing else helps.",
 )
 @click.option(
+    "--reserve-floor",
+    type=Parsed("reserve-floor", _share_or_size),
+    metavar="PERCENT|SIZE",
+    help="Let placed versions and pushed copies use the reserve until only so much is free.",
+)
+@click.option(
     "--label",
     "labels",
     multiple=True,
@@ -260,6 +267,7 @@ def _run(
     store: Path | None,
     limit: int | None,
     reserve: Reserve | int | None,
+    reserve_floor: Reserve | int | None,
     labels: dict[str, str],
     labels_file: Path | None,
     paths: Path | None,
@@ -293,6 +301,10 @@ def _run(
         raise click.UsageError(str(error)) from None
     raise_limit()
     sys.setswitchinterval(SWITCH_S)
+    if reserve_floor is not None:
+        if reserve is None:
+            raise click.UsageError("--reserve-floor is a part of --reserve; give that too")
+        reserve = replace(reserve_of(reserve), floor=reserve_of(reserve_floor))
     contents = ContentStore(store, limit_bytes=limit, reserve=reserve)
     reserved, whole = contents.reserve_bytes(), contents.disk.total_bytes(contents.directory)
     if reserved >= whole > 0:

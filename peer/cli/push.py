@@ -31,7 +31,7 @@ from tracker_raft.client import Rollout, RolloutHost, Undone
 from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.rollout_wait import Wait
 from tracker_raft.errors import BadRequest
-from tracker_raft.protocol.commands import check_tag
+from tracker_raft.protocol.commands import OWN_KEPT_MAX, check_tag
 from tracker_raft.protocol.meta import Metadata
 from tracker_raft.protocol.placements import RolloutState
 from tracker_raft.support.output.hints import quoted_command
@@ -89,6 +89,12 @@ from tracker_raft.support.system.stopping import stopped_by_signals
     metavar="K",
     help="Keep exactly K copies; fail if fewer agents run.",
 )
+@click.option(
+    "--keep",
+    type=click.IntRange(0, OWN_KEPT_MAX),
+    metavar="N",
+    help="From now on, keep the name's newest N versions; 0: as the cluster does.",
+)
 @on_option("Only hosts with all these labels. Repeatable. Default: any host.")
 @click.option(
     "--wait", "waits", is_flag=True, help="Also wait until the hosts of its placements run it."
@@ -126,6 +132,7 @@ def push(
     on: str,
     waits: bool,
     undo_on_failure: bool,
+    keep: int | None,
     timeout_s: float | None,
     follow_links: bool,
     rehash: bool,
@@ -143,7 +150,7 @@ def push(
     try:
         name = name or share_name(path)
         how = follow_links, rehash, Selection(include, exclude), allow_empty, anew, ask_hosts
-        ending = waits, meta, undo_on_failure
+        ending = waits, meta, undo_on_failure, keep
         request = PushRequest(path, name, tags, copies, on or None, *how, *ending)
     except BadRequest as error:
         raise click.UsageError(str(error)) from None

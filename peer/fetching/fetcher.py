@@ -245,7 +245,7 @@ class Fetcher:
         content, record = found.content, found.record
         if (store := self.sources.host.store_with(content)) is not None:
             with suppress(NotFound):  # it has just left, or was found damaged
-                return VersionPaths(store).use(content)
+                return VersionPaths(store).use(content, lends=not request.holds)
         missing = f"{request.name} is not in the store of this host"
         if request.offline:
             raise Unavailable(
@@ -272,7 +272,7 @@ class Fetcher:
             raise silence from error
         except AgentFailed as error:
             raise Unavailable(f"{missing}, and the agent did not fetch it: {error}") from error
-        return VersionPaths(store).use(content)
+        return VersionPaths(store).use(content, lends=not request.holds)
 
     def list_files(self, request: FetchRequest) -> Manifest:
         return self._list(self.resolved(request))

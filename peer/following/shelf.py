@@ -89,7 +89,7 @@ class Shelf:
         request = replace(request, offline=wanted.offline)
         if not request.seed:
             try:
-                self._fetcher.path(request)
+                self._fetcher.path(replace(request, holds=True))
                 request.options.confirm()
                 return self.stored(wanted.record)
             except (LocalError, Unavailable, NotFound):  # no agent runs, or it has no room

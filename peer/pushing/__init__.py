@@ -7,6 +7,7 @@ Each step is idempotent, so an interrupted push is repeated from its start.
 * :mod:`restarts`: whether a push that lacks hosts tries again or waits for an agent (pure)
 * :mod:`checks`: what is refused before hashing
 * :mod:`run`: one push, step by step
+* :mod:`keeping`: the retention of its name, and whether that fits the stores
 * :mod:`left_base`: the copy that it leaves on this machine for the next one
 * :mod:`rollouts`: which placements a push with ``wait`` waits for
 * :mod:`ownership`: which releases a push may undo (pure)
@@ -54,6 +55,7 @@ def push(
     ask_hosts: bool = False,
     wait: bool = False,
     undo_on_failure: bool = False,
+    keep: int | None = None,
     progress: Callable[[VersionCopies], object] | None = None,
     deadline_s: Duration | None = None,
     cancel: threading.Event | None = None,
@@ -85,6 +87,8 @@ def push(
         wait: Also wait until the hosts of each placement that the push moved run the version.
         undo_on_failure: With ``wait``: if the release of this push halts, go back to the last
             good version, wait for the hosts, and then raise :class:`NotRolledOut`.
+        keep: From now on, keep this many of the name's newest versions, besides tagged ones
+            and those that an undo needs. 0 returns to the retention of the cluster.
         progress: Receives the state of the copies.
         deadline_s: Fail after this time in total, including ``wait``. None sets no limit.
         cancel: Set this event from another thread to stop the call.
@@ -114,7 +118,15 @@ def push(
     # A wrong argument is reported even where no tracker is known.
     labels = None if on is None else as_text(on)
     PushRequest(
-        path, name, tag, copies, labels, wait=wait, meta=meta, undo_on_failure=undo_on_failure
+        path,
+        name,
+        tag,
+        copies,
+        labels,
+        wait=wait,
+        meta=meta,
+        undo_on_failure=undo_on_failure,
+        keep=keep,
     )
     with Peer(**own) as peer:
         return peer.push(
@@ -133,6 +145,7 @@ def push(
             ask_hosts=ask_hosts,
             wait=wait,
             undo_on_failure=undo_on_failure,
+            keep=keep,
             progress=progress,
             deadline_s=deadline_s,
             cancel=cancel,

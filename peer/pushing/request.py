@@ -12,6 +12,7 @@ from tracker_raft.client import Rollout, RolloutHost, Undone
 from tracker_raft.client.rollout_wait import RolloutFailed, WaitFailure
 from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.protocol.commands import (
+    OWN_KEPT_MAX,
     FileRecord,
     check_int,
     check_new_name,
@@ -50,8 +51,8 @@ class Pushed(AsJson):
     before: int = 0
     """The version that :attr:`tag` pointed to before this push. 0 means none."""
     warning: str = ""
-    """A warning that a later push has overtaken this one, or that hosts may refuse the version. It
-    is empty otherwise."""
+    """A warning that a later push has overtaken this one, that hosts may refuse the version, or
+    that the stores are too small for the name's retention. It is empty otherwise."""
     bytes_sent: int = 0
     """The bytes that this process has sent. They are fewer than the size where agents had an
     earlier version."""
@@ -122,8 +123,11 @@ class PushRequest:
     """The metadata of the new version. The request keeps a checked copy, so the caller may change
     its dict meanwhile."""
     undo_on_failure: bool = False
+    keep: int | None = None
 
     def __post_init__(self) -> None:
+        if self.keep is not None:
+            check_int("keep", self.keep, 0, OWN_KEPT_MAX)
         if self.undo_on_failure and not self.wait:
             raise BadRequest(
                 "--undo-on-failure needs --wait (wait=True), because only a wait sees the failure"

@@ -33,6 +33,7 @@ from peer.pushing.decisions import (
     poll_s,
     too_few,
 )
+from peer.pushing.keeping import keep_versions, misfit
 from peer.pushing.left_base import BYTES_MIN, LeftBase
 from peer.pushing.request import NotPushed, NotRolledOut, Pushed, PushRequest
 from peer.pushing.restarts import Remedy, Shortage, expected, is_worth_waiting, takers
@@ -192,6 +193,7 @@ class Push:
         file, change = self._serve(listing, version, on_hashed)
         placed: set[str] = set()
         try:
+            is_kept = self._patiently(self._keep)  # first, because it may free the room
             first = self._patiently(lambda: self._begin(release, file))
             if self._base is not None:
                 self._base.begin(agent_fetches=any(one.peer == self._local for one in first.hosts))
@@ -231,10 +233,25 @@ class Push:
         tags = tuple((tag, before.get(tag, 0)) for tag in request.tags)
         tag, former = tags[0] if tags else (None, 0)
         sent = self._peer.bytes_served - served
-        pushed = Pushed(
-            record, holders, failed, is_local, tag, former, warning or doubt, sent, tags
-        )
+        warnings = warning or doubt, self._retention_warning(record, len(holders), is_kept)
+        warning = ". ".join(filter(None, warnings))
+        pushed = Pushed(record, holders, failed, is_local, tag, former, warning, sent, tags)
         return replace(pushed, advice=self._leave_base(sent))
+
+    def _keep(self) -> bool:
+        """Set the name's retention if the push has one. Return False if the name is new."""
+        name, keep = self._request.bare_name, self._request.keep
+        return keep is None or keep_versions(self._client, name, keep)
+
+    def _retention_warning(self, record: FileRecord, copies: int, is_kept: bool) -> str:
+        with self._until_late():
+            try:
+                if not is_kept:
+                    self._keep()
+            except P2PError as error:
+                return f"--keep may not be set; give it to the next push too ({error})"
+            agents = [one.peer for one in takers(self._agents, self._request.on)]
+            return misfit(self._client, record, agents, copies)
 
     def close(self) -> None:
         """Stop serving the files, for a peer that outlives this push."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import os
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 
 from peer.files import failpoints
@@ -91,9 +91,9 @@ class Changes:
             self._disk.remove(entry.path)
             self._inventory.forget(entry.content)
 
-    def remove_strays(self) -> None:
+    def remove_strays(self, awaited: Collection[bytes] = ()) -> None:
         """Remove files that belong to no content, for example after a manifest was damaged. Reads
-        the whole directory."""
+        the whole directory. The files in ``awaited`` stay."""
         self._catalog.compare_names()
         stored, incoming = map(sorted, self._layout.ids())
         for entry in (*map(self._layout.stored, stored), *map(self._layout.incoming, incoming)):
@@ -101,11 +101,11 @@ class Changes:
             if not entry.exists() and (allocated := entry.allocated()):
                 self._disk.remove(entry.path)
                 self.freed_bytes += allocated
-        for key in sorted(self._catalog.unused(self._layout.all_files())):
+        for key in sorted({*self._catalog.unused(self._layout.all_files())}.difference(awaited)):
             self._unlink(self._layout.file(key))
         set_aside = self._layout.all_damaged()
         wanted = {k for one in self._catalog.all() if not one.whole for k in one.files.by_key}
-        for key in sorted(set_aside - wanted):
+        for key in sorted(set_aside - wanted.union(awaited)):
             self._unlink(self._layout.damaged_file(key))
 
     def _unlink(self, path: str) -> None:

@@ -101,6 +101,12 @@ class Disk:
         return shutil.disk_usage(directory).free
 
     @watched
+    def free_inodes(self, directory: Place) -> int | None:
+        """Return how many more files the disk takes, or None if it sets no such limit."""
+        found = os.statvfs(directory)
+        return found.f_favail if found.f_files else None
+
+    @watched
     def total_bytes(self, directory: Place) -> int:
         return shutil.disk_usage(directory).total
 

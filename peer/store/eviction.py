@@ -112,10 +112,12 @@ class Space:
     """The part of ``disk_bytes`` that is left free, as far as evicting can achieve that."""
     is_firm: bool = False
     """Whether a new content is refused if it would use a part of the reserved free space."""
+    lent_bytes: int = 0
+    """The part of a firm reserve that the new content may use all the same."""
 
     @property
     def disk_max(self) -> int:
-        return self.disk_bytes - (self.reserve_bytes if self.is_firm else 0)
+        return self.disk_bytes - (self.reserve_bytes - self.lent_bytes if self.is_firm else 0)
 
     @property
     def bytes_max(self) -> int:
@@ -165,6 +167,16 @@ def to_relieve(
     first_s, last_s = recent_s
     these = [replace(one, kept=True) if first_s < one.used_s < last_s else one for one in holdings]
     return to_free(these, {}, space, linked)
+
+
+def to_unlink(holdings: Sequence[Holding], files: int) -> list[Holding]:
+    """Choose the contents that were used longest ago, and have about this many ``files``."""
+    going = []
+    for one in sorted(holdings, key=lambda one: (not one.base, one.used_s, one.content)):
+        if files > 0 and not one.kept:
+            going.append(one)
+            files -= len(one.files) + 2  # its directory and its manifest
+    return going
 
 
 def to_collect(holdings: Sequence[Holding], space: Space, linked: FileSizes) -> list[Holding]:

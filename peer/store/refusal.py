@@ -58,6 +58,9 @@ def refusal(
     needed = bytes_of([new.by_key, linked, *staying])
     if is_over_limit:
         cure = "Make room, or raise the agent's --limit"
+    elif needed <= space.disk_bytes and space.lent_bytes:
+        floor = shown(space.reserve_bytes - space.lent_bytes)
+        cure = f"Free disk space, or lower the agent's --reserve-floor of {floor}"
     elif needed <= space.disk_bytes:
         cure = f"Free disk space, or lower the agent's --reserve of {shown(space.reserve_bytes)}"
     else:

@@ -25,6 +25,8 @@ class Reserve:
     size_bytes: int = 0
     is_firm: bool = True
     """Whether a fetch is refused if it fits only by using the reserved space."""
+    floor: Reserve | None = None
+    """The part of the reserve that not even a version which the trackers assign may use."""
 
     def bytes_of(self, disk_bytes: int) -> int:
         """Return the size of the reserve on a disk of ``disk_bytes``."""

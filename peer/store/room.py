@@ -29,6 +29,7 @@ from peer.store.eviction import (
     to_evict,
     to_free,
     to_relieve,
+    to_unlink,
     with_consent,
 )
 from peer.store.files import ContentFiles, file_keys
@@ -53,6 +54,8 @@ MEASURED_FILES_S: Final = 1000
 """The number of files being fetched for which a measurement of the store's room may be one second
 older."""
 
+SPARE_INODES: Final = 64
+"""The inodes that stay free for the store's own records, and for the start of the next fetch."""
 _NOTHING = ContentFiles(0, {})
 
 
@@ -107,6 +110,8 @@ class Room:
         self._borrowers: set[bytes] = set()
         """These contents were fetched although they took a part of the reserve."""
         self.guard: CopyGuard | None = None
+        self.assigned: Container[bytes] = ()
+        """These contents may use the reserve down to its floor."""
         self._lock = threading.Lock()
         self._in_use: set[bytes] = set()
         """Contents that were seen in use. Others may be too."""
@@ -123,6 +128,12 @@ class Room:
 
     def reserve_bytes(self) -> int:
         return self._reserve.bytes_of(self._layout.disk.total_bytes(self._layout.top))
+
+    def _lent_bytes(self) -> int:
+        if (floor := self._reserve.floor) is None:
+            return 0
+        total = self._layout.disk.total_bytes(self._layout.top)
+        return max(0, self._reserve.bytes_of(total) - floor.bytes_of(total))
 
     def writable_bytes(self) -> int:
         """Return what a fetch may write without an eviction."""
@@ -142,6 +153,7 @@ class Room:
 
         Raises :class:`NoRoom` with the numbers if too much must be kept.
         """
+        self.free_inodes(2 * len(new.by_key), (content, replaces))  # a link may take one too
         reserve = self.reserve_bytes()
         with_rounding = reserve and reserve + rounding_bytes(new.by_key.values())
         self._borrowers.discard(content)
@@ -151,15 +163,20 @@ class Room:
         unwritten = [] if replaces else self._unwritten(content, new)
         is_firm = self._reserve.is_firm and bool(unwritten)
         rounding = reserve and rounding_bytes(unwritten)
+        lent = self._lent_bytes() if content in self.assigned else 0
         tally = _Tally()
         while True:
             held = [o for o in self._holdings(giving_way) if o.content not in (content, replaces)]
-            space = Space(self._possible_bytes(held, new), limit_bytes, reserve + rounding, is_firm)
+            space = Space(
+                self._possible_bytes(held, new), limit_bytes, reserve + rounding, is_firm, lent
+            )
             looked, linked = dict[bytes, Holding](), dict[bytes, int]()
             decide = partial(to_free, new=new.by_key, space=space, linked=linked)
             plan = partial(self._plan, decide, looked, linked, giving_way)
             consent = with_consent(held, plan, self.guard)
             if consent.going is None:
+                if space.short_bytes(held, new.by_key) > 0 and self._removes_strays(new):
+                    continue
                 held, top = [looked.get(one.content, one) for one in held], self._layout.top
                 raise refusal(top, new, space, held, consent, linked, tally.unfreed_bytes)
             short = space.short_bytes(held, new.by_key)
@@ -171,6 +188,32 @@ class Room:
             self._evict(consent.going, short, tally)
             if self._fits_easily(new, limit_bytes, with_rounding):
                 return  # else only a new plan can tell
+
+    def _removes_strays(self, new: ContentFiles) -> bool:
+        """Remove the files that belong to no content, and return whether that freed anything."""
+        before = self._changes.freed_bytes
+        self._changes.remove_strays(new.by_key)
+        return self._changes.freed_bytes > before
+
+    def lacks_inodes(self, count: int = 0) -> int:
+        free = self._layout.disk.free_inodes(self._layout.top)
+        return 0 if free is None else max(0, count + SPARE_INODES - free)
+
+    def free_inodes(self, count: int = 0, staying: Container[bytes] = ()) -> None:
+        """Evict what was used longest ago until the disk takes ``count`` more files."""
+        while short := self.lacks_inodes(count):
+            held = [one for one in self._holdings() if one.content not in staying]
+            plan = partial(self._plan, partial(to_unlink, files=short), {}, {}, ())
+            going = with_consent(held, plan, self.guard).going
+            if not going or not self._remove(going):
+                return
+
+    def discard(self, contents: Container[bytes]) -> list[bytes]:
+        """Remove those of ``contents`` that may be evicted, and return them."""
+        held = [*self._look(one for one in self._holdings() if one.content in contents).values()]
+        consent = with_consent(held, lambda these: [o for o in these if not o.kept], self.guard)
+        self._remove(going := consent.going or ())
+        return [one.content for one in going if self._catalog.get(one.content) is None]
 
     def _unwritten(self, content: bytes, new: ContentFiles) -> list[int]:
         """Return the sizes of the files that are not here. A damaged file counts as here, and all
@@ -377,7 +420,7 @@ class Room:
         """Return the bytes that would fit after evicting everything that is not pinned, placed here
         or known to be in use."""
         holdings = self._holdings()
-        reserve = self.reserve_bytes() if self._reserve.is_firm else 0
+        reserve = self.reserve_bytes() - self._lent_bytes() if self._reserve.is_firm else 0
         space = Space(self._recent_possible_bytes(holdings) - reserve, limit_bytes)
         return max(0, space.bytes_max - bytes_of(one.files for one in holdings if one.kept))
 

@@ -394,13 +394,25 @@ class ContentStore:
                     f"content {content.hex()} is in use and was not removed; try later"
                 )
 
+    def discard(self, contents: Collection[bytes]) -> list[bytes]:
+        """Remove these contents unless they are pinned, placed, in use or refused by the guard.
+        Return those that went."""
+        with self._changes.of():
+            return self._room.discard(contents)
+
+    def assign(self, contents: Collection[bytes]) -> None:
+        """Let these contents, and no others, use the reserve down to its floor."""
+        self._room.assigned = frozenset(contents)
+
     def keep_reserve(self) -> tuple[int, int]:
         """Evict until the reserve is free, or nothing more may go. Return the bytes that were
         evicted, and those that the reserve still lacks."""
         with self._reading():
-            if (reserve := self._room.reserve_bytes()) <= self._room.free_bytes():
+            reserve = self._room.reserve_bytes()
+            if reserve <= self._room.free_bytes() and not self._room.lacks_inodes():
                 return 0, 0
         with self._changes.of():
+            self._room.free_inodes()
             evicted = self._room.relieve(reserve, all_or_nothing=False)
             return evicted, max(0, reserve - self._room.free_bytes())
 

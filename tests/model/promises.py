@@ -62,6 +62,11 @@ def of_state(world: World) -> Broken:
         yield "only servers prove", f"v{rollout.last_good} is good, and no server has loaded it"
     if rollout.halted and trackers.target in truth.complete - truth.undone:
         yield "a sick host condemns nothing", f"v{trackers.target} was good, and has halted"
+    ways_back = {
+        one for one in truth.complete - truth.undone - truth.halted if one < trackers.target
+    }
+    if ways_back and not (rollout.undo >= max(ways_back) and rollout.undo in trackers.spared):
+        yield "an undo exists", f"v{max(ways_back)} was good, and the undo is v{rollout.undo}"
     latest = {one.version: one.state for one in trackers.releases}
     for version in sorted(truth.undone & latest.keys()):
         if latest[version] != UNDONE:
@@ -91,7 +96,7 @@ def of_event(before: World, event: Event) -> Broken:
 def _of_limit(before: World, after: World) -> Broken:
     """Servers that are down leave no room, except on the way back to a version that was good."""
     rollout = before.trackers.rollout
-    for was, host in zip(before.hosts, after.hosts, strict=True):
+    for was, host in zip(before.hosts, after.hosts, strict=False):
         if was.service is not Service.IN or host.service is not Service.BUSY:
             continue
         version = host.agent.loads
@@ -99,7 +104,8 @@ def _of_limit(before: World, after: World) -> Broken:
         counted = (Service.BUSY,) if goes_back else (Service.BUSY, Service.DOWN)
         present = (one for one in after.hosts if one.process is not Process.DRAINED)
         out = [one.peer for one in present if one.service in counted]
-        if len(out) > rollout.at_once:
+        added = sum(one.peer[0] in "xy" and one.serves > 0 for one in after.hosts)
+        if len(out) > rollout.at_once + added:
             yield "the limit", f"{', '.join(out)} are out of service, limit {rollout.at_once}"
         if rollout.halted and version == before.trackers.target:
             yield "a halt stops all", f"{host.peer} begins to load v{version}, which has halted"
@@ -131,7 +137,7 @@ def _of_progress(before: World, event: Event) -> Broken:
     """A slow host finishes what it has taken, unless something has failed or was undone."""
     old, new, truth = before.trackers, event.world.trackers, before.truth
     is_calm = not truth.undone and not any(one.is_given_up for one in new.releases)
-    for was, host in zip(before.hosts, event.world.hosts, strict=True):
+    for was, host in zip(before.hosts, event.world.hosts, strict=False):
         if (taken := was.taken) is None or was.peer != host.peer:
             continue
         version = taken.record.version
@@ -173,7 +179,12 @@ def needs_operator(world: World) -> bool:
     for host in world.hosts:
         if host.process is Process.LOST:
             row = trackers.hosts.get(host.peer)
-            if row is not None and row.runs and (row.has_turn or row.is_down):
+            if (
+                row is not None
+                and row.runs
+                and (row.has_turn or row.is_down)
+                and not row.has_successor
+            ):
                 return True
         elif host.process is not Process.DRAINED:
             if host.is_dead:

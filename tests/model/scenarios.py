@@ -30,6 +30,8 @@ SCENARIOS: Final = {
     "dead-server": Scenario((), Budget(deaths=1, undos=1), history=2),
     "agent-away": Scenario((CRASHING,), Budget(stops=1), hosts="as"),
     "replaced": Scenario((CRASHING,), Budget(replacements=1), hosts="ab"),
+    "scaled": Scenario((CRASHING,), Budget(arrivals=1, losses=1), hosts="a"),
+    "dead-with-room": Scenario((), Budget(deaths=1, undos=1), hosts="ab", at_once=2, history=2),
     "lost-reply": Scenario((BROKEN,), Budget(lost=1), at_once=2),
     "interrupted": Scenario((BROKEN,), Budget(restarts=3), hosts="a"),
     "restart": Scenario((BROKEN,), Budget(restarts=1)),

@@ -17,6 +17,7 @@ EVENT_OF = {
     "cuts": "is cut off",
     "losses": "dies silently",
     "replacements": "is set up again",
+    "arrivals": "arrives",
     "deaths": "loses its server",
     "lost": "loses the reply to",
     "delays": "is slow to send",

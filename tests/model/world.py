@@ -48,6 +48,8 @@ class Budget(NamedTuple):
     """A machine dies silently, and never comes back."""
     replacements: int = 0
     """A machine is set up again under its name, with an empty store."""
+    arrivals: int = 0
+    """An autoscaler adds a server with a new name."""
     deaths: int = 0
     """A server dies by itself, and can load nothing."""
     lost: int = 0
@@ -377,6 +379,10 @@ def _undone(world: World, version: int, to: int, gives_up: int = 0) -> World | N
 
 def _of_operator(world: World) -> Iterator[Event]:
     trackers, budget = world.trackers, world.budget
+    if budget.arrivals:
+        new = Host(f"{'xy'[budget.arrivals - 1]}1", world.hosts[0].agent.with_empty_disk())
+        after = world.with_host(len(world.hosts), new, trackers.registered(new.peer))
+        yield Event(new.peer, "arrives", after.spending("arrivals"), None, True)
     if budget.undos and (to := trackers.rollout.undo):
         after = _undone(world, trackers.target, to).spending("undos")
         yield Event("an operator", "undoes", after, (trackers.target, to, None), True)

@@ -18,12 +18,14 @@ from processes import python
 from bench.data.delta_models import Tensor, save
 from bench.harness import containers
 from bench.report.costs import py_spy
+from bench.year.calendar import library
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 LIMIT_S = 280
 
 needs_nginx = pytest.mark.skipif(not shutil.which("nginx"), reason="nginx is not installed")
 needs_containerd = pytest.mark.skipif(bool(containers.missing()), reason="containerd is missing")
+needs_faketime = pytest.mark.skipif(not library(), reason="libfaketime is not installed")
 needs_py_spy = pytest.mark.skipif(not py_spy(), reason="py-spy is not installed")
 
 
@@ -121,6 +123,7 @@ RUNS = [
     run("steady --kind disk --sync-ms 1 --runs 1", "disk 1 ms, at once"),
     run("swarm --peers 5 --peers 10 --pieces 8 --scenario racks", "racks 10"),
     slow("swarm-costs --agents 3 --runs 1", "costs", needs_namespaces),
+    run("year --releases 18 --weeks 4", "server1", needs_faketime),
 ]
 
 

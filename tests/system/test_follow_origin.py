@@ -26,7 +26,7 @@ def _patient(monkeypatch):
 
 @pytest.mark.parametrize("seed", [True, False])
 def test_it_is_read_once_and_then_followed(own_machine, monkeypatch, seed):
-    monkeypatch.setattr(following, "Follow", partial(Follow, retry_s=0.05))
+    monkeypatch.setattr("peer.following.versions.Follow", partial(Follow, retry_s=0.05))
     told, cancel, copy = queue.Queue(), threading.Event(), own_machine / "copy"
     with (
         Cluster.up(1, data_dir=own_machine / "trackers") as cluster,

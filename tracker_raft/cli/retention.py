@@ -22,9 +22,9 @@ AFTER = Duration(1, UNSEEDED_MAX_MS // 1000, or_zero=True)
     help="""\
     Show the retention policy of the cluster. With options, change it first.
 
-    The trackers drop old versions of a name when a new version is published. They always keep
-    tagged versions. Of a reference that is placed with '--at-once', they also keep the versions
-    that hosts run, and the last good one.
+    A lower number of versions applies at once, except to names with their own ('push --keep').
+    The trackers always keep tagged versions, and the last two good ones of a placed reference.
+    With '--at-once', they also keep the versions that hosts run.
 
     \b
     Examples:
@@ -87,12 +87,18 @@ def retention(
             kept = client.set_retention(**wanted)
     if as_json:
         policy = asdict(kept)  # older scripts read the keys under their former names
+        if not (kept.dropped or kept.drops_more):
+            del policy["dropped"], policy["drops_more"]
         emit_json(policy | {_former(key): value for key, value in policy.items()})
         return
     most = f"the newest {kept.versions_kept} of each name, and tagged ones"
     echo(f"versions  {most if kept.versions_kept else f'up to {VERSIONS_KEPT_MAX} of each name'}")
     echo(f"unseeded  shown {_after(kept.unseeded_after_s)}")
     echo(f"unseeded  removed {_after(kept.remove_unseeded_after_s)}")
+    if kept.dropped:
+        echo(f"dropped   {', '.join(kept.dropped)}")
+    if kept.drops_more:
+        echo("dropping  old versions of further names; 'p2p-cluster watch' shows them")
 
 
 def _former(name: str) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from dataclasses import field
 from datetime import UTC, datetime
 
 from tracker_raft.client.trust.decision import is_refusal
@@ -57,6 +58,10 @@ class RetentionPolicy(AsJson):
     never."""
     remove_unseeded_after_s: float = 0.0
     """How long no peer may serve an untagged version before it is removed. 0 means never."""
+    dropped: tuple[str, ...] = field(default=(), compare=False)
+    """The first versions that this change of the policy has dropped, as ``NAME@vN``."""
+    drops_more: bool = field(default=False, compare=False)
+    """Whether the trackers go on through further names, and may drop more versions."""
 
     unsourced_after_s = deprecated.attribute("unsourced_after_s", "unseeded_after_s")
     remove_unsourced_after_s = deprecated.attribute(

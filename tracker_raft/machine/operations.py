@@ -9,12 +9,14 @@ from __future__ import annotations
 from typing import Any, Final
 
 from tracker_raft.errors import BadRequest
+from tracker_raft.machine.names.retention import TRIMMED_MAX
 from tracker_raft.protocol.agents import check_labels_allowed
 from tracker_raft.protocol.commands import (
     DECLARED,
     RENEW_MANY,
     WRITES,
     CommitStage,
+    KeepVersions,
     OpenSession,
     Operation,
     Publish,
@@ -41,7 +43,7 @@ LOG_OPERATIONS: Final = frozenset({*_LOGGED, *OUTSIDE_SESSIONS})
 """Names of all operations in the log. Any other stops the node."""
 ROW_OPERATIONS: Final = frozenset({Publish.op})
 """Names of the operations that may be arrays. Any other array stops the node."""
-WIDE: Final = (PublishMany.op, CommitStage.op)
+WIDE: Final = (PublishMany.op, CommitStage.op, KeepVersions.op)
 """The names of the operations that may take several positions in an entry (:func:`width`)."""
 
 
@@ -50,6 +52,8 @@ def width(body: Body) -> int:
     change."""
     if isinstance(body, tuple) or body.get("op") not in WIDE:
         return 1
+    if body["op"] == KeepVersions.op:
+        return TRIMMED_MAX
     if body["op"] == CommitStage.op:
         tags = body.get("tags")
         return 1 + len(tags) if type(tags) is tuple else 1

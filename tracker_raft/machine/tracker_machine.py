@@ -71,9 +71,11 @@ from tracker_raft.versions import (
     META_SINCE,
     NEWEST,
     OLDEST,
+    OWN_RETENTION_SINCE,
     RAISE_VERSION,
     RELEASES_SINCE,
     ROLLOUTS_SINCE,
+    SERVICE_SINCE,
     SESSIONS_GUARDED,
     SWARMS_BOUNDED,
 )
@@ -276,6 +278,8 @@ class TrackerMachine:
         self._is_at(max(before, asked))
         if before < CONVERGES_SINCE <= asked:
             self.placements.copies.reconsider(self.time_ms)
+        if before < SERVICE_SINCE <= asked:
+            self.placements.rollouts.current.review_after_upgrade()
         return {"version": self.version}
 
     def _is_at(self, version: int) -> None:
@@ -292,6 +296,9 @@ class TrackerMachine:
             self.placements.know_hosts(self.time_ms)
         if version >= RELEASES_SINCE:
             self.placements.rollouts.current.keep_releases()
+        if version >= SERVICE_SINCE:
+            self.placements.rollouts.current.count_service()
+        self._registry.trims = version >= OWN_RETENTION_SINCE
         if version >= IMAGES_SINCE:
             self._tables.namespaces.line_of = self._tables.access.line_of
             self._tables.access.on_other_line = self._tables.namespaces.line_changed

@@ -244,11 +244,15 @@ class Versions(Operation):
     """All versions kept of a name.
 
     Reply: ``{"files": [FileRecord...]}``, oldest first. ``not_found`` when there is no such name.
+    With ``"more": true`` there are older ones. Only the last record is sure to have all tags.
     """
 
     name: str
+    before: int = 0
+    """Only the versions below this number; 0: the newest."""
 
     def __post_init__(self) -> None:
+        check_int("before", self.before, 0, INTEGER_MAX)
         check_name(self.name)
 
 

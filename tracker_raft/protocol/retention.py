@@ -12,8 +12,10 @@ from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.fields import (
     INTEGER_MAX,
     VERSION_MAX,
+    check_content,
     check_int,
     check_name,
+    check_peer,
     check_tag,
 )
 from tracker_raft.protocol.operation import (
@@ -23,10 +25,14 @@ from tracker_raft.protocol.operation import (
     read,
     write,
 )
-from tracker_raft.protocol.roles import OPERATOR, PUBLISHER
+from tracker_raft.protocol.roles import OPERATOR, PUBLISHER, READER
 from tracker_raft.protocol.signatures import check_signature, version_of
 
 VERSIONS_KEPT_MAX: Final = MachineLimits().versions_per_name_max
+OWN_KEPT_MAX: Final = 100
+"""The most versions that the retention of one name can keep, besides those that always stay."""
+ROOMS_MAX: Final = 16
+DROPPED_ASKED_MAX: Final = 1_000
 UNSEEDED_MIN_MS: Final = 1_000
 UNSEEDED_MAX_MS: Final = 10 * 366 * 86_400_000
 
@@ -107,8 +113,8 @@ class SetRetention(Operation):
     """
 
     versions_kept: int | None = None
-    """Versions kept of each name besides tagged ones; 0: the maximum. Applied when the next version
-    is published."""
+    """Versions kept of each name besides tagged ones; 0: the maximum. Before cluster version 8,
+    it applies when the next version is published."""
     unsourced_after_ms: int | None = None
     """Report versions that no peer has served for this long; 0: never."""
     remove_unsourced_after_ms: int | None = None
@@ -130,3 +136,63 @@ class SetRetention(Operation):
 @read("retention", role=OPERATOR)
 class Retention(Operation):
     """The retention policy. Reply: all fields of :class:`SetRetention`, 0 for not set."""
+
+
+@write(
+    "keep_versions",
+    since=8,
+    role=PUBLISHER,
+    names="name",
+    phrase="changed how many versions of {name} are kept: {detail}",
+)
+class KeepVersions(Operation):
+    """Give a name its own retention, and drop the versions beyond it.
+
+    Reply: ``{"changed": bool, "dropped": [int...]}``. ``not_found`` when there is no such name.
+    """
+
+    name: str
+    versions_kept: int = 0
+    """0 returns the name to the retention of the cluster."""
+
+    def __post_init__(self) -> None:
+        check_name(self.name)
+        check_int("versions_kept", self.versions_kept, 0, OWN_KEPT_MAX)
+
+    def audit(self, ok: Reply) -> AuditRows:
+        if ok["changed"]:
+            yield 0, self.name, str(self.versions_kept or "the cluster's number")
+
+
+@read("retention_of", role=READER)
+class RetentionOf(Operation):
+    """How many versions of a name are kept, and how much room some agents have for them.
+
+    Reply: ``{"versions_kept": int, "rooms": [int...]}``, with the bytes of each known agent.
+    """
+
+    name: str
+    agents: tuple[str, ...] = ()
+
+    def __post_init__(self) -> None:
+        check_name(self.name)
+        if not isinstance(self.agents, tuple) or len(self.agents) > ROOMS_MAX:
+            raise BadRequest(f"agents: expected a list of {ROOMS_MAX} at most")
+        for peer in self.agents:
+            check_peer(peer)
+
+
+@read("dropped", role=READER)
+class ReadDropped(Operation):
+    """Those of ``contents`` whose last version retention has dropped.
+
+    Reply: ``{"contents": [bytes...]}``. A content that the cluster has never had is not among them.
+    """
+
+    contents: tuple[bytes, ...] = ()
+
+    def __post_init__(self) -> None:
+        if not isinstance(self.contents, tuple) or len(self.contents) > DROPPED_ASKED_MAX:
+            raise BadRequest(f"contents: expected a list of {DROPPED_ASKED_MAX} at most")
+        for content in self.contents:
+            check_content("content", content)

@@ -116,6 +116,9 @@ spec:
             {{- end }}
             {{- with $agents.reserve }}
             - --reserve={{ . }}
+            {{- with $agents.reserveFloor | default (ternary "16%" "" (eq . "20%")) }}
+            - --reserve-floor={{ . }}
+            {{- end }}
             {{- end }}
             - --paths=/data/paths
             - --readable-by=all

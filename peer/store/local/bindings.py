@@ -213,6 +213,14 @@ class Bindings:
                 # No place has room. A refusal outranks the name's other tags.
                 self._files.write(key, b"")
 
+    def forget(self, references: Collection[str], contents: Collection[bytes]) -> None:
+        """Forget the bindings of these names to ``contents``, which retention has dropped."""
+        with explained("forget old bindings"):
+            for key in {*map(_key, references)}:
+                self._change(
+                    key, lambda known: [o for o in known if o.record.content not in contents]
+                )
+
     def prune(self) -> None:
         """Forget old bindings of contents that have left the store, or never came."""
 

@@ -6,7 +6,7 @@ Rules
 * A path is checked before it is handed out. The file ``linked`` of a content makes that cheap: it
   has a stamp of the path's directories and largest files, from the last comparison with the
   manifest (:mod:`trees`). A restart of the machine or a verification of the content ends a stamp.
-* A path that is right is handed out without a write.
+* A path that is right is handed out even if nothing can be written.
 """
 
 from __future__ import annotations
@@ -42,6 +42,9 @@ from tracker_raft.errors import LocalError, NotFound
 from tracker_raft.protocol.commands import parse_content_hex
 
 LINKED: Final = "linked"
+LENT: Final = "lent"
+LENT_S: Final = 86_400.0
+"""How long a job may read a path that it has asked for, although retention drops the version."""
 SYNCED_ENTRIES_MAX: Final = 16
 """A path with up to this many files and directories is synced entry by entry."""
 WATCHED_FILES_MAX: Final = 256
@@ -80,13 +83,24 @@ class VersionPaths:
             names = self._disk.names(directory) if self._disk.exists(directory) else []
         return set(filter(None, (parse_content_hex(one.removesuffix(NEW)) for one in names)))
 
-    def use(self, content: bytes) -> Path:
+    def use(self, content: bytes, *, lends: bool = False) -> Path:
         """The path of a stored content, which is made or mended if need be. The content counts as
-        used now. Raises :class:`NotFound`."""
+        used now. ``lends`` is for a caller that holds no lock on it. Raises :class:`NotFound`."""
         place = self._place(content)
         self._provide(content, place)
         self.touch(content)
+        with suppress(OSError):
+            if lends and not self._disk.exists(mark := self._layout.stored(content).path / LENT):
+                self._disk.replace(mark, b"", sync=False)
         return place
+
+    def is_lent(self, content: bytes) -> bool:
+        """Whether a job has asked for the path of a content, and may still read it."""
+        entry = self._layout.stored(content)
+        with suppress(OSError):
+            age_s = self._disk.now_ns() / 10**9 - entry.used_s()
+            return age_s < LENT_S and self._disk.exists(entry.path / LENT)
+        return False
 
     def touch(self, content: bytes) -> None:
         """Record that the content was used now, if the disk allows. This raises nothing."""

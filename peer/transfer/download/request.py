@@ -49,6 +49,8 @@ class FetchRequest:
     known: FileRecord | None = None
     """The verified version that ``name`` just resolved to. It is used if retention has dropped it
     since, and saves the look-up of a content id."""
+    holds: bool = False
+    """Whether the caller of ``path`` locks the version in the store for as long as it reads."""
 
     def __post_init__(self) -> None:
         """Reject empty texts and options that contradict each other. An empty text usually comes

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any
 
 from tracker_raft.client.calls.decode import (
@@ -16,6 +17,8 @@ from tracker_raft.client.calls.decode import (
 from tracker_raft.client.references import Reference, name_of, reference_of
 from tracker_raft.client.results import RetentionPolicy, Tagged
 from tracker_raft.client.transport.call import Reply
+from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.config import ClientConfig
 from tracker_raft.errors import BadArgument
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import FileRecord, Level, split_reference
@@ -23,6 +26,7 @@ from tracker_raft.protocol.wide_tags import explaining_older_trackers
 from tracker_raft.support import deprecated
 from tracker_raft.support.arguments import (
     Duration,
+    in_seconds,
 )
 from tracker_raft.support.shown import Shown
 
@@ -34,6 +38,7 @@ class RetentionCalls(Shown, shows=""):
     release before 0.2.0.
     """
 
+    config: ClientConfig
     call: Callable[..., Reply]
     lookup: Callable[..., FileRecord]
     _write: Callable[..., Reply]
@@ -65,9 +70,17 @@ class RetentionCalls(Shown, shows=""):
         Example:
             >>> numbers = [one.version for one in client.versions("models/a")]
         """
-        operation = commands.Versions(name_of(name))
-        reply = self.call(operation, level=level, deadline_s=deadline_s)
-        return read_reply(operation, reply, files_of)
+        found: tuple[FileRecord, ...] = ()
+        deadline = Deadline(
+            self.config.deadline_s if deadline_s is None else in_seconds(deadline_s)
+        )
+        while True:
+            operation = commands.Versions(name_of(name), found[0].version if found else 0)
+            left_s = deadline.rest() if found else deadline_s
+            reply = self.call(operation, level=level, deadline_s=left_s)
+            found = (page := read_reply(operation, reply, files_of)) + found
+            if not page or not reply.body.get("more"):
+                return tuple(replace(one, tags=found[-1].tags) for one in found)
 
     def tag(
         self,
@@ -194,7 +207,7 @@ class RetentionCalls(Shown, shows=""):
 
         Args:
             versions_kept: How many versions of each name stay, besides tagged ones. The limit
-                applies when the next version is published. 0 means the maximum.
+                applies at once, except to names with their own. 0 means the maximum.
             unseeded_after_s: Mark versions that no peer has served for this time. 0 means never.
             remove_unseeded_after_s: Remove untagged versions that no peer has served for this time.
                 0 means never.
@@ -229,4 +242,6 @@ def _policy_of(body: dict[str, Any]) -> RetentionPolicy:
         count_of(body, "versions_kept"),
         count_of(body, "unsourced_after_ms") / 1000,
         count_of(body, "remove_unsourced_after_ms") / 1000,
+        tuple(map(str, body.get("dropped", ()))),
+        bool(body.get("more")),
     )

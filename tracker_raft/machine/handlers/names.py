@@ -3,6 +3,7 @@
 from tracker_raft.errors import Conflict, NotFound
 from tracker_raft.machine.handlers.dispatch import Call, handler
 from tracker_raft.machine.names.record import VersionHistory
+from tracker_raft.machine.placement.rooms import rooms_for
 from tracker_raft.machine.tables import Tables
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.operation import Reply
@@ -56,7 +57,28 @@ def untag(op: ops.Untag, tables: Tables, call: Call) -> Reply:
 def set_retention(op: ops.SetRetention, tables: Tables, call: Call) -> Reply:
     shown = tables.settings.change(op)
     tables.sweep.begin(call.time_ms)
+    if tables.registry.trims and op.versions_kept:
+        shown |= tables.sweep.trim_all(call.time_ms)
     return shown
+
+
+@handler
+def keep_versions(op: ops.KeepVersions, tables: Tables, call: Call) -> Reply:
+    return tables.registry.keep_versions(op.name, op.versions_kept)
+
+
+@handler
+def retention_of(op: ops.RetentionOf, tables: Tables, call: Call) -> Reply:
+    require_seen(op.name, tables, call)
+    history = tables.registry.history(op.name)
+    kept = tables.registry.versions_kept(history)
+    rooms = rooms_for(tables.placements, op.name, history.kept[-kept:], op.agents)
+    return {"versions_kept": kept, "rooms": rooms}
+
+
+@handler
+def dropped(op: ops.ReadDropped, tables: Tables, call: Call) -> Reply:
+    return {"contents": [*filter(tables.registry.is_dropped, op.contents)]}
 
 
 @handler
@@ -76,8 +98,13 @@ def lookup(op: ops.Lookup, tables: Tables, call: Call) -> Reply:
 @handler
 def versions(op: ops.Versions, tables: Tables, call: Call) -> Reply:
     _record(op.name, tables, call)  # raises if there is none
-    kept = [record.to_wire() for record in tables.registry.records_of(op.name)]
-    return tables.sweep.show({"files": kept}, call.time_ms)
+    history = tables.registry.history(op.name)
+    older = [one for one in history.kept if not op.before or one.version < op.before]
+    files = history.to_wire(op.name, older)
+    if not op.before and (pointer := history.pointer()):
+        files[-1]["pointer"] = pointer
+    more = {"more": True} if len(files) < len(older) else {}
+    return tables.sweep.show({"files": files, **more}, call.time_ms)
 
 
 @handler

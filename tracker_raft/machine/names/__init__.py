@@ -2,6 +2,7 @@
 
 * :mod:`.registry` is the table of names. Read it first.
 * :mod:`.record` packs the versions and tags of one name into bytes.
+* :mod:`.retention` decides which versions stay, and remembers the dropped ones.
 * :mod:`.about` has the time, the publisher and the metadata of a version.
 * :mod:`.name_index` keeps the names sorted, and :mod:`.content_index` finds those of a content.
 * :mod:`.publishing` runs adjacent publishes of an entry together.

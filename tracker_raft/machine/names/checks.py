@@ -42,6 +42,8 @@ def _history(packed: bytes) -> None:
     numbers = [row[0] for row in versions]
     if not numbers or numbers[-1] > highest or (len(numbers) > 1 and not _ascends(numbers)):
         raise ValueError("a name without versions, or with versions out of order")
+    if len(more) == 3 and (type(keep := more.pop()) is not int or keep < 1):
+        raise ValueError("an invalid retention of a name")
     if more:
         tags, *pointers = more
         for tag, version in tags:

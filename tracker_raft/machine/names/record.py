@@ -12,13 +12,17 @@ Rules
   signature, which is then there also if it is empty.
 * From cluster version 7 on, what a version says about itself (:mod:`~machine.names.about`) follows
   the account in the same way.
+* A name's own retention follows the pointers, as a number.
 * A tag always refers to a kept version. Removing a version removes its tags, and versions with a
   tag are never dropped automatically.
 """
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Collection, Mapping, Sequence
+from functools import lru_cache
+from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
 import msgpack
@@ -33,6 +37,11 @@ Tags = tuple[tuple[str, int], ...]
 """Pairs of tag and version, sorted by tag."""
 Pointers = tuple[tuple[str, bytes], ...]
 """Pairs of tag and signature, sorted by tag. An empty tag means the newest version."""
+RECORDS_MAX: Final = 256
+"""The most versions of a name in one reply, so that it fits a frame."""
+FEW_TAGS: Final = 8
+"""With more tags than this, a reply does not repeat all of them in each version."""
+LISTED_MAX: Final = 16
 UNSIGNED: Final = 7
 """The number of fields in a packed version that has no signature."""
 ACCOUNT_AT: Final = 8
@@ -126,6 +135,8 @@ class VersionHistory(NamedTuple):
     """The versions kept, oldest first."""
     tags: Tags = ()
     pointers: Pointers = ()
+    keep: int = 0
+    """The name's own number of kept versions, or 0 for that of the cluster."""
 
     def pointer(self, tag: str = "") -> bytes:
         """Return the signed statement of where ``tag`` points, or empty bytes if there is none."""
@@ -147,7 +158,11 @@ class VersionHistory(NamedTuple):
         return self._replace(pointers=tuple(pointers))
 
     def has(self, version: int) -> bool:
-        return any(one.version == version for one in self.kept)
+        return self.find(version) is not None
+
+    def find(self, version: int) -> Version | None:
+        at = bisect_left(self.kept, version, key=itemgetter(0))
+        return self.kept[at] if at < len(self.kept) and self.kept[at].version == version else None
 
     def tagged(self, tag: str) -> int:
         """Return the version that ``tag`` refers to, or 0 if there is no such tag."""
@@ -158,16 +173,29 @@ class VersionHistory(NamedTuple):
         :class:`NotFound`."""
         version = self.tagged(wanted) if isinstance(wanted, str) else wanted
         pointer = b"" if isinstance(wanted, int) else self.pointer(wanted or "")
-        for one in reversed(self.kept):
-            if version is None or one.version == version:
-                return one.record(name, self.tags, pointer)
+        if self.kept and (one := self.kept[-1] if version is None else self.find(version)):
+            return one.record(name, self.tags, pointer)
         raise not_found(name, wanted, self)
 
+    def to_wire(self, name: str, versions: Sequence[Version]) -> list[dict[str, Any]]:
+        """Return the newest of ``versions`` for a reply. The last record has all tags, and each
+        other at least its own."""
+        own: dict[int, Tags] = {}
+        for pair in self.tags:
+            own[pair[1]] = *own.get(pair[1], ()), pair
+        files = []
+        for one in versions[-RECORDS_MAX:]:
+            has_all = len(self.tags) <= FEW_TAGS or one is versions[-1]
+            tags = self.tags if has_all else own.get(one.version, ())
+            files.append(one.record(name, tags).to_wire())
+        return files
 
+
+@lru_cache(maxsize=4)  # one release reads the record of its name many times
 def unpack(packed: bytes) -> VersionHistory:
     highest, rows, *more = msgpack.unpackb(packed)
-    kept = [Version(*row) for row in rows]
-    return VersionHistory(highest, kept, *(tuple(map(tuple, pairs)) for pairs in more))
+    more[:2] = (tuple(map(tuple, pairs)) for pairs in more[:2])
+    return VersionHistory(highest, [Version(*row) for row in rows], *more)
 
 
 def newest_to_wire(name: str, packed: bytes) -> dict[str, Any]:
@@ -218,8 +246,10 @@ def _to_wire(
 
 def to_pack(history: VersionHistory) -> tuple[object, ...]:
     """Return a name's versions and tags as the tuple that msgpack stores."""
-    highest, kept, tags, pointers = history
+    highest, kept, tags, pointers, keep = history
     rows = [one.row for one in kept]
+    if keep:
+        return highest, rows, tags, pointers, keep
     if pointers:
         return highest, rows, tags, pointers
     return (highest, rows, tags) if tags else (highest, rows)
@@ -228,7 +258,7 @@ def to_pack(history: VersionHistory) -> tuple[object, ...]:
 def versions_to_keep(
     name: str, history: VersionHistory, kept_max: int, wanted: int, spared: Collection[int] = ()
 ) -> Sequence[Version]:
-    """Return the existing versions that stay when a new one is published.
+    """Return the existing versions that stay when a new one is published, up to cluster version 7.
 
     ``wanted`` is the number of untagged versions that the retention policy keeps, including the new
     one; 0 keeps all. At ``kept_max`` versions, the oldest untagged one is dropped. Raises
@@ -257,12 +287,17 @@ def not_found(name: str, wanted: int | str | None, history: VersionHistory) -> N
     if wanted is None or not history.kept:
         return NotFound(f"no file is named {name!r}")
     if isinstance(wanted, str):
-        words = ", ".join(tag for tag, _ in history.tags) or "none"
+        words = _last_few([tag for tag, _ in history.tags]) or "none"
         is_number = any(wanted == str(one.version) for one in history.kept)
         hint = f". Version {wanted} is {name}@v{wanted}" if is_number else ""
         return NotFound(f"{name!r} has no tag {wanted!r}; its tags: {words}{hint}")
-    numbers = ", ".join(str(record.version) for record in history.kept)
+    numbers = _last_few([str(record.version) for record in history.kept])
     return NotFound(f"{name!r} has no version {wanted}; its versions: {numbers}")
+
+
+def _last_few(words: Sequence[str]) -> str:
+    others = f" and {len(words) - LISTED_MAX} more" if len(words) > LISTED_MAX else ""
+    return ", ".join(words[-LISTED_MAX:]) + others
 
 
 def require_expected(wanted: Tag | Untag, found: int) -> None:

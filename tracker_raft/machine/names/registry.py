@@ -4,8 +4,7 @@ Rules
 -----
 * A name has versions 1, 2, 3..., of which the newest ``versions_per_name_max`` are kept. A number
   is never reused while the name exists. Removing the last version removes the name.
-* A new version drops the oldest one without a tag, once there are too many. If the retention policy
-  sets a lower number, it drops all older versions without a tag. It spares those that hosts run.
+* A new version drops those that retention does not keep (:mod:`~machine.names.retention`).
 * Publishing the newest content again changes nothing, unless it comes with other metadata. That,
   like other content, makes the next version and needs ``replace``.
 * The content id determines size, manifest length and piece length. A publish with the same id and
@@ -56,6 +55,7 @@ from tracker_raft.machine.names.record import (
     row_of,
     versions_to_keep,
 )
+from tracker_raft.machine.names.retention import TRIMMED_MAX, DroppedContents, staying
 from tracker_raft.machine.part import StatePart
 from tracker_raft.machine.settings import ReplicatedSettings
 from tracker_raft.machine.snapshot.digest import Digest
@@ -77,6 +77,7 @@ from tracker_raft.protocol.commands import (
     split_reference,
     split_version,
 )
+from tracker_raft.protocol.records import TAGS_MAX
 from tracker_raft.protocol.signatures import are_for_first_versions, time_of
 
 Homes = list[dict[str, bytes]]
@@ -120,6 +121,9 @@ class Registry(StatePart):
         publisher."""
         self.spared: Callable[[str], Collection[int]] = lambda name: ()
         """The versions of a name that only an explicit removal may take away."""
+        self.trims = False
+        """Whether retention follows the rules of cluster version 8."""
+        self._dropped = DroppedContents(digest)
         self._limits = limits
         self._digest = digest
         self._changes = changes
@@ -165,8 +169,8 @@ class Registry(StatePart):
         if is_repeat:
             return {"file": newest.record(wanted.name, history.tags).to_wire(), "created": False}
         version = Version.of(history.highest + 1, file, account.id)
-        stay = versions_to_keep(wanted.name, history, *self._kept_max(), self.spared(wanted.name))
-        self._replace(wanted.name, history, version.version, [*stay, version])
+        stay = self._staying(wanted.name, history, version.version)
+        self._replace(wanted.name, history, version.version, [*stay, version], drops=self.trims)
         return {"file": version.record(wanted.name, history.tags).to_wire(), "created": True}
 
     def about(self, actor: Actor | None, meta: str = "") -> About:
@@ -182,8 +186,46 @@ class Registry(StatePart):
         """The number of versions that a name can have."""
         return self._limits.versions_per_name_max
 
-    def _kept_max(self) -> tuple[int, int]:
-        return self._limits.versions_per_name_max, self._settings.versions_kept
+    @property
+    def _tags_max(self) -> int:
+        return TAGS_MAX if self.trims else self._limits.tags_per_name_max
+
+    def versions_kept(self, history: VersionHistory) -> int:
+        return history.keep or self._settings.versions_kept or self.versions_max
+
+    def surplus(self, name: str) -> list[Version]:
+        """Return the versions of ``name`` that its retention does not keep."""
+        history = self.history(name)
+        if len(history.kept) <= (newest := self.versions_kept(history)):
+            return []
+        left = {one.version for one in staying(history, newest, self.spared(name))}
+        return [one for one in history.kept if one.version not in left][:TRIMMED_MAX]
+
+    def trim(self, name: str, place: Place) -> list[int]:
+        """Drop the surplus versions, each as a change from ``place`` on. Return their numbers."""
+        going = {one.version: one for one in self.surplus(name)}
+        if going:
+            history, self._changes.place = self.history(name), place
+            left = [one for one in history.kept if one.version not in going]
+            self._replace(name, history, history.highest, left, drops=True)  # notes the first
+            for at, one in enumerate([*going.values()][1:], place[1] + 1):
+                self._changes.place = place[0], at
+                self._changes.note(name, [one, left[-1]], left[-1:])
+        return [*going]
+
+    def keep_versions(self, name: str, keep: int) -> dict[str, Any]:
+        """Set and apply the retention of one name. Raises :class:`NotFound`."""
+        if not (history := self.history(name)).kept:
+            raise not_found(name, None, history)
+        if is_changed := keep != history.keep:
+            self._pack_again(name, history._replace(keep=keep))
+        return {"changed": is_changed, "dropped": self.trim(name, self._changes.place)}
+
+    def is_dropped(self, content: bytes) -> bool:
+        """Whether retention has dropped a content, and it is not published or pushed again."""
+        if content not in self._dropped:
+            return False
+        return not self.names_of(content, 1) and not self.staged_with(content)
 
     def _check_bound(self, wanted: Publish | NewFile, signature: bytes) -> VersionHistory:
         """The history of a bound name. Raises if ``wanted`` cannot be published under it."""
@@ -205,7 +247,7 @@ class Registry(StatePart):
                 f"Publish with replace to make it the next version"
             )
         naming.require_next(wanted.name, signature, history)
-        versions_to_keep(wanted.name, history, *self._kept_max(), self.spared(wanted.name))
+        self._staying(wanted.name, history, history.highest + 1)
         return history
 
     def _bind(self, file: NewName, signature: bytes, account: Account) -> dict[str, Any]:
@@ -234,9 +276,9 @@ class Registry(StatePart):
     def require_tags(self, name: str, tags: Sequence[str]) -> None:
         """Raise :class:`LimitReached` unless ``name`` has room for these tags too."""
         count = len({*dict(self.history(name).tags), *tags})
-        if count > self._limits.tags_per_name_max:
+        if count > self._tags_max:
             raise LimitReached(
-                f"{name!r} would have {count} tags, limit {self._limits.tags_per_name_max}; "
+                f"{name!r} would have {count} tags, limit {self._tags_max}; "
                 f"nothing was published. Remove some with 'p2p-cluster untag', or give fewer"
             )
 
@@ -256,8 +298,12 @@ class Registry(StatePart):
     def _staying(self, name: str, history: VersionHistory, version: int) -> Sequence[Version]:
         """Return the versions that stay when ``version`` is added. If it is not the newest, it
         displaces another only at the limit, and never the newest."""
-        kept_max, wanted = self._kept_max()
-        if not history.kept or history.kept[-1].version < version:
+        kept_max, wanted = self.versions_max, self._settings.versions_kept
+        is_newest = not history.kept or history.kept[-1].version < version
+        if self.trims:
+            newest = self.versions_kept(history) - 1 if is_newest else len(history.kept)
+            return staying(history, newest, self.spared(name))
+        if is_newest:
             return versions_to_keep(name, history, kept_max, wanted, self.spared(name))
         older = history._replace(kept=history.kept[:-1])
         return [
@@ -275,7 +321,7 @@ class Registry(StatePart):
             self._digest.add("file", name, b"")
             self._names.add(name)
             self._count += 1
-        self._replace(name, history, max(history.highest, version.version), after)
+        self._replace(name, history, max(history.highest, version.version), after, drops=self.trims)
 
     def homes(self, names: Sequence[str]) -> Homes | None:
         """Return the table shard of each of these distinct names, for :meth:`bind`. None means that
@@ -431,7 +477,7 @@ class Registry(StatePart):
             signed = name, wanted.pointer
             naming.require_signed(*signed, remaining[-1].version, history.signed_ms)
         self._replace(name, history, history.highest, remaining, wanted.pointer)
-        return {"removed": [one.record(name, history.tags).to_wire() for one in removed]}
+        return {"removed": history.to_wire(name, removed)}
 
     def take_away(self, name: str, versions: Sequence[int], place: Place) -> int:
         """Remove these versions, unless they are tagged or spared; returns the number of changes.
@@ -440,8 +486,8 @@ class Registry(StatePart):
         """
         index, position = place
         history = self.history(name)
-        staying = {*self.spared(name), *(version for _, version in history.tags)}
-        going = [version for version in versions if version not in staying]
+        needed = {*self.spared(name), *(version for _, version in history.tags)}
+        going = [version for version in versions if version not in needed]
         if len(going) == len(history.kept):
             self._changes.place = place
             self._replace(name, history, history.highest, [])
@@ -463,9 +509,9 @@ class Registry(StatePart):
         naming.require_expected(wanted, before)
         if before == record.version:
             return {"file": record.to_wire(), "before": before, "changed": False}
-        if not before and len(history.tags) >= self._limits.tags_per_name_max:
+        if not before and len(history.tags) >= self._tags_max:
             raise LimitReached(
-                f"{name!r} has {len(history.tags)} tags, limit {self._limits.tags_per_name_max}; "
+                f"{name!r} has {len(history.tags)} tags, limit {self._tags_max}; "
                 f"{tag!r} was not added"
             )
         after_ms = time_of(history.pointer(tag))
@@ -500,14 +546,17 @@ class Registry(StatePart):
         highest: int,
         after: list[Version],
         pointer: bytes = b"",
+        *,
+        drops: bool = False,
     ) -> None:
         """Replace the versions of the existing ``name`` by ``after``, and drop the tags of removed
-        versions. ``pointer`` is the signed statement of which version is now the newest."""
+        versions. ``pointer`` is the signed statement of which version is now the newest. ``drops``
+        says that retention is the cause."""
         before = history.kept
         if after:
             numbers = {record.version: None for record in after}
             tags = tuple(pair for pair in history.tags if pair[1] in numbers)
-            left = VersionHistory(highest, after, tags, history.pointers)
+            left = VersionHistory(highest, after, tags, history.pointers, history.keep)
             if pointer or history.pointers:
                 if after[-1].version == before[-1].version:
                     pointer = pointer or history.pointer()
@@ -528,6 +577,7 @@ class Registry(StatePart):
         for content in contents_before:
             if content not in contents_after and self._contents.remove(content, name):
                 self._unseeded.forget(content)
+                (self._dropped.add if drops else self._dropped.forget)(content)
         for content in contents_after:
             if content not in contents_before:
                 self._contents.add(content, name)
@@ -682,7 +732,9 @@ class Registry(StatePart):
         """Describe the snapshot table ``files``: (name, packed versions and tags), sorted by
         name."""
         rows = "files", "file", itemgetter(1), self._rows_after
-        return (Table(*rows, check_files, self.load, all_rows, self._many_after),)
+        return Table(
+            *rows, check_files, self.load, all_rows, self._many_after
+        ), self._dropped.table()
 
     def _rows_after(self, name: str | None) -> Iterator[tuple[str, Row]]:
         for found in self._names.after(name):

@@ -39,9 +39,9 @@ BLOCK_ROWS: Final = 1_000
 """The highest number of rows in a block. A block is loaded in one step."""
 _LUMP_ROWS: Final = 64
 """The number of rows that are packed in one call, before checking that they fit the block."""
-_FRAME_BYTES_MAX: Final = 4 * BLOCK_BYTES
-"""The size limit of one encoded block. The longest row, a reply with all versions of a name, has
-about 20 KB."""
+_FRAME_BYTES_MAX: Final = 16 * BLOCK_BYTES
+"""The size limit of one encoded block. The longest row, a name with all its tags and versions,
+has about 2 MB."""
 _SEAL_BYTES: Final = 16
 
 

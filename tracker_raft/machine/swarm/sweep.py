@@ -9,6 +9,8 @@ Rules
   between passes (:func:`_gap_ms`) and the duration of a pass, never early.
 * Removing an expired version is a change of its own, after those of the entry's operations.
   Versions with a tag stay.
+* From cluster version 8 on, a pass also drops the versions that retention does not keep, and a
+  changed number of versions begins one.
 * The state of a pass is replicated: it is in the digest and in snapshots. Without such a policy
   there is none.
 """
@@ -16,6 +18,7 @@ Rules
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from itertools import islice
 from typing import Any, Final
 
 from tracker_raft.machine.names.registry import Registry
@@ -65,6 +68,15 @@ class Sweep(TimedPart):
         if self._wanted or self._unseeded:
             self._move(self._after, now_ms)
 
+    def trim_all(self, now_ms: int) -> dict[str, Any]:
+        """Begin a pass at the first name. Return the first versions that it drops, for a reply."""
+        self._move("", now_ms)
+        names = self._registry.names_after("", SLICE_NAMES)
+        going = (f"{name}@v{one.version}" for name in names for one in self._registry.surplus(name))
+        dropped = [*islice(going, SLICE_REMOVALS)]
+        found = {"dropped": dropped, "more": len(names) == SLICE_NAMES or any(going)}
+        return {key: value for key, value in found.items() if value}
+
     @property
     def _wanted(self) -> bool:
         return bool(self._settings.unseeded_after_ms or self._settings.remove_unseeded_after_ms)
@@ -74,25 +86,28 @@ class Sweep(TimedPart):
         change."""
         if self.due_ms is None or now_ms < self.due_ms:
             return
-        if self._wanted:
+        if self._wanted or (self._registry.trims and not self._unseeded):
             self._slice(now_ms, place)
             return
         self._unseeded.forget_some(SLICE_NAMES)
-        self._move("", now_ms + SLICE_GAP_MS if self._unseeded else None)
+        self._move("", now_ms + SLICE_GAP_MS if self._unseeded or self._registry.trims else None)
 
     def _slice(self, now_ms: int, place: Place) -> None:
         index, position = place
         removed = 0
         names = self._registry.names_after(self._after, SLICE_NAMES)
         for name in names:
-            removed += self._look(name, now_ms, (index, position + removed))
+            if self._registry.trims:
+                removed += len(self._registry.trim(name, (index, position + removed)))
+            if self._wanted:
+                removed += self._look(name, now_ms, (index, position + removed))
             if removed >= SLICE_REMOVALS:
                 self._move(name, now_ms + SLICE_GAP_MS)
                 return
         if len(names) == SLICE_NAMES:
             self._move(names[-1], now_ms + SLICE_GAP_MS)
         else:
-            self._move("", now_ms + _gap_ms(self._settings))
+            self._move("", now_ms + _gap_ms(self._settings) if self._wanted else None)
 
     def _look(self, name: str, now_ms: int, place: Place) -> int:
         """Check one name: note unseeded versions and remove expired ones. Returns the number of

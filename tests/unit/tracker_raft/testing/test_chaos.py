@@ -63,7 +63,7 @@ def test_a_failed_test_says_its_seed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("tracker_raft.testing.schedule.PAUSE_S", (3600, 3600))
     with pytest.raises(ZeroDivisionError) as failed, Chaos(CLUSTER) as chaos:
         raise ZeroDivisionError
-    assert failed.value.__notes__ == [f"chaos seed {chaos.seed}: no fault yet"]
+    assert failed.value.__notes__[0].startswith(f"chaos seed {chaos.seed}: no fault yet\n")
 
 
 def test_an_unknown_fault_is_refused_at_once() -> None:

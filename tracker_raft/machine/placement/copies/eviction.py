@@ -64,8 +64,8 @@ class Eviction:
         """Return a version with this content whose last copy must stay, or an empty text."""
         registry = self._state.registry
         for count, name in enumerate(registry.names_of(content, NAMES_MAX + 1)):
-            records = registry.records_of(name)
-            tags = dict(records[-1].tags)
+            history = registry.history(name)
+            records, tags = history.kept, dict(history.tags)
             meant: list[int | None] = [*tags.values(), *self._state.servers.spared(name)]
             for reference in self._placed(name):
                 which = split_reference(reference)[1]
@@ -74,5 +74,5 @@ class Eviction:
                     meant.append(records[-1].version)
             for record in records:
                 if record.content == content and (record.version in meant or count == NAMES_MAX):
-                    return record.versioned
+                    return f"{name}@v{record.version}"
         return ""

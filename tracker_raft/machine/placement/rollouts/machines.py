@@ -53,7 +53,18 @@ class Machines:
 
     def _has_ended(self, row: HostRow) -> bool:
         is_revoked = bool(row.key) and self._agents.is_revoked(row.key)
-        return bool(row.replaced_ms) or is_revoked or self._agents.has_left(row.peer, row.host)
+        is_replaced = bool(row.replaced_ms) or row.has_successor
+        return is_replaced or is_revoked or self._agents.has_left(row.peer, row.host)
+
+    def succeeded(self, rollout: Rollout) -> HostRow | None:
+        """Choose the lost server that a new one makes up for. One that is gone comes first."""
+        lost = []
+        for row in map(rollout.rows.__getitem__, rollout.special):
+            if row.runs and not (row.has_successor or row.is_skipped):
+                is_here = self._agents.live(row.peer) is not None
+                if row.is_down or (row.has_turn and not is_here):
+                    lost.append((is_here, row))
+        return min(lost)[1] if lost else None
 
     def restarts_until_ms(self, rollout: Rollout, row: HostRow) -> int:
         """Return until when the release waits for a server whose agent has gone, or 0 if it does
@@ -74,7 +85,7 @@ class Machines:
 
 
 def _without_failure(rollout: Rollout, row: HostRow) -> HostRow:
-    row = row._replace(is_down=False)
+    row = row._replace(is_down=False, has_successor=False)
     if row.verdict and rollout.is_limited:
         return row
     return row.in_state(IDLE)._replace(verdict=0)

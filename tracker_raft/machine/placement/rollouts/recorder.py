@@ -11,6 +11,7 @@ when a server appears, until that server has loaded it.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Final
 
 from tracker_raft.machine.names.about import meta_in
 from tracker_raft.machine.names.registry import Registry
@@ -19,6 +20,7 @@ from tracker_raft.machine.placement.rollouts.releases import (
     COMPLETE,
     HALTED,
     IN_PROGRESS,
+    UNDONE,
     History,
     ReleaseRow,
 )
@@ -27,6 +29,9 @@ from tracker_raft.machine.placement.rollouts.rollout import Rollout
 from tracker_raft.machine.placement.rollouts.rows import IDLE, SWITCHING, GoodRow, HostRow
 from tracker_raft.machine.placement.rollouts.stored import StoredRows
 from tracker_raft.protocol.meta import meta_text
+
+PASSED_MAX: Final = 48
+"""A host remembers the versions that it has loaded among this many before its present one."""
 
 
 class Recorder:
@@ -54,6 +59,17 @@ class Recorder:
         self._put(rollout, history)
         if rollout.target and not (history and rollout.is_target(history[-1][2:4])):
             self.moved(rollout, by="", time_ms=0)
+
+    def doubt_adopted(self, rollout: Rollout) -> None:
+        """Mark the older good version of cluster version 6 as undone, if the newer one went back to
+        earlier files. That version did not record undos."""
+        adopted = [one for one in rollout.history if one.number <= 2 and not one.time_ms]
+        if len(adopted) == 2 and adopted[0].state == COMPLETE:
+            first, second = adopted
+            kept = self._registry.versions_of(rollout.bare)
+            alike = [second.version, *(o.version for o in kept if o.content == second.content)]
+            if min(alike) < first.version and first.likeness != second.likeness:
+                self._put(rollout, releases.with_state(rollout.history, first, UNDONE))
 
     def moved(self, rollout: Rollout, by: str | None, time_ms: int) -> None:
         """Record that the reference now names another version, or none. ``by`` is who moved it, and
@@ -84,7 +100,7 @@ class Recorder:
 
     def conclude(self, rollout: Rollout, now_ms: int) -> bool:
         """Bring the present release up to date, and return whether it has just completed."""
-        self._put(rollout, rollout.history)  # servers and versions may have come or gone
+        self._put(rollout, _with_loaded(rollout))  # servers and versions may have come or gone
         release, target = rollout.release, rollout.target
         if release is None or target is None:
             return False
@@ -122,8 +138,8 @@ class Recorder:
         return next((one.version for one in ways if one.likeness != present), 0)
 
     def _ways_back(self, rollout: Rollout) -> list[ReleaseRow]:
-        kept = {(one.version, one.content) for one in self._registry.versions_of(rollout.bare)}
-        return [one for one in releases.ways_back(rollout.history) if one[2:4] in kept]
+        find, ways = self._registry.history(rollout.bare).find, releases.ways_back(rollout.history)
+        return [one for one in ways if (kept := find(one.version)) and kept.content == one.content]
 
     def _good_ones(self, rollout: Rollout) -> Sequence[ReleaseRow]:
         ways = self._ways_back(rollout)
@@ -139,6 +155,24 @@ class Recorder:
             good = good._replace(awaits_ms=rollout.good.awaits_ms)
         if good != rollout.good:
             self._stored.put_good(rollout, good)
+
+
+def with_passed(rollout: Rollout, before: HostRow, row: HostRow) -> HostRow:
+    """Return the row of a host that runs another version now, with those that it has loaded."""
+    versions = {one.version for one in releases.overtaken(rollout.history)}
+    steps = (row.runs - one for one in versions if before.has_command and before.has_loaded(one))
+    return row._replace(passed=sum(1 << step for step in steps if 0 < step < PASSED_MAX))
+
+
+def _with_loaded(rollout: Rollout) -> History:
+    """Complete the newest superseded release that every working server has loaded at some time."""
+    if rollout.counts_service and rollout.working:
+        for one in releases.overtaken(rollout.history):
+            servers = (row for row in rollout.rows.values() if row.has_command)
+            working = (row for row in servers if not (row.is_down or row.is_skipped))
+            if one.is_proven and all(row.has_loaded(one.version) for row in working):
+                return releases.with_state(rollout.history, one, COMPLETE)
+    return rollout.history
 
 
 def _proves(row: HostRow) -> bool:

@@ -159,6 +159,21 @@ def _good_again(release: ReleaseRow) -> ReleaseRow:
     return release
 
 
+def overtaken(history: History) -> Iterator[ReleaseRow]:
+    """Yield the superseded releases since the last complete one that may still become good, newest
+    first."""
+    for one in reversed(history):
+        if one.state == COMPLETE:
+            return
+        if one.state == SUPERSEDED and not one.host and one.version > history[-1].floor:
+            yield one
+
+
+def with_state(history: History, release: ReleaseRow, state: str) -> History:
+    changed = release._replace(state=state, was_complete=state == UNDONE)
+    return tuple(changed if one is release else one for one in history)
+
+
 def failed_late(history: History, version: int, host: str, message: str, *, halts: bool) -> History:
     """Return the history with a record that a switch failed on an already superseded
     ``version``."""

@@ -42,8 +42,12 @@ class Review:
         record."""
         if row.verdict and rollout.is_limited and _is_excused(rollout, row):
             row = row._replace(verdict=0)
+        if rollout.counts_service and row.has_turn and self._agents.has_left(row.peer, row.host):
+            row = row.in_state(IDLE)
         if row.has_turn:
             return row._replace(is_leaving=False)
+        if row.has_successor and not row.is_down:
+            row = row._replace(has_successor=False)
         if rollout.keeps_releases:
             row = self.machines.row(rollout, row)
         is_member = self._members.is_member(row.name, row.peer)
@@ -131,6 +135,8 @@ class Review:
         row = rollout.rows.get(peer)
         if self._holders.get(peer) is None or (row is not None and row.is_skipped):
             return False
+        if row is not None and _cannot_load(rollout, row) and rollout.has_judges:
+            return False
         return not self.runs_target(rollout, peer)
 
     def runs_target(self, rollout: Rollout, peer: str) -> bool:
@@ -145,6 +151,12 @@ def is_held_back(rollout: Rollout, row: HostRow | None) -> bool:
         row.is_exact and rollout.target is not None and row.runs != rollout.target.version
     )
     return row.state != IDLE or row.is_down or bool(row.verdict) or runs_another
+
+
+def _cannot_load(rollout: Rollout, row: HostRow) -> bool:
+    """Whether a host is down, and the target has not brought it back."""
+    has_failed = row.state == FAILED or row.retries > 0
+    return row.is_down and has_failed and rollout.is_target(row.target)
 
 
 def _plain(rollout: Rollout, row: HostRow) -> HostRow:

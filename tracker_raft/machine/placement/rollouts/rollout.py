@@ -2,7 +2,8 @@
 
 A release must never take more servers out of service than its limit allows. So a healthy host may
 begin only while the hosts that switch and the hosts that are down leave room for it. A host that
-is down has nothing to lose: it needs no room, and it tries a new version before any healthy host.
+is down has nothing to lose: it needs no room. Where no healthy server may judge a new version
+(:attr:`Rollout.has_judges`), such a host tries it first.
 
 The way back must stay open beside a sick host. So the hosts that are down do not count while the
 reference names a version that has been rolled out before.
@@ -37,6 +38,14 @@ class Rollout:
         """The name without its tag or version."""
         self.keeps_releases = False
         """Whether a history of releases is recorded, as it is from cluster version 7 on."""
+        self.counts_service = False
+        """Whether the limit counts only hosts that have served, as from cluster version 8 on."""
+        self.lost = 0
+        """The number of hosts that have served, are down, and have no successor."""
+        self.starting: Counter[Version] = Counter()
+        """How many hosts switch to each version as their first one."""
+        self.working = 0
+        """The number of servers that run a version, and are neither down nor skipped."""
         self.history: History = ()
         self.servers = 0
         """The number of hosts with a switch command, also those that are gone and may come back."""
@@ -105,6 +114,12 @@ class Rollout:
             self.versions[row.version] += change
             if not row.is_down:
                 self.busy += change
+            if _is_new(row):
+                self.starting[row.target] += change
+                self.starting = +self.starting
+        if row.runs and not row.is_skipped:
+            self.lost += change * (row.is_down and not row.has_successor)
+            self.working += change * (row.has_command and not row.is_down)
         for version in (row.runs, row.version):
             if not self.versions[version]:
                 del self.versions[version]
@@ -206,14 +221,28 @@ class Rollout:
         """The number of servers that may be out of service at once, where 0 means no limit."""
         return min(map(self._hosts, self._limits.of(self.name)), default=0)
 
+    @property
+    def has_judges(self) -> bool:
+        """Whether a working server may try the target, so that hosts that are down have no say."""
+        if not self.counts_service or self.good is None:
+            return False
+        return self.working > 0 and self.lost < self.limit
+
+    def _is_safe(self, version: Version) -> bool:
+        """Whether any number of new hosts may load this version at once."""
+        return self.counts_service and self.is_good(version)
+
     def room(self) -> int:
         """Return how many more healthy hosts may begin to switch to the target, in a rollout with a
         limit."""
         if self.is_halted:
             return 0
+        busy = self.busy - sum(n for version, n in self.starting.items() if self._is_safe(version))
         if self.goes_back:
-            return max(self.limit - self.busy, 0)
-        room = self.limit - self.busy - len(self.down)
+            return max(self.limit - busy, 0)
+        if self.has_judges:
+            return max(self.limit - busy - self.lost, 0)
+        room = self.limit - busy - len(self.down)
         if room <= 0 or any(self._members.is_member(self.name, peer) for peer in self.down):
             return 0
         return room
@@ -222,7 +251,7 @@ class Rollout:
         """Return whether the queued host with this row would get its turn now."""
         if not self.is_limited or not self.is_forward(row, row.target):
             return True
-        if row.is_down:
+        if row.is_down or (_is_new(row) and self._is_safe(row.target)):
             return not self.is_halted
         ahead: int = self.queue.bisect_left((row.order, row.peer))
         return ahead < self.room()
@@ -240,6 +269,10 @@ class Rollout:
         before, self._called = self._called, self.queue[room - 1] if room else _NOBODY
         low, high = sorted((before, self._called))
         return [peer for _, peer in self.queue.irange(low, high, inclusive=(False, True))]
+
+
+def _is_new(row: HostRow) -> bool:
+    return row.is_exact and not row.runs and not row.is_down
 
 
 def _after(ranks: SortedList[Rank]) -> int:

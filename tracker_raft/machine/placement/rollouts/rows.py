@@ -28,6 +28,7 @@ it, so that hosts have time to come back."""
 
 _FIELDS_6: Final = 23
 """The number of fields of a host's row at cluster version 6."""
+_FIELDS_7: Final = 27
 
 Version = tuple[int, bytes]
 """The number and the content of a version."""
@@ -113,11 +114,18 @@ class HostRow(NamedTuple):
     key: str = ""
     """The agent's key id, kept while the host is down, because the key may be revoked long after
     the agent has gone."""
+    has_successor: bool = False
+    """Whether a new server has made up for this one, which is down or silent in its turn. This and
+    the next field are unused before cluster version 8."""
+    passed: int = 0
+    """The superseded versions that the host has loaded. Bit n stands for version ``runs - n``."""
 
     def stored(self) -> Row:
         """Return the row for snapshots and the digest. Fields added after cluster version 6 are
         left out if all are unset."""
-        return self if any(self[_FIELDS_6:]) else self[:_FIELDS_6]
+        if any(self[_FIELDS_7:]):
+            return self
+        return self[:_FIELDS_7] if any(self[_FIELDS_6:]) else self[:_FIELDS_6]
 
     @property
     def target(self) -> Version:
@@ -138,11 +146,16 @@ class HostRow(NamedTuple):
         is_special = self.is_down or self.is_skipped or self.is_leaving or self.verdict
         return self.state == IDLE and not is_special
 
+    def has_loaded(self, version: int) -> bool:
+        return version <= self.runs and bool((self.passed | 1) >> (self.runs - version) & 1)
+
     def plain(self) -> HostRow:
         """The row without the remains of earlier turns."""
         own = HostRow(self.name, self.peer, self.host, self.runs)
         own = own._replace(has_command=self.has_command, replaced_ms=self.replaced_ms)
-        return own._replace(is_exact=self.is_exact, asks=self.asks, serial=self.serial)
+        return own._replace(
+            is_exact=self.is_exact, asks=self.asks, serial=self.serial, passed=self.passed
+        )
 
     def in_state(self, state: str) -> HostRow:
         """The row in another state, without the times and marks of the one that it leaves."""
@@ -196,7 +209,7 @@ def carried_good(rows: Iterable[Row]) -> Iterator[Row]:
 
 
 def check_host_row(*fields: Any) -> None:
-    if len(fields) not in (_FIELDS_6, len(HostRow._fields)):
+    if len(fields) not in (_FIELDS_6, _FIELDS_7, len(HostRow._fields)):
         raise ValueError(f"a host of a rollout with {len(fields)} fields")
     row = HostRow(*fields)
     if len(row.stored()) != len(fields):

@@ -32,7 +32,7 @@ from tracker_raft.machine.placement.rollouts.events import (
 )
 from tracker_raft.machine.placement.rollouts.limits import LimitTable, halted_keeps_limit
 from tracker_raft.machine.placement.rollouts.members import Members
-from tracker_raft.machine.placement.rollouts.recorder import Recorder
+from tracker_raft.machine.placement.rollouts.recorder import Recorder, with_passed
 from tracker_raft.machine.placement.rollouts.releases import COMPLETE
 from tracker_raft.machine.placement.rollouts.review import Review
 from tracker_raft.machine.placement.rollouts.rollout import Rollout
@@ -101,6 +101,7 @@ class RolloutTable(Servers):
         self._signals = signals
         self.keeps_releases = False
         """Whether a history of releases is recorded, as it is from cluster version 7 on."""
+        self._counts_service = False
         self.review = Review(agents, holders, members)
         self.recorder = Recorder(registry, self.stored, self.review)
         self._by: str | None = None
@@ -143,12 +144,23 @@ class RolloutTable(Servers):
             return False
         row = transitions.with_kind(rollout, before._replace(serial=said.serial), said)
         row, is_granted = self._after(rollout, row, said)
+        if self._counts_service and row.verdict and not before.verdict:
+            row = self.review.machines.skipped_if_drained(row)
         if before.is_plain and not row.is_plain:
             self._require_room(rollout, row)
         if said.peer in rollout.rows or self._members.is_placed(said.name, said.peer):
             self._put(rollout, row)
+            if self._counts_service and _has_served(row) and not _has_served(before):
+                self._make_up_for_one(rollout, row)
             self.settle()
         return is_granted
+
+    def _make_up_for_one(self, rollout: Rollout, new: HostRow) -> None:
+        """Let a new server stand in for a lost one, unless it has replaced its own namesake."""
+        if new.is_down or any(one.replaced_ms for one in self.stored.of_host(new.host)):
+            return
+        if (lost := self.review.machines.succeeded(rollout)) is not None:
+            self._put(rollout, lost._replace(has_successor=True))
 
     def _after(
         self, rollout: Rollout, row: HostRow, said: ReportTurn | ReportRunning
@@ -254,6 +266,26 @@ class RolloutTable(Servers):
         for name, rollout in sorted(self.all.items()):
             rollout.keeps_releases = True
             self.recorder.adopt(rollout)
+            self._dirty_placements.add(name)
+            self._signals.wake_placed(name)
+        self.settle()
+
+    def count_service(self) -> None:
+        """Apply the rules of cluster version 8 from now on."""
+        self._counts_service = True
+        for rollout in self.all.values():
+            rollout.counts_service = True
+
+    def review_after_upgrade(self) -> None:
+        """Assume the cautious answer where cluster version 6 has recorded none: a host that has
+        taken turns is a server until its agent says otherwise."""
+        self.settle()
+        for name, rollout in sorted(self.all.items()):
+            self.recorder.doubt_adopted(rollout)
+            if not any(one.time_ms for one in rollout.history):
+                for _, row in sorted(rollout.rows.items()):
+                    if row.runs and (rollout.is_limited or row.is_exact):
+                        self._put(rollout, row._replace(has_command=True))
             self._dirty_placements.add(name)
             self._signals.wake_placed(name)
         self.settle()
@@ -382,6 +414,7 @@ class RolloutTable(Servers):
         if reference not in self.all:
             self.all[reference] = rollout = Rollout(reference, self._limits, self._members)
             rollout.keeps_releases = self.keeps_releases
+            rollout.counts_service = self._counts_service
             self._by_name.setdefault(reference.partition("@")[0], set()).add(reference)
             self._aim(rollout, self._lookup(reference))
         self._members.changed()
@@ -526,6 +559,8 @@ class RolloutTable(Servers):
         if self.keeps_releases and before is not None:
             self.recorder.host_changed(rollout, before, changed)
         row = self.review.row(rollout, changed, self.now_ms)
+        if self._counts_service and before and row and before.runs != row.runs:
+            row = with_passed(rollout, before, row)
         if self.keeps_releases and row is not None:
             self.recorder.host_stored(rollout, row)
         is_added = before is None or not before.is_plain
@@ -620,6 +655,9 @@ class RolloutTable(Servers):
         coming.update(one.version for one in history.kept if one.content in fetched)
         untagged = {one.version for one in history.kept} - {version for _, version in history.tags}
         room = self._registry.versions_max - 1 - (len(history.kept) - len(untagged))
+        if self._counts_service:
+            good += [one.good.before for one in rollouts if one.good and one.good.before]
+            room = self._registry.versions_max
         by_need = dict.fromkeys([*good, *sorted(coming | running, reverse=True)])
         return {*good, *[version for version in by_need if version in untagged][: max(room, 0)]}
 
@@ -637,6 +675,10 @@ def _gates(rollout: Rollout) -> tuple[object, ...]:
     fallback = rollout.good if rollout.is_stalled else None
     states = rollout.is_halted, rollout.is_stalled, rollout.goes_back
     return rollout.is_limited, rollout.to_keep, *states, fallback
+
+
+def _has_served(row: HostRow) -> bool:
+    return row.has_command and bool(row.runs)
 
 
 def _is_coming(row: HostRow) -> bool:

@@ -189,7 +189,8 @@ def _returning(rollout: Rollout, row: HostRow, message: str, previous: int) -> H
         if rollout.keeps_releases:
             message = message or NO_REASON
         return row if row.verdict else _explained(row, message, previous)
-    if not (row.is_down and rollout.goes_back and rollout.is_limited):  # else it was sick before
+    was_sick = row.is_down and rollout.is_limited
+    if not (was_sick and (rollout.goes_back or rollout.has_judges)):
         row = row._replace(verdict=row.verdict or rollout.next_verdict())
     return _explained(row, message, previous)
 

@@ -1,0 +1,186 @@
+"""Runs three trackers, three servers, a follower and a job, each with its own home and key."""
+
+from __future__ import annotations
+
+import itertools
+import json
+import os
+import shutil
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import psutil
+
+from bench.year.calendar import Calendar
+from bench.year.programs import REFERENCE, VERSION_BYTES
+
+COMMAND: Final = str(Path(sys.executable).with_name("p2p-cluster"))
+SWITCH: Final = 'grep good "$P2P_SWITCH_PATH/label" > "$HOME/new" && mv "$HOME/new" "$HOME/serves"'
+STORE_VERSIONS: Final = 12
+PATIENCE_S: Final = 300.0
+
+
+class Stopped(Exception):
+    """The year cannot go on without an operator."""
+
+
+class Footprint(NamedTuple):
+    cpu_s: float
+    memory: int
+    descriptors: int
+    files: int
+    disk: int
+
+
+class Fleet:
+    """The processes of one run in ``top``. Call :meth:`close` even if :meth:`start` fails."""
+
+    def __init__(self, top: Path) -> None:
+        self._top, self._trackers = top, ("--data-dir", str(top / "trackers"))
+        self._calendar = Calendar(top / "calendar")
+        self._running: dict[str, subprocess.Popen[str]] = {}
+        self._numbers = itertools.count(1)
+        self._servers: list[str] = []
+
+    def start(self) -> None:
+        self._run("operator", "up", "3", "--detach", *self._trackers)
+        for _ in range(3):
+            self._add_server()
+        self._run("operator", "place", REFERENCE, "--at-once", "1")
+        for program, role in (("job", "publisher"), ("follower", "reader")):
+            self._join(program, role)
+            self._spawn(program, sys.executable, "-m", "bench.year.programs", program)
+        self._run("operator", "agents", "--wait", "3")
+
+    def close(self) -> None:
+        for host in [*self._running]:
+            self._kill(host)
+        with suppress(Stopped):
+            self._run("operator", "down", *self._trackers)
+
+    # -- what happens in a year -------------------------------------------------------------------
+
+    def release(self, label: str) -> str:
+        """Let the job release a version, and return its outcome."""
+        job = self._running["job"]
+        assert job.stdout is not None
+        print(label, file=job.stdin, flush=True)
+        return str(job.stdout.readline().strip()) or (self._top / "job.log").read_text()[-1000:]
+
+    def await_serving(self, label: str) -> None:
+        files = [self._top / host / "serves" for host in (*self._servers, "follower")]
+        _until(
+            lambda: all(one.exists() and one.read_text().strip() == label for one in files),
+            f"not all hosts serve {label!r}",
+        )
+
+    def pass_week(self) -> None:
+        """Jump, and wait for the agents, whose leases a real week would not have ended."""
+        self._calendar.advance(7)
+        time.sleep(2)
+        self._calendar.fire_timers()
+        time.sleep(1)
+        self._run("operator", "agents", "--wait", "3")
+
+    def restart_server(self) -> None:
+        self._kill(self._servers[-1])
+        self._start_agent(self._servers[-1])
+
+    def replace_server(self) -> None:
+        """Let a machine vanish, and start one with another name."""
+        self._kill(host := self._servers.pop())
+        shutil.rmtree(self._top / host, ignore_errors=True)
+        self._add_server()
+
+    def move_tracker(self) -> None:
+        """Replace the youngest tracker by one at another address."""
+        old = [*self._tracker_pids()][-1]
+        self._run("operator", "add-node", *self._trackers)
+        self._run("operator", "remove-node", old, "--yes", *self._trackers)
+
+    # -- measuring --------------------------------------------------------------------------------
+
+    def footprints(self) -> dict[tuple[str, int], Footprint]:
+        """Measure each process, by its name and id."""
+        homes = {self._top / host: one.pid for host, one in self._running.items()}
+        homes |= {self._top / "trackers" / node: pid for node, pid in self._tracker_pids().items()}
+        return {(home.name, pid): _footprint(home, pid) for home, pid in homes.items()}
+
+    def _tracker_pids(self) -> dict[str, int]:
+        nodes = json.loads(self._run("operator", "status", "--json", *self._trackers))["nodes"]
+        return {one["id"]: one["pid"] for one in nodes}
+
+    # -- processes --------------------------------------------------------------------------------
+
+    def _environment(self, host: str) -> dict[str, str]:
+        (run := self._top / host / "run").mkdir(0o700, parents=True, exist_ok=True)
+        own = {"HOME": str(run.parent), "XDG_RUNTIME_DIR": str(run), "P2P_HOST_NAME": host}
+        own |= {key: os.environ[key] for key in ("PATH", "P2P_PORTS") if key in os.environ}
+        own["P2P_AGENT"] = str(run / "agent.sock")
+        return own | self._calendar.environment
+
+    def _run(self, host: str, *words: str) -> str:
+        done = subprocess.run(
+            [COMMAND, *words],
+            env=self._environment(host),
+            cwd=self._top,
+            capture_output=True,
+            text=True,
+            timeout=PATIENCE_S,
+            check=False,
+        )
+        if done.returncode:
+            raise Stopped(f"{words[0]} failed on day {self._calendar.day}: {done.stderr}")
+        return done.stdout.strip()
+
+    def _spawn(self, host: str, *words: str) -> None:
+        with (self._top / f"{host}.log").open("a") as log:
+            self._running[host] = subprocess.Popen(
+                words,
+                env=self._environment(host),
+                cwd=self._top / host,
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE if host == "job" else log,
+                stderr=log,
+                text=True,
+            )
+
+    def _kill(self, host: str) -> None:
+        with self._running.pop(host) as process:
+            process.kill()
+
+    def _join(self, host: str, role: str) -> None:
+        self._run(host, "join", "--name", host, self._run("operator", "invite", "--as", role))
+
+    def _add_server(self) -> None:
+        self._servers.append(host := f"server{next(self._numbers)}")
+        self._join(host, "reader")
+        self._start_agent(host)
+
+    def _start_agent(self, host: str) -> None:
+        limit = str(STORE_VERSIONS * VERSION_BYTES)
+        self._spawn(host, COMMAND, "agent", "--limit", limit, "--on-switch", SWITCH)
+
+
+def _footprint(home: Path, pid: int) -> Footprint:
+    sizes, process = {}, psutil.Process(pid)
+    for directory, _, names in os.walk(home):
+        for name in (".", *names):
+            with suppress(FileNotFoundError):
+                found = Path(directory, name).lstat()
+                sizes[found.st_ino] = found.st_blocks * 512
+    used = sum(process.cpu_times()[:2]), process.memory_info().rss, process.num_fds()
+    return Footprint(*used, len(sizes), sum(sizes.values()))
+
+
+def _until(is_done: Callable[[], bool], failure: str) -> None:
+    until_s = time.monotonic() + PATIENCE_S
+    while not is_done():
+        if time.monotonic() > until_s:
+            raise Stopped(failure)
+        time.sleep(0.02)

@@ -1,0 +1,93 @@
+"""Releases go on with small stores and many tags, and dropped versions leave the disk."""
+
+import os
+
+import pytest
+
+from peer.agent.dropped import DroppedVersions
+from peer.content.manifest import content_id
+from peer.files.scan import scan
+from peer.pushing.keeping import fitting
+from peer.store import ContentStore
+from peer.store.disk import Disk
+from peer.store.local.versions import VersionPaths
+from peer.store.reserve import Reserve
+from tracker_raft import TrackerClient, testing
+from tracker_raft.errors import LocalError
+
+
+def add(store, name="m", *, is_assigned=False):
+    (file := store.directory.parent / "new").write_bytes(os.urandom(40_960))
+    content = content_id((manifest := scan(file).manifest).encode())
+    store.assign([content] * is_assigned)
+    store.room_for(content, manifest)
+    file.rename(store.incoming(content))
+    store.adopt(content, name)
+    return content
+
+
+def test_a_dropped_version_goes_unless_the_host_needs_it(tmp_path):
+    store = ContentStore(tmp_path / "s", reserve=0)
+    free, unknown, pinned, placed, held, lent = (add(store, f"m@v{n}") for n in range(1, 7))
+    add(store, "base@v1")
+    store.pin(pinned)
+    store.place([placed])
+    VersionPaths(store).use(lent, lends=True)
+    before = {*store.snapshot().stored}
+    with store.hold(held):
+        DroppedVersions(store, lambda asked: before - {unknown}).step(0.0)
+    assert before - {*store.snapshot().stored} == {free}
+
+
+def test_only_an_assigned_version_uses_the_reserve_down_to_its_floor(tmp_path):
+    def store(free):
+        reserve = Reserve(size_bytes=200_000, floor=Reserve(size_bytes=100_000))
+        return ContentStore(tmp_path / str(free), reserve=reserve, free=lambda _: free)
+
+    with pytest.raises(LocalError, match="--reserve of"):
+        add(store(190_000))
+    with pytest.raises(LocalError, match="--reserve-floor of"):
+        add(store(120_000), is_assigned=True)
+    assert add(store(180_000), is_assigned=True)
+
+
+def test_a_store_evicts_for_inodes(tmp_path):
+    class FewInodes(Disk):
+        def free_inodes(self, directory):
+            return 150 - len([*directory.rglob("*")])
+
+    store = ContentStore(tmp_path / "s", reserve=0, disk=FewInodes())
+    for _ in range(40):
+        add(store)
+    assert store.disk.free_inodes(store.directory) > 0
+    assert len(store.contents()) > 1
+
+
+def test_a_stray_file_gives_way_before_a_refusal(tmp_path):
+    store = ContentStore(tmp_path / "s", reserve=0)
+    stray = store.find(content := add(store)).sources[0].path
+    store.disk.remove(store.directory / "contents" / content.hex())
+    full = ContentStore(
+        store.directory, reserve=0, free=lambda _: 0 if os.access(stray, 0) else 10**6
+    )
+    assert add(full)
+
+
+@pytest.mark.parametrize(
+    ("slots", "copies", "fit"), [([6], 1, 6), ([6, 6, 6], 2, 9), ([100, 2, 3], 2, 5)]
+)
+def test_each_copy_of_a_version_needs_a_host_of_its_own(slots, copies, fit):
+    assert fitting(slots, copies) == fit
+
+
+@pytest.mark.full
+@pytest.mark.tracker_cluster(nodes=1, fresh=True)
+def test_a_name_has_a_thousand_tagged_versions_with_long_metadata(tracker_cluster):
+    with TrackerClient(tracker_cluster) as client:
+        for number in range(1000):
+            fields = {**testing.placeholder(str(number)), "meta": {"notes": "x" * 950}}
+            client.tag(client.publish("m", replace=True, **fields).file, f"1.{number}.0")
+        versions = client.versions("m")
+        assert [one.version for one in versions] == [*range(1, 1001)]
+        assert len(versions[0].tags) == 1000
+        client.remove("m")

@@ -1,0 +1,68 @@
+"""Retention applies at once, a name can have its own, and stores get proof of each drop."""
+
+import pytest
+from rollout_driver import BARE, Hosts, content, publish
+
+from tracker_raft.machine.names import retention
+from tracker_raft.protocol import commands as ops
+from tracker_raft.protocol.meta import meta_text
+
+
+@pytest.fixture
+def hosts():
+    return Hosts("", version=8)
+
+
+def dropped(hosts):
+    labels = {content(label): label for label in "123456"}
+    return "".join(map(labels.get, hosts.driver.query(ops.ReadDropped((*labels,)))["contents"]))
+
+
+def test_a_changed_retention_applies_at_once_and_says_what_it_dropped(hosts):
+    assert hosts.ok(ops.SetRetention(1))["dropped"] == [f"{BARE}@v2", f"{BARE}@v3"]
+    assert hosts.versions() == [1, 4]
+
+
+def test_a_watch_gets_each_drop_at_its_own_place(hosts):
+    hosts.together(ops.KeepVersions(BARE, 1), ops.Tag(BARE, "x", 4))
+    hosts.restart_tracker()
+    assert hosts.versions() == [1, 4]
+    before = Hosts("", version=8).machine.changes
+    assert len(hosts.machine.changes) == len(before) + 3
+
+
+def test_the_retention_of_a_name_outranks_the_clusters_and_outlasts_a_restore(hosts):
+    hosts.ok(ops.KeepVersions(BARE, 3))
+    hosts.ok(ops.SetRetention(1))
+    hosts.restore_backup()
+    hosts.publish("5")
+    assert hosts.versions() == [1, 3, 4, 5]
+    assert hosts.ok(ops.KeepVersions(BARE, 0))["dropped"] == [3, 4]
+
+
+def test_only_a_drop_in_this_cluster_is_proof(hosts):
+    hosts.ok(ops.KeepVersions(BARE, 1))
+    hosts.restart_tracker()
+    assert dropped(hosts) == "23"
+    hosts.driver.ok(publish("other", "2"))
+    assert dropped(hosts) == "3"
+    hosts.restore_backup()
+    assert dropped(hosts) == ""
+
+
+def test_the_record_of_drops_is_bounded(hosts, monkeypatch):
+    monkeypatch.setattr(retention, "DROPPED_MAX", 2)
+    hosts.ok(ops.KeepVersions(BARE, 1))
+    hosts.publish("5")
+    assert dropped(hosts) == "34"
+
+
+@pytest.mark.full
+def test_the_largest_name_fits_a_snapshot(hosts):
+    for number in range(1, 1001):
+        hosts.driver.ok(
+            {**publish("m", str(number), replace=True), "meta": meta_text({"a": "x" * 1000})}
+        )
+        hosts.ok(ops.Tag("m", f"{number:063}", number))
+    hosts.restart_tracker()
+    assert "limit 1000" in str(hosts.refused(ops.Tag("m", "more", 1)))

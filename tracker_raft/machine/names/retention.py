@@ -1,0 +1,74 @@
+"""Decides which versions retention drops from cluster version 8 on, and remembers them. Pure.
+
+A name keeps its newest versions, all tagged ones, and those that rollouts need. A store frees a
+version only on the proof in :class:`DroppedContents`. That the trackers do not know a version
+proves nothing, because they may be new, or restored from an old backup.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+from operator import itemgetter
+from typing import Final
+
+from sortedcontainers import SortedDict
+
+from tracker_raft.machine.names.record import Version, VersionHistory
+from tracker_raft.machine.snapshot import row_checks
+from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.machine.snapshot.table import Row, Table
+
+TRIMMED_MAX: Final = 1_000
+"""The most versions of a name that one change of the retention drops."""
+DROPPED_MAX: Final = 16_384
+"""The number of dropped contents that are remembered. Stores evict older ones for room."""
+
+
+def staying(history: VersionHistory, newest: int, spared: Collection[int]) -> list[Version]:
+    """Return the ``newest`` versions of a name, and the tagged and ``spared`` ones before them."""
+    first, needed = len(history.kept) - newest, {*spared, *(one for _, one in history.tags)}
+    return [one for at, one in enumerate(history.kept) if at >= first or one.version in needed]
+
+
+class DroppedContents:
+    """The contents whose last version retention has dropped most recently."""
+
+    def __init__(self, digest: Digest) -> None:
+        self._digest = digest
+        self._contents: SortedDict[int, bytes] = SortedDict()
+        self._numbers: dict[bytes, int] = {}
+
+    def __contains__(self, content: bytes) -> bool:
+        return content in self._numbers
+
+    def add(self, content: bytes) -> None:
+        self.forget(content)
+        self._load([(self._contents.peekitem()[0] + 1 if self._contents else 1, content)])
+        if len(self._contents) > DROPPED_MAX:
+            self.forget(self._contents.peekitem(0)[1])
+
+    def forget(self, content: bytes) -> None:
+        if (number := self._numbers.pop(content, None)) is not None:
+            self._digest.remove("dropped", number, self._contents.pop(number))
+
+    def table(self) -> Table:
+        """Describe the snapshot table ``dropped``: (number, content). A restore leaves it out."""
+        check = row_checks.each(_check_row)
+        return Table("dropped", "dropped", itemgetter(1), self._after, check, self._load, None)
+
+    def _after(self, key: int | None) -> Iterator[tuple[int, Row]]:
+        for number in self._contents.irange(key, inclusive=(False, True)):
+            yield number, (number, self._contents[number])
+
+    def _load(self, rows: Iterable[tuple[int, bytes]]) -> None:
+        for number, content in rows:
+            if content in self._numbers or number in self._contents:
+                raise ValueError("a dropped content that is repeated")
+            self._contents[number], self._numbers[content] = content, number
+            self._digest.add("dropped", number, content)
+
+
+def _check_row(number: int, content: bytes) -> None:
+    row_checks.numbers(number)
+    row_checks.indices(number)
+    row_checks.content(content)
