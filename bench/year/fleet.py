@@ -101,7 +101,7 @@ class Fleet:
         """Replace the youngest tracker by one at another address."""
         old = [*self._tracker_pids()][-1]
         self._run("operator", "add-node", *self._trackers)
-        self._run("operator", "remove-node", old, "--yes", *self._trackers)
+        self._run("operator", "remove-node", old, *self._trackers)
 
     # -- measuring --------------------------------------------------------------------------------
 

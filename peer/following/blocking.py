@@ -6,11 +6,10 @@ import os
 import threading
 from collections.abc import Callable, Generator, Sequence
 from contextlib import closing
-from typing import TYPE_CHECKING
 
 from peer.fetching.cancelling import cancellable
 from peer.following.lasting import Lasting
-from peer.following.options import FollowOptions
+from peer.following.options import FollowingPeer, FollowOptions
 from peer.following.replaced import ReplacedInPlace
 from peer.following.start import checked_for
 from peer.progress import Fetched, Progress
@@ -19,15 +18,12 @@ from tracker_raft.client import TrackerClient
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import FileRecord
 
-if TYPE_CHECKING:
-    from peer.node import Peer
-
 
 def follow(
     name: str,
     dest: str | os.PathLike[str] | None = None,
     *,
-    peer: Peer,
+    peer: FollowingPeer,
     client: TrackerClient,
     signed_by: str | Sequence[str] = (),
     fresh: bool = False,

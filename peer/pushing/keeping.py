@@ -8,7 +8,7 @@ from typing import Final
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.calls.decode import count_of, read_reply
 from tracker_raft.errors import NotFound, P2PError, UnknownOperation, Unsupported
-from tracker_raft.protocol.commands import ROOMS_MAX, FileRecord, KeepVersions, RetentionOf
+from tracker_raft.protocol.commands import ROOMS_MAX, FileRecord, RetentionOf, SetOwnRetention
 from tracker_raft.support.output.units import size
 
 ASK_S: Final = 2.0
@@ -16,10 +16,10 @@ BESIDE: Final = 3
 """An advised number leaves room for the version that arrives, and for two good ones."""
 
 
-def keep_versions(client: TrackerClient, name: str, keep: int) -> bool:
+def set_own_retention(client: TrackerClient, name: str, keep: int) -> bool:
     """Apply ``keep`` to a name at once. Return False if the name does not exist yet."""
     try:
-        client.call(KeepVersions(name, keep))
+        client.call(SetOwnRetention(name, keep))
     except NotFound:
         return False
     except (UnknownOperation, Unsupported):

@@ -33,7 +33,7 @@ from peer.pushing.decisions import (
     poll_s,
     too_few,
 )
-from peer.pushing.keeping import keep_versions, misfit
+from peer.pushing.keeping import misfit, set_own_retention
 from peer.pushing.left_base import BYTES_MIN, LeftBase
 from peer.pushing.request import NotPushed, NotRolledOut, Pushed, PushRequest
 from peer.pushing.restarts import Remedy, Shortage, expected, is_worth_waiting, takers
@@ -241,7 +241,7 @@ class Push:
     def _keep(self) -> bool:
         """Set the name's retention if the push has one. Return False if the name is new."""
         name, keep = self._request.bare_name, self._request.keep
-        return keep is None or keep_versions(self._client, name, keep)
+        return keep is None or set_own_retention(self._client, name, keep)
 
     def _retention_warning(self, record: FileRecord, copies: int, is_kept: bool) -> str:
         with self._until_late():

@@ -189,6 +189,8 @@ class RolloutLog:
             ops.SetRetention(one([0, 1, 2]), None, one([0, 0, 5_000])),
             ops.KeepVersion(f"{NAME}@v{version}", one([0, 2])),
         ]
+        if self.machine.version >= 8:
+            rare.append(ops.SetOwnRetention(NAME, one([0, 1, 3])))
         commands = [
             *[ops.AddPlacement(*placement, *one(LIMITS))] * 5,
             ops.EndPlacement(reference, one(SELECTORS[1:])),

@@ -1,4 +1,4 @@
-"""Seeded logs at cluster versions 6 and 7: all replicas agree, and no agent misses a change."""
+"""Seeded logs at cluster versions 6 to 8: all replicas agree, and no agent misses a change."""
 
 from __future__ import annotations
 
@@ -77,7 +77,18 @@ def play(log, entries, version=6):
 @pytest.mark.full
 @pytest.mark.parametrize(
     ("seed", "first", "last"),
-    [(0, 6, 6), (1, 6, 6), (2, 5, 6), (3, 5, 6), (4, 7, 7), (6, 6, 7), (7, 5, 7)],
+    [
+        (0, 6, 6),
+        (1, 6, 6),
+        (2, 5, 6),
+        (3, 5, 6),
+        (4, 7, 7),
+        (6, 6, 7),
+        (7, 5, 7),
+        (8, 8, 8),
+        (9, 6, 8),
+        (10, 7, 8),
+    ],
 )
 def test_replicas_agree_and_wake_every_agent_whose_assignments_change(seed, first, last):
     log = play(Replicas(seed, first), 600, last)

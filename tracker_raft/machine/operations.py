@@ -16,11 +16,11 @@ from tracker_raft.protocol.commands import (
     RENEW_MANY,
     WRITES,
     CommitStage,
-    KeepVersions,
     OpenSession,
     Operation,
     Publish,
     PublishMany,
+    SetOwnRetention,
     too_early,
 )
 from tracker_raft.protocol.entries import ROW, SIGNED_ROW, Body, Entry, operation_name
@@ -43,7 +43,7 @@ LOG_OPERATIONS: Final = frozenset({*_LOGGED, *OUTSIDE_SESSIONS})
 """Names of all operations in the log. Any other stops the node."""
 ROW_OPERATIONS: Final = frozenset({Publish.op})
 """Names of the operations that may be arrays. Any other array stops the node."""
-WIDE: Final = (PublishMany.op, CommitStage.op, KeepVersions.op)
+WIDE: Final = (PublishMany.op, CommitStage.op, SetOwnRetention.op)
 """The names of the operations that may take several positions in an entry (:func:`width`)."""
 
 
@@ -52,7 +52,7 @@ def width(body: Body) -> int:
     change."""
     if isinstance(body, tuple) or body.get("op") not in WIDE:
         return 1
-    if body["op"] == KeepVersions.op:
+    if body["op"] == SetOwnRetention.op:
         return TRIMMED_MAX
     if body["op"] == CommitStage.op:
         tags = body.get("tags")

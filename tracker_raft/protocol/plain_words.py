@@ -85,7 +85,7 @@ WORDS: Final = {
     "request_role": "asking for the role",
     "retention": "reading the retention policy",
     "retention_of": "reading the retention of the name",
-    "keep_versions": "changing the retention of the name",
+    "set_own_retention": "changing the retention of the name",
     "dropped": "asking for dropped versions",
     "retry_rollout": "retrying the rollout",
     "revoke": "revoking the key",

@@ -139,13 +139,13 @@ class Retention(Operation):
 
 
 @write(
-    "keep_versions",
+    "set_own_retention",
     since=8,
     role=PUBLISHER,
     names="name",
     phrase="changed how many versions of {name} are kept: {detail}",
 )
-class KeepVersions(Operation):
+class SetOwnRetention(Operation):
     """Give a name its own retention, and drop the versions beyond it.
 
     Reply: ``{"changed": bool, "dropped": [int...]}``. ``not_found`` when there is no such name.

@@ -36,7 +36,7 @@ def story(play):
 def _begin(fleet, *peers):
     """There is a release, and retention keeps one version."""
     hosts = join(fleet, *(peers or ["x1"]))
-    fleet.keep_versions(1)
+    fleet.set_own_retention(1)
     _succeeds(fleet.start(GOOD, tags=()).finish())
     return hosts
 
@@ -340,7 +340,7 @@ def sweep(fleet, fault, at):
     """A push meets ``fault`` at its call number ``at``. Then it is repeated: in turn at once, after
     its lease, and after a fix. Returns that call; nothing if there are fewer."""
     join(fleet, "x1")
-    fleet.keep_versions(1)
+    fleet.set_own_retention(1)
     _succeeds(fleet.start(GOOD).finish())
     hits = []
     for number, then in enumerate(("at once", "lease", "fix"), start=LATER):
@@ -390,7 +390,7 @@ def race(fleet, seed):
     """Publishers start, pause, fail and retry as a seed draws it. Then a last push must succeed."""
     random = Random(seed)
     hosts = join(fleet, "x1", "y1")
-    fleet.keep_versions(random.choice((1, 3)))
+    fleet.set_own_retention(random.choice((1, 3)))
     fresh = 0
     for _ in range(12):
         ended = [one for one in fleet.pushes if one.has_ended and not one.pushed]

@@ -74,7 +74,7 @@ class PushFleet(Fleet):
         sent = (push for push in self.pushes for one in push.sent if one is operation)
         return next(sent, None)
 
-    def keep_versions(self, number):
+    def set_own_retention(self, number):
         self.operator.set_retention(versions_kept=number)
         self.names.versions_kept = number
 

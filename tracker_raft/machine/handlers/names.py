@@ -63,8 +63,8 @@ def set_retention(op: ops.SetRetention, tables: Tables, call: Call) -> Reply:
 
 
 @handler
-def keep_versions(op: ops.KeepVersions, tables: Tables, call: Call) -> Reply:
-    return tables.registry.keep_versions(op.name, op.versions_kept)
+def set_own_retention(op: ops.SetOwnRetention, tables: Tables, call: Call) -> Reply:
+    return tables.registry.set_own_retention(op.name, op.versions_kept)
 
 
 @handler

@@ -213,7 +213,7 @@ class Registry(StatePart):
                 self._changes.note(name, [one, left[-1]], left[-1:])
         return [*going]
 
-    def keep_versions(self, name: str, keep: int) -> dict[str, Any]:
+    def set_own_retention(self, name: str, keep: int) -> dict[str, Any]:
         """Set and apply the retention of one name. Raises :class:`NotFound`."""
         if not (history := self.history(name)).kept:
             raise not_found(name, None, history)

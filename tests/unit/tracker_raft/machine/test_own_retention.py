@@ -24,7 +24,7 @@ def test_a_changed_retention_applies_at_once_and_says_what_it_dropped(hosts):
 
 
 def test_a_watch_gets_each_drop_at_its_own_place(hosts):
-    hosts.together(ops.KeepVersions(BARE, 1), ops.Tag(BARE, "x", 4))
+    hosts.together(ops.SetOwnRetention(BARE, 1), ops.Tag(BARE, "x", 4))
     hosts.restart_tracker()
     assert hosts.versions() == [1, 4]
     before = Hosts("", version=8).machine.changes
@@ -32,16 +32,16 @@ def test_a_watch_gets_each_drop_at_its_own_place(hosts):
 
 
 def test_the_retention_of_a_name_outranks_the_clusters_and_outlasts_a_restore(hosts):
-    hosts.ok(ops.KeepVersions(BARE, 3))
+    hosts.ok(ops.SetOwnRetention(BARE, 3))
     hosts.ok(ops.SetRetention(1))
     hosts.restore_backup()
     hosts.publish("5")
     assert hosts.versions() == [1, 3, 4, 5]
-    assert hosts.ok(ops.KeepVersions(BARE, 0))["dropped"] == [3, 4]
+    assert hosts.ok(ops.SetOwnRetention(BARE, 0))["dropped"] == [3, 4]
 
 
 def test_only_a_drop_in_this_cluster_is_proof(hosts):
-    hosts.ok(ops.KeepVersions(BARE, 1))
+    hosts.ok(ops.SetOwnRetention(BARE, 1))
     hosts.restart_tracker()
     assert dropped(hosts) == "23"
     hosts.driver.ok(publish("other", "2"))
@@ -52,7 +52,7 @@ def test_only_a_drop_in_this_cluster_is_proof(hosts):
 
 def test_the_record_of_drops_is_bounded(hosts, monkeypatch):
     monkeypatch.setattr(retention, "DROPPED_MAX", 2)
-    hosts.ok(ops.KeepVersions(BARE, 1))
+    hosts.ok(ops.SetOwnRetention(BARE, 1))
     hosts.publish("5")
     assert dropped(hosts) == "34"
 

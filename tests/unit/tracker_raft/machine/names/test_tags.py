@@ -196,7 +196,7 @@ def test_names_without_tags_have_the_bytes_of_a_cluster_that_knows_none() -> Non
     driver.ok(untag())
     plain.ok(publish("a", "y"))
     plain.ok(publish("a", "y"))
-    (table,), (other,) = (d.machine._registry.tables() for d in (driver, plain))
+    table, other = (d.machine._registry.tables()[0] for d in (driver, plain))
     assert list(table.after(None)) == list(other.after(None))
 
 

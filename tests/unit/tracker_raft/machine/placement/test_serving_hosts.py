@@ -82,7 +82,7 @@ def test_retention_keeps_what_an_undo_needs():
     hosts = Hosts("a", version=8)
     hosts.release(2)
     hosts.release(4)
-    assert hosts.ok(ops.KeepVersions(BARE, 1))["dropped"] == [1, 3]
+    assert hosts.ok(ops.SetOwnRetention(BARE, 1))["dropped"] == [1, 3]
     assert hosts.rollout()["undo"] == 2
 
 
