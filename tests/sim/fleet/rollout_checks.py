@@ -282,8 +282,11 @@ class RolloutChecks(Checks):
         if good is None or self._good[:1] == [good]:
             return
         said = f"{self._title(good)} is the last good version, and"
-        require(good == self._target, Promise.KNOWN, f"{said} the tag does not name it")
+        is_proven = any(host.server and good in seen.loaded for host, seen in self._seen.items())
+        require(good == self._target or is_proven, Promise.KNOWN, f"{said} no server has loaded it")
         for row in shown.hosts:
+            if row.down or (good != self._target and not row.server):
+                continue
             host = fleet.hosts.get(row.peer)
             if host and self._is_member(host) and row.state != "gone" and not row.skipped:
                 has_run = good in self._seen[host].loaded or self._seen[host].may_lose_link

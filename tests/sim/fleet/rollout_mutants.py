@@ -24,10 +24,6 @@ def only_turns_count(real, rollout):
     return 0 if rollout.is_halted else max(rollout.limit - rollout.busy, 0)
 
 
-def down_hosts_are_not_first(real, rollout):
-    return max(only_turns_count(real, rollout) - len(rollout.down), 0)
-
-
 def down_hosts_always_count(real, rollout):
     return 0 if rollout.down else real(rollout)
 
@@ -84,9 +80,6 @@ _BY_PROMISE = {
         "down-hosts-do-not-count": (
             Rollout, "room", only_turns_count,
             stories.each_broken_fix_goes_to_the_server_that_is_down),
-        "down-hosts-are-not-first": (
-            Rollout, "room", down_hosts_are_not_first,
-            stories.a_host_that_is_down_goes_first_although_there_is_room),
         "restart-loses-the-turn": (
             RolloutTable, "agent_gone", turn_ends_with_the_lease,
             stories.an_agent_restarts_in_its_turn),

@@ -71,7 +71,7 @@ def each_broken_fix_goes_to_the_server_that_is_down(fleet):
 
 
 @story
-def a_host_that_is_down_goes_first_although_there_is_room(fleet):
+def broken_fixes_use_up_the_limit_and_no_more(fleet):
     serving(fleet, 3, at_once=1)
     fleet.release(CRASHES)
     first = loading(fleet)
@@ -82,7 +82,9 @@ def a_host_that_is_down_goes_first_although_there_is_room(fleet):
     fleet.run(5)
     first.client.is_cut = False
     fleet.settle()
-    require(len(fleet.serving()) == 2, Promise.LIMIT, "a healthy host has tried the fix")
+    fleet.release(CRASHES)
+    fleet.settle()
+    require(len(fleet.serving()) == 1, Promise.LIMIT, "other than two servers are down")
 
 
 @story

@@ -1,19 +1,22 @@
 """Releases go on with small stores and many tags, and dropped versions leave the disk."""
 
 import os
+from dataclasses import replace
 
 import pytest
 
+import peer
 from peer.agent.dropped import DroppedVersions
 from peer.content.manifest import content_id
 from peer.files.scan import scan
-from peer.pushing.keeping import fitting
+from peer.pushing.keeping import fitting, misfit
 from peer.store import ContentStore
 from peer.store.disk import Disk
 from peer.store.local.versions import VersionPaths
 from peer.store.reserve import Reserve
 from tracker_raft import TrackerClient, testing
 from tracker_raft.errors import LocalError
+from tracker_raft.protocol.commands import RetentionOf
 
 
 def add(store, name="m", *, is_assigned=False):
@@ -82,12 +85,29 @@ def test_each_copy_of_a_version_needs_a_host_of_its_own(slots, copies, fit):
 
 @pytest.mark.full
 @pytest.mark.tracker_cluster(nodes=1, fresh=True)
-def test_a_name_has_a_thousand_tagged_versions_with_long_metadata(tracker_cluster):
+def test_a_client_lists_more_versions_than_one_reply_has(tracker_cluster):
     with TrackerClient(tracker_cluster) as client:
-        for number in range(1000):
-            fields = {**testing.placeholder(str(number)), "meta": {"notes": "x" * 950}}
+        for number in range(260):
+            fields = testing.placeholder(str(number))
             client.tag(client.publish("m", replace=True, **fields).file, f"1.{number}.0")
         versions = client.versions("m")
-        assert [one.version for one in versions] == [*range(1, 1001)]
-        assert len(versions[0].tags) == 1000
+        assert [one.version for one in versions] == [*range(1, 261)]
+        assert len(versions[0].tags) == 260
         client.remove("m")
+
+
+@pytest.mark.full
+@pytest.mark.tracker_cluster(nodes=1, fresh=True, agents=1)
+def test_a_push_gives_a_new_name_its_retention_and_warns_if_that_cannot_fit(
+    tracker_cluster, tmp_path
+):
+    with peer.Peer(tracker_cluster) as host:
+        for keep in (2, None, None):
+            (tmp_path / "f").write_bytes(os.urandom(100))
+            assert not (pushed := host.push(tmp_path / "f", "m", keep=keep)).warning
+        assert [one.version for one in host.client.versions("m")] == [2, 3]
+        pushed = host.push(tmp_path / "f", "m", keep=0)
+        agents = (pushed.holders[0].peer,)
+        (room,) = host.client.call(RetentionOf("m", agents)).body["rooms"]
+        large = replace(pushed.record, size=int(room / 6.5))
+        assert "Push with --keep 3" in misfit(host.client, large, agents, 1)

@@ -1,9 +1,12 @@
 """Retention applies at once, a name can have its own, and stores get proof of each drop."""
 
+import msgpack
 import pytest
 from rollout_driver import BARE, Hosts, content, publish
 
+from tracker_raft.config import ClientConfig
 from tracker_raft.machine.names import retention
+from tracker_raft.machine.names.record import VersionHistory, to_pack
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.meta import meta_text
 
@@ -57,12 +60,16 @@ def test_the_record_of_drops_is_bounded(hosts, monkeypatch):
     assert dropped(hosts) == "34"
 
 
-@pytest.mark.full
-def test_the_largest_name_fits_a_snapshot(hosts):
-    for number in range(1, 1001):
-        hosts.driver.ok(
-            {**publish("m", str(number), replace=True), "meta": meta_text({"a": "x" * 1000})}
-        )
-        hosts.ok(ops.Tag("m", f"{number:063}", number))
+def test_a_name_with_a_thousand_tagged_versions_fits_a_snapshot_and_a_reply(hosts):
+    hosts.driver.ok({**publish("m", "1"), "meta": meta_text({"a": "x" * 1000})})
+    registry, numbers = hosts.machine._registry, range(1, 1000)
+    kept = [registry.history("m").kept[0]._replace(version=one) for one in numbers]
+    history = VersionHistory(999, kept, tuple((f"{one:063}", one) for one in numbers))
+    registry.load([("z", msgpack.packb(to_pack(history)))])
+    hosts.driver.ok(publish("z", "2", replace=True))
+    hosts.ok(ops.Tag("z", "last", 1000))
     hosts.restart_tracker()
-    assert "limit 1000" in str(hosts.refused(ops.Tag("m", "more", 1)))
+    assert len(hosts.machine._registry.versions_of("z")) == 1000
+    assert "limit 1000" in str(hosts.refused(ops.Tag("z", "more", 1)))
+    for reply in (hosts.driver.query(ops.Versions("z")), hosts.ok(ops.Remove("z"))):
+        assert len(msgpack.packb(reply)) < ClientConfig().frame_bytes_max

@@ -557,7 +557,10 @@ class RolloutTable(Servers):
         change."""
         peer, before = changed.peer, rollout.rows.get(changed.peer)
         if self.keeps_releases and before is not None:
+            history = rollout.history
             self.recorder.host_changed(rollout, before, changed)
+            if rollout.history is not history:  # lagging hosts may be queued for the failed version
+                self._signals.wake_placed(rollout.name)
         row = self.review.row(rollout, changed, self.now_ms)
         if self._counts_service and before and row and before.runs != row.runs:
             row = with_passed(rollout, before, row)
