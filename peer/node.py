@@ -506,6 +506,7 @@ class Peer(
         job = Push(self, request, self.settings.agent, in_seconds(deadline_s), cancel)
         with closing(job):
             pushed = job.run(on_copies=progress)
+            job.log_misfit()
             return job.wait(pushed) if wait else pushed
 
     def serve(

@@ -7,10 +7,13 @@ agent is asked, and its answer is judged.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from typing import Any, Final
 
 import click
 
+from peer.store.disk import DISK
+from peer.store.room import SPARE_INODES
 from peer.support.agent_socket.connection import AgentFailed, AgentSilent, LocalAgent
 from peer.support.agent_socket.location import sockets_of
 from tracker_raft.admin.doctor.diagnosis import Diagnosis, ok, problem, warning
@@ -80,6 +83,10 @@ def _space(store: str, free: int, reserve: int) -> Diagnosis:
     if free < FULL_BYTES:
         expected = f"room for new versions, and its reserve of {size(reserve)}"
         return problem("agent store", found, expected, cure)
+    with suppress(OSError):  # the agent may see other directories than this process
+        if (inodes := DISK.free_inodes(store)) is not None and inodes < SPARE_INODES:
+            cure = "Remove files from that disk, or keep fewer versions with 'push --keep'"
+            return problem("agent store", f"{found}, but {inodes} inodes", "free inodes", cure)
     if free < reserve:
         expected = f"its reserve of {size(reserve)}"
         return warning("agent store", found, expected, f"{cure}, or lower its --reserve")

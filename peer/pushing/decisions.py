@@ -39,7 +39,8 @@ WHEN_WRITTEN: Final = "Push again when no program writes to the files"
 MORE_HOSTS: Final = "Start 'p2p-cluster agent' on more hosts, or ask for fewer copies (--copies)"
 MORE_ROOM: Final = (
     "Make room with 'p2p-cluster rm', 'unplace' or 'retention', or run agents with a larger "
-    "--limit, a smaller --reserve or more disk. 'push --keep 2' drops this name's older versions"
+    "--limit, a smaller --reserve or more disk. 'push --keep 2' drops this name's older "
+    "versions, but not tagged ones: free those with 'p2p-cluster untag NAME@TAG' first"
 )
 REACHABLE: Final = "The hosts must be able to reach this machine: see --listen and --advertise"
 SEE_HOSTS: Final = "Run 'p2p-cluster doctor' on these hosts, and push again once they are repaired"

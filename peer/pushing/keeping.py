@@ -55,7 +55,10 @@ def misfit(client: TrackerClient, record: FileRecord, agents: Sequence[str], cop
         return ""
     keep = max(1, fit - BESIDE)
     cure = f"Push with --keep {keep} (keep={keep})" if fit > 1 else "Give the agents larger stores"
+    if (tagged := len({version for _, version in record.tags})) > kept:
+        cure = f"{tagged} tagged versions stay; free old ones with 'p2p-cluster untag NAME@TAG'"
     return (
         f"retention keeps {kept} versions of {record.name}, and a push needs room for one more. "
-        f"The stores hold about {fit} of {size(record.size)}, unless they share files. {cure}"
+        f"The stores have room for about {fit} of {size(record.size)}, unless they share files. "
+        f"{cure}"
     )

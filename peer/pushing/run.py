@@ -68,6 +68,7 @@ from tracker_raft.protocol.placements import RolloutState
 from tracker_raft.protocol.wide_tags import check_tags_allowed
 from tracker_raft.support.output.escape import shown
 from tracker_raft.support.output.hints import quoted_command
+from tracker_raft.support.output.last_resort import always_heard
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.cancel import interrupting
 from tracker_raft.versions import WIDE_TAGS_SINCE
@@ -79,6 +80,7 @@ STARTING_S: Final = 3.0
 CANCELLED: Final = "the push was cancelled; no tag was moved"
 
 _log = logging.getLogger(__name__)
+_retention_log = always_heard(logging.getLogger("peer.pushing.keeping"))
 _T = TypeVar("_T")
 
 
@@ -151,6 +153,7 @@ class Push:
         none answers."""
         self._base: LeftBase | None = None
         self._served: bytes | None = None
+        self._misfit = ""
         self._signer_refusal = ""
         """Why hosts are expected to refuse the signer, with the cure."""
         self._doubt: OutcomeUnknown | None = None
@@ -251,7 +254,13 @@ class Push:
             except P2PError as error:
                 return f"--keep may not be set; give it to the next push too ({error})"
             agents = [one.peer for one in takers(self._agents, self._request.on)]
-            return misfit(self._client, record, agents, copies)
+            self._misfit = misfit(self._client, record, agents, copies)
+            return self._misfit
+
+    def log_misfit(self) -> None:
+        """Warn a program that may never read the result, and would later meet a full store."""
+        if self._misfit:
+            _retention_log.warning("%s", self._misfit)
 
     def close(self) -> None:
         """Stop serving the files, for a peer that outlives this push."""
@@ -395,6 +404,7 @@ class Push:
                     raise
                 except P2PError as error:
                     said.append(f"The way back has not completed: {error}")
+                    said.append("A further undo would go back one more version")
                 else:
                     restored += 1
                     said.append(f"The hosts of {done.name} run v{done.file.version}")

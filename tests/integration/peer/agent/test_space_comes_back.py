@@ -7,6 +7,7 @@ import pytest
 
 import peer
 from peer.agent.dropped import DroppedVersions
+from peer.cli.doctor import diagnose_agent
 from peer.content.manifest import content_id
 from peer.files.scan import scan
 from peer.pushing.keeping import fitting, misfit
@@ -64,6 +65,12 @@ def test_a_store_evicts_for_inodes(tmp_path):
         add(store)
     assert store.disk.free_inodes(store.directory) > 0
     assert len(store.contents()) > 1
+
+
+def test_doctor_reports_a_disk_without_inodes(tmp_path, monkeypatch):
+    monkeypatch.setattr(Disk, "free_inodes", lambda *_: 1)
+    space = {"store": str(tmp_path), "store_free_bytes": 10**9, "store_reserve_bytes": 0}
+    assert "but 1 inodes" in str([*diagnose_agent({"address": None, "trackers": [], **space})])
 
 
 def test_a_stray_file_gives_way_before_a_refusal(tmp_path):
