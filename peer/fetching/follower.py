@@ -7,10 +7,11 @@ import os
 import threading
 import weakref
 from collections.abc import Callable, Generator, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, closing, contextmanager, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Self
 
+from peer.fetching.cancelling import cancellable
 from peer.progress import Fetched
 from peer.support.collector import close_outside_collector
 from peer.tasks import Cancel
@@ -25,6 +26,8 @@ if TYPE_CHECKING:
 
 EXIT_S: Final = 5.0
 """How long a program that ends waits for an unclosed follower, whose ``load`` may hang."""
+Versions = Callable[[Any, Cancel, Fetched | None], Generator[Fetched, None, None]]
+"""Yields each version after the given one, until the token is set. It gets an owner first."""
 
 
 class Handover:
@@ -145,12 +148,21 @@ class Following(AsyncClosing, Generator[Fetched, None, None]):
     from any thread, ends the loop, and so does the end of a ``with`` block.
     """
 
-    def __init__(self, name: str, run: Callable[[Handover], None], *, is_eager: bool) -> None:
+    def __init__(
+        self,
+        name: str,
+        owner: Callable[[], AbstractContextManager[Any]],
+        versions: Versions,
+        cancel: threading.Event | None,
+    ) -> None:
+        self._set_up(name, partial(_hand_over, owner, versions, cancel), is_eager=False)
+
+    def _set_up(self, name: str, run: Callable[[Handover], None], *, is_eager: bool) -> None:
         self._name, self._run, self._is_eager = name, run, is_eager
         self._is_awaited = False
         self._adopt(Handover())
         self._reminder = Reminder(
-            "follow() does nothing until it is iterated; write 'for ... in follow(...):'", 3
+            "follow() does nothing until it is iterated; write 'for ... in follow(...):'", 4
         )
 
     def _adopt(self, handover: Handover) -> None:
@@ -241,3 +253,25 @@ class Following(AsyncClosing, Generator[Fetched, None, None]):
 
     def __repr__(self) -> str:
         return f"<Following {self._name}>"
+
+
+def following(name: str, run: Callable[[Handover], None], *, is_eager: bool) -> Following:
+    """Return the iterator over the versions that ``run`` hands over."""
+    new = Following.__new__(Following)
+    new._set_up(name, run, is_eager=is_eager)
+    return new
+
+
+def _hand_over(
+    owner: Callable[[], AbstractContextManager[Any]],
+    versions: Versions,
+    cancel: threading.Event | None,
+    handover: Handover,
+) -> None:
+    """Serve a :class:`Following` that a program has built from its own generator."""
+    with owner() as peer, cancellable(cancel) as (token, _):
+        stop = Cancel(handover.closed, token or Cancel())
+        with closing(versions(peer, stop, handover.last)) as run:
+            while not stop.is_set() and (fetched := next(run, None)) is not None:
+                handover.give(fetched)
+                handover.await_demand(stop)

@@ -12,7 +12,7 @@ from typing import Any
 
 from peer.fetching.cancelling import cancellable
 from peer.fetching.fetcher import Fetcher
-from peer.fetching.follower import Following, Handover
+from peer.fetching.follower import Following, Handover, following
 from peer.following.lasting import Lasting
 from peer.following.options import LOG, FollowingPeer, FollowOptions
 from peer.following.replaced import ReplacedInPlace
@@ -38,7 +38,7 @@ def iterator(
 ) -> Following:
     """Return the iterator that programs get. ``owner`` gives it its peer."""
     run = partial(_run, FollowOptions(name, dest, **options), owner, cancel, load)
-    return Following(name, run, is_eager=load is not None)
+    return following(name, run, is_eager=load is not None)
 
 
 def checked_for(peer: FollowingPeer, options: FollowOptions) -> FollowOptions:

@@ -196,7 +196,8 @@ class Push:
         file, change = self._serve(listing, version, on_hashed)
         placed: set[str] = set()
         try:
-            is_kept = self._patiently(self._keep)  # first, because it may free the room
+            # This may free the room, but must not drop an old version that is pushed again.
+            is_kept = version is None and self._patiently(self._keep)
             first = self._patiently(lambda: self._begin(release, file))
             if self._base is not None:
                 self._base.begin(agent_fetches=any(one.peer == self._local for one in first.hosts))

@@ -60,6 +60,8 @@ def draw_write(random: Random, client: str, step: int) -> Operation:
             return commands.Remove(f"{client}/{random.randrange(step + 1)}")
         case 12:
             return commands.Tag(newest(client), TAG, random.randint(1, 1 + step // 5))
+        case 13 if step % 4 == 3:
+            return commands.SetOwnRetention(newest(client), step % 3)
         case 13:
             return commands.Untag(newest(client), TAG)
         case 14:
@@ -173,6 +175,10 @@ def draw_read(
             return level, commands.Lookup(newest(client))
         case 4:
             return level, commands.Lookup(content=content_of(name))
+        case 5 if step % 4 == 1:
+            return level, commands.RetentionOf(newest(client), (client,))
+        case 5 if step % 4 == 3:
+            return level, commands.ReadDropped((content_of(name),))
         case 5:
             return level, commands.Versions(newest(client))
         case 6:

@@ -29,7 +29,8 @@ _CLUSTER: Final = "--data-dir --config --identity"
 _TUNING: Final = "--zone --up --down --pieces --http"
 _SERVING: Final = f"--listen --advertise --insecure {_TUNING}"
 RARE_OPTIONS: Final = {
-    "agent": "--switch-timeout --hf-names --s3-names --oci-share --oci-from --signed-by "
+    "agent": "--reserve-floor "
+    "--switch-timeout --hf-names --s3-names --oci-share --oci-from --signed-by "
     f"{_SERVING} {_CLUSTER}",
     "follow": f"--signed-by --no-agent --link {_SERVING} {_CLUSTER}",
     "get": "--signed-by --fresh --no-agent --link --verify --sequential --deadline --durable "

@@ -4,6 +4,7 @@ import asyncio
 import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
 
 import pytest
 from services import Program, logged
@@ -128,3 +129,10 @@ def test_calls_take_paths_and_references_as_people_type_them(publisher, tmp_path
     assert "hashes" not in repr(manifest)
     with peer.open("m") as listing:
         assert listing.read() == b'[{"path": "weights", "size": 3}]'
+
+
+def test_a_program_can_build_the_iterator_from_its_own_generator():
+    def versions(owner, stop, last):
+        yield from owner
+
+    assert [*peer.Following("m", lambda: nullcontext("ab"), versions, None)] == ["a", "b"]

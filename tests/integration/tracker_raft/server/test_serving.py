@@ -167,6 +167,8 @@ GOOD: Final[dict[str, Any]] = {
     "within_ms": 0,
     "writer": 1,
     "zone": "z",
+    "agents": ["p"],
+    "before": 0,
 }
 """Of each field, by its name, a value that is right."""
 COLUMNS: Final = {"manifest_bytes": [1, 1], "piece_bytes": [1 << 14, 1 << 14]}
@@ -210,6 +212,8 @@ def good(word: str) -> dict[str, Any]:
     message = {name: GOOD[name] for name in fields_of(word) if name != "id"}
     if word == "publish_many":
         message.update(COLUMNS)
+    if word == "dropped":
+        message["contents"] = [bytes(32)]
     if word == "lookup":
         del message["content"]
     if word in ("add_token", "remove_token"):

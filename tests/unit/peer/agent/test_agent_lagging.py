@@ -115,7 +115,7 @@ def test_a_lagging_host_finishes_versions_and_is_ready_only_with_the_newest(host
     assert (host.row()[0] != "has", host.trackers.rollout("m").hosts[0].runs) == (True, 3)
     host.finish_fetches()
     assert (host.linked(), host.fetching()) == (5, {6})
-    assert host.versions(host.protected()) == {1, 5}
+    assert host.versions(host.protected()) == ({5} if host.command else {1, 5})
     host.finish_fetches()
     assert (host.linked(), host.row(), host.versions(host.protected())) == (6, HAS, {6})
     assert host.loaded == ([1, 3, 5, 6] if host.command else [])
@@ -276,7 +276,8 @@ def test_the_last_good_version_gives_way_only_to_a_fix_that_needs_its_room(
     ahead.store.limit_bytes = limit_bytes
     ahead.push(3)
     assert (ahead.linked(), stored(ahead)) == (3, left)
-    assert ("removed the last good version" in caplog.text) == (1 not in left)
+    is_last_good = not ahead.command  # else every server has loaded v2, which is good then
+    assert ("removed the last good version" in caplog.text) == (is_last_good and 1 not in left)
 
 
 def test_the_last_good_version_stays_if_the_fix_would_not_fit_anyway(ahead):
