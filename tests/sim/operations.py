@@ -175,9 +175,9 @@ def draw_read(
             return level, commands.Lookup(newest(client))
         case 4:
             return level, commands.Lookup(content=content_of(name))
-        case 5 if step % 4 == 1:
+        case 5 if name.endswith(("1", "5")):
             return level, commands.RetentionOf(newest(client), (client,))
-        case 5 if step % 4 == 3:
+        case 5 if name.endswith(("3", "7")):
             return level, commands.ReadDropped((content_of(name),))
         case 5:
             return level, commands.Versions(newest(client))
