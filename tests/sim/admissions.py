@@ -198,7 +198,7 @@ def _changes(operation: Operation, ok: dict[str, Any]) -> int:
             return len(operation.names) - len(ok["unchanged"])
         case commands.Publish() | commands.BindOrigin():
             return int(ok["created"])
-        case commands.Tag():
+        case commands.Tag() | commands.SetOwnRetention():
             return int(ok["changed"])
         case commands.CommitStage() if ok["committed"]:
             return ok["created"] + sum(one != ok["file"]["version"] for one in ok["before"])

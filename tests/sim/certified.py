@@ -7,6 +7,7 @@ again.
 
 from __future__ import annotations
 
+from functools import partial
 from random import Random
 
 from tests.sim.admissions import Admissions, Told
@@ -24,6 +25,7 @@ from tracker_raft.protocol.commands import Level, Operation
 from tracker_raft.protocol.rollover import RolloverStep
 from tracker_raft.raft.proposals.pending import NOWHERE, ReplyCallback
 from tracker_raft.raft.replica import Replica
+from tracker_raft.server.admin import unless_revoked
 from tracker_raft.versions import SESSIONS_GUARDED
 
 ADMISSION_SHARE = 0.2
@@ -154,6 +156,10 @@ class CertifiedCall(Call):
                 raise Forbidden(f"the certificate of {name} {REVOKED}; not run")
             if operation.op in rights.LEAST_ROLE:
                 rights.check(Principal(AccessRole(role), name, key), operation.op)
+        if isinstance(operation, commands.BeginRollover | commands.AdvanceRollover):
+            propose = partial(super()._propose, replica, deadline_s, sink)
+            unless_revoked(replica, self.actor, deadline_s, sink, propose)
+            return
         if not isinstance(operation, commands.UseToken):
             super()._propose(replica, deadline_s, sink)
             return

@@ -11,10 +11,11 @@ import os
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import asdict
+from functools import partial
 from typing import Any
 
 from tracker_raft.config import NodeConfig
-from tracker_raft.errors import P2PError, Unavailable, UnknownOperation, Unsupported
+from tracker_raft.errors import Forbidden, P2PError, Unavailable, UnknownOperation, Unsupported
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.audit import NOTE_ID_BYTES
@@ -109,7 +110,7 @@ class Admin:
                 self._identity.obtain(line, answer)
             case commands.RotateAuthorities(mode):
                 audited = self._audited(operation.op, mode, deadline_s, asker, answer)
-                self._rotate(mode, deadline_s, audited)
+                self._rotate(mode, deadline_s, asker, audited)
             case commands.AddNode(node, birth, raft, endpoint):
                 done = self._noted(operation, deadline_s, asker, answer)
                 self._replica.add_member(node, birth, raft, endpoint, deadline_s, done)
@@ -175,12 +176,15 @@ class Admin:
         except P2PError as refusal:
             log.warning("%s is not in the audit trail: %s", action, refusal)
 
-    def _rotate(self, mode: str, deadline_s: float, answer: ReplyCallback) -> None:
+    def _rotate(
+        self, mode: str, deadline_s: float, asker: CertificateClient, answer: ReplyCallback
+    ) -> None:
         authorities = self._identity.authorities
         if authorities is None:
             raise Unsupported("this cluster has no identity, so no authorities; nothing was done")
 
-        authorities.rotate(mode, deadline_s, answer)
+        rotate = partial(authorities.rotate, mode, deadline_s, answer)
+        unless_revoked(self._replica, asker.actor, deadline_s, answer, rotate)
 
     def _audited(
         self,
@@ -308,3 +312,26 @@ class Admin:
 
 def _milliseconds(seconds: float | None) -> int | None:
     return None if seconds is None else round(seconds * 1000)
+
+
+def unless_revoked(
+    replica: Replica,
+    actor: commands.Actor | None,
+    deadline_s: float,
+    answer: ReplyCallback,
+    act: Callable[[], None],
+) -> None:
+    """Call ``act`` once this tracker has caught up, unless ``actor`` is revoked by then. This is
+    for an operation whose log entry does not say who asked."""
+
+    def current(error: P2PError | None) -> None:
+        try:
+            if error is not None:
+                raise error
+            if actor is not None and replica.machine.is_revoked(actor.key):
+                raise Forbidden(f"the certificate of {actor.name} was revoked; nothing was done")
+            act()
+        except P2PError as refusal:
+            answer(refusal.to_wire(), NOWHERE)
+
+    replica.read(commands.Level.LINEARIZABLE, 0, deadline_s, current)
