@@ -199,7 +199,7 @@ def test_versions_that_retention_drops_before_their_fetch_begins_still_arrive(
     trainer.release("1")
     later = ["3", "2"]
     with Peer(trackers, agent=False) as host:
-        verified = host.verified
+        verified = host.fetcher.resolver.verified
 
         def then_release(*arguments):
             newest = verified(*arguments)
@@ -207,7 +207,7 @@ def test_versions_that_retention_drops_before_their_fetch_begins_still_arrive(
                 trainer.release(later.pop())
             return newest
 
-        monkeypatch.setattr(host, "verified", then_release)
+        monkeypatch.setattr(host.fetcher.resolver, "verified", then_release)
         try:
             with host.follow(f"{trainer.name}@latest", tmp_path / "d") as versions:
                 assert [trainer.text_of(next(versions)) for _ in "123"] == ["1", "2", "3"]
