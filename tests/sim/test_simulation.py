@@ -93,7 +93,7 @@ def test_a_few_seeds_hold() -> None:
 @pytest.mark.full
 def test_a_seed_with_identity_holds() -> None:
     """Broken: a revoked key writes, or the trackers disagree on who may connect."""
-    outcome = run(1, identity=True)
+    outcome = run(2, identity=True)
     assert outcome.violation is None, outcome.details
     assert outcome.counts["a revoked key refused by a tracker"], "nobody was revoked"
 
