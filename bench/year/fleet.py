@@ -9,19 +9,23 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
 import psutil
 
+from bench.harness.waiting import wait_until
 from bench.year.calendar import Calendar
 from bench.year.programs import REFERENCE, VERSION_BYTES
+from peer.store import ContentStore
 
 COMMAND: Final = str(Path(sys.executable).with_name("p2p-cluster"))
 SWITCH: Final = 'grep good "$P2P_SWITCH_PATH/label" > "$HOME/new" && mv "$HOME/new" "$HOME/serves"'
-STORE_VERSIONS: Final = 12
+DISK_BYTES: Final = 20 * VERSION_BYTES
+LARGE_DISK_BYTES: Final = 1 << 30
+SETTLED_VERSIONS: Final = 4
+"""A server keeps the three versions of the policy, and may keep the way back."""
 PATIENCE_S: Final = 300.0
 
 
@@ -33,6 +37,7 @@ class Footprint(NamedTuple):
     cpu_s: float
     memory: int
     descriptors: int
+    threads: int
     files: int
     disk: int
 
@@ -46,8 +51,10 @@ class Fleet:
         self._running: dict[str, subprocess.Popen[str]] = {}
         self._numbers = itertools.count(1)
         self._servers: list[str] = []
+        self._disks: set[str] = set()
 
     def start(self) -> None:
+        self._mount("trackers", LARGE_DISK_BYTES)
         self._run("operator", "up", "3", "--detach", *self._trackers)
         for _ in range(3):
             self._add_server()
@@ -62,6 +69,8 @@ class Fleet:
             self._kill(host)
         with suppress(Stopped):
             self._run("operator", "down", *self._trackers)
+        for host in [*self._disks]:
+            self._unmount(host)
 
     # -- what happens in a year -------------------------------------------------------------------
 
@@ -74,9 +83,9 @@ class Fleet:
 
     def await_serving(self, label: str) -> None:
         files = [self._top / host / "serves" for host in (*self._servers, "follower")]
-        _until(
+        wait_until(
             lambda: all(one.exists() and one.read_text().strip() == label for one in files),
-            f"not all hosts serve {label!r}",
+            f"all hosts serve {label!r}",
         )
 
     def pass_week(self) -> None:
@@ -94,7 +103,7 @@ class Fleet:
     def replace_server(self) -> None:
         """Let a machine vanish, and start one with another name."""
         self._kill(host := self._servers.pop())
-        shutil.rmtree(self._top / host, ignore_errors=True)
+        self._unmount(host)
         self._add_server()
 
     def move_tracker(self) -> None:
@@ -102,8 +111,35 @@ class Fleet:
         old = [*self._tracker_pids()][-1]
         self._run("operator", "add-node", *self._trackers)
         self._run("operator", "remove-node", old, *self._trackers)
+        shutil.rmtree(self._top / "trackers" / old, ignore_errors=True)  # with its machine
+
+    def crowd_store(self, versions: int) -> tuple[str, str]:
+        """Put other versions into the store of one server. Return it, and a server like it."""
+        crowded, other = self._servers[:2]
+        self._join("owner", "publisher")
+        for host in (crowded, other, "owner"):
+            self._mount(host, LARGE_DISK_BYTES)
+        program = sys.executable, "-m", "bench.year.programs"
+        self._spawn("owner", *program, "owner", str(versions))
+        wait_until((self._top / "owner/serves").exists, "the other versions are published")
+        environment = self._environment(crowded)
+        subprocess.run([*program, "reader", str(versions)], env=environment, check=True)
+        self._kill("owner")
+        store = self._store(crowded)
+        wait_until(lambda: _synced(store) >= versions, "the versions are synced", poll_s=2)
+        return crowded, other
 
     # -- measuring --------------------------------------------------------------------------------
+
+    def await_freed(self) -> None:
+        stores = [*map(self._store, self._servers)]
+        wait_until(
+            lambda: all(len(one.contents()) <= SETTLED_VERSIONS for one in stores),
+            "the servers free the dropped versions",
+        )
+
+    def _store(self, host: str) -> ContentStore:
+        return ContentStore(self._top / host / ".cache/p2p-cluster/store")
 
     def footprints(self) -> dict[tuple[str, int], Footprint]:
         """Measure each process, by its name and id."""
@@ -154,7 +190,19 @@ class Fleet:
         with self._running.pop(host) as process:
             process.kill()
 
+    def _mount(self, host: str, size: int) -> None:
+        """Give a host a disk of its own, or change the size of that disk."""
+        (home := self._top / host).mkdir(exist_ok=True)
+        options = f"size={size},{'remount' if host in self._disks else 'mode=700'}"
+        subprocess.run(["mount", "-t", "tmpfs", "-o", options, "tmpfs", home], check=True)
+        self._disks.add(host)
+
+    def _unmount(self, host: str) -> None:
+        subprocess.run(["umount", "--lazy", self._top / host], check=True)
+        self._disks.remove(host)
+
     def _join(self, host: str, role: str) -> None:
+        self._mount(host, DISK_BYTES)
         self._run(host, "join", "--name", host, self._run("operator", "invite", "--as", role))
 
     def _add_server(self) -> None:
@@ -163,8 +211,7 @@ class Fleet:
         self._start_agent(host)
 
     def _start_agent(self, host: str) -> None:
-        limit = str(STORE_VERSIONS * VERSION_BYTES)
-        self._spawn(host, COMMAND, "agent", "--limit", limit, "--on-switch", SWITCH)
+        self._spawn(host, COMMAND, "agent", "--on-switch", SWITCH)
 
 
 def _footprint(home: Path, pid: int) -> Footprint:
@@ -175,12 +222,9 @@ def _footprint(home: Path, pid: int) -> Footprint:
                 found = Path(directory, name).lstat()
                 sizes[found.st_ino] = found.st_blocks * 512
     used = sum(process.cpu_times()[:2]), process.memory_info().rss, process.num_fds()
-    return Footprint(*used, len(sizes), sum(sizes.values()))
+    return Footprint(*used, process.num_threads(), len(sizes), sum(sizes.values()))
 
 
-def _until(is_done: Callable[[], bool], failure: str) -> None:
-    until_s = time.monotonic() + PATIENCE_S
-    while not is_done():
-        if time.monotonic() > until_s:
-            raise Stopped(failure)
-        time.sleep(0.02)
+def _synced(store: ContentStore) -> int:
+    store.read_again()
+    return len(store.snapshot().durable)

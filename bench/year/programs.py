@@ -1,10 +1,12 @@
 """The user's programs: ``job`` releases a version for each line of its input, and ``follower``
-loads each one."""
+loads each one. ``owner`` and ``reader`` fill a store with other versions."""
 
 from __future__ import annotations
 
 import os
 import sys
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Final
 
@@ -41,5 +43,20 @@ def follower() -> None:
         sys.stdin.read()
 
 
+def owner(count: int) -> None:
+    with peer.Peer() as own:
+        for number in range(count):
+            (file := Path(f"other-{number}")).write_text(str(number))
+            own.share(file, f"others/{number}")
+        Path("serves").touch()
+        sys.stdin.read()
+
+
+def reader(count: int) -> None:
+    with peer.Peer() as own, ThreadPoolExecutor(8) as pool:
+        list(pool.map(own.path, (f"others/{number}" for number in range(count))))
+
+
 if __name__ == "__main__":
-    {"job": job, "follower": follower}[sys.argv[1]]()
+    programs: list[Callable[..., None]] = [job, follower, owner, reader]
+    {one.__name__: one for one in programs}[sys.argv[1]](*map(int, sys.argv[2:]))

@@ -329,7 +329,7 @@ class Reconciler:
             return
         before = self._protected
         if before is None:
-            before = {content for content, one in snapshot.stored.items() if one.placed}
+            before = {*snapshot.placed}
         paths, switches = self._parts.paths, self._parts.switches
         duties = [one for one in assigned.duties if one.is_placed]
         placed = {one.reference: one.record.content for one in duties}

@@ -129,13 +129,7 @@ class StoreServing:
     def _step(self, now_s: float) -> float:
         try:
             if self._compared != (self._store.revision(), shared := self._shared):
-                snapshot = self._store.snapshot()
-                stored = snapshot.stored.values()
-                offered = {one.content for one in stored if not is_withheld(one.names, shared)}
-                with self._changed:
-                    differing = self._served.symmetric_difference(offered)
-                    self._due.update(dict.fromkeys(sorted(differing.difference(self._failed))))
-                self._compared = snapshot.revision, shared
+                self._compare(shared)
         except P2PError as error:  # the reconciler reports it
             _log.info("cannot list the stored versions: %s", error)
         with self._changed:
@@ -146,6 +140,18 @@ class StoreServing:
                 self._scope.spawn("agent-serve", self._work)
                 self._tasks += 1
         return self._retry_at_s - now_s
+
+    def _compare(self, shared: tuple[str, ...]) -> None:
+        """Make the contents due whose state in the store differs from what is served."""
+        snapshot, last = self._store.snapshot(), self._compared
+        stored = snapshot.stored
+        changed = self._store.changed_since(last[0]) if last and last[1] == shared else None
+        with self._changed:
+            for content in sorted({*stored, *self._served} if changed is None else changed):
+                is_offered = content in stored and not is_withheld(stored[content].names, shared)
+                if is_offered != (content in self._served) and content not in self._failed:
+                    self._due[content] = None
+        self._compared = snapshot.revision, shared
 
     def _work(self) -> None:
         while (content := self._take()) is not None:

@@ -122,7 +122,7 @@ class Bases:
 
     def _all(self) -> list[Known]:
         """Return the bases that are neither pinned nor placed, the newest first."""
-        bases = (one for one in self._catalog.all() if one.base)
+        bases = (one for one in self._catalog.unfinished() if one.base)
         free = (one for one in bases if not one.described.pinned and not one.described.placed)
         return sorted(free, key=lambda one: one.described.used_s, reverse=True)
 

@@ -54,6 +54,8 @@ class Snapshot:
     bases: frozenset[bytes] = frozenset()
     """The pushed versions that are kept only as bases for deltas (:mod:`peer.store.bases`). They
     count as unfinished."""
+    placed: frozenset[bytes] = frozenset()
+    """The stored contents that are placed on this host."""
 
 
 class Catalog:
@@ -64,6 +66,9 @@ class Catalog:
         self._layout, self._inventory = layout, inventory
         self._lock = threading.RLock()
         self._known: dict[bytes, Known] = {}
+        self._stored: dict[bytes, StoredContent] = {}
+        self._durable: set[bytes] = set()
+        self._special: dict[bytes, Known] = {}
         self._total = Total()
         self._placed: frozenset[bytes] = frozenset()
         self._stamps: object = None
@@ -130,7 +135,7 @@ class Catalog:
         with self._lock:
             self._refresh()
             stored, incoming = self._layout.ids()
-            whole = {content for content, known in self._known.items() if known.whole}
+            whole = {*self._stored}
             self._to_read |= (stored ^ whole) | (incoming ^ (self._known.keys() - whole))
             self._refresh()
 
@@ -182,12 +187,26 @@ class Catalog:
             del self._known[content]
         else:
             self._known[content] = new
-        self._snapshot = None
+        self._index(content, new)
         if old is None or new is None or _but_use(old) != _but_use(new):
             self._revision += 1
             self._history.append(content)
             if len(self._history) > 2 * HISTORY_MAX:
                 del self._history[:HISTORY_MAX]
+
+    def _index(self, content: bytes, new: Known | None) -> None:
+        self._snapshot = None
+        self._stored.pop(content, None)
+        self._special.pop(content, None)
+        self._durable.discard(content)
+        if new is None:
+            return
+        if new.whole:
+            self._stored[content] = new.described
+        if new.durable:
+            self._durable.add(content)
+        if not new.whole or new.described.pinned or new.described.placed:
+            self._special[content] = new
 
     # -- what it knows ----------------------------------------------------------------------------
 
@@ -195,6 +214,15 @@ class Catalog:
         with self._lock:
             self._refresh()
             return [*self._known.values()]
+
+    def special(self) -> list[Known]:
+        """Return the contents that are unfinished, pinned or placed, and read no others."""
+        with self._lock:
+            self._refresh()
+            return [*self._special.values()]
+
+    def unfinished(self) -> list[Known]:
+        return [one for one in self.special() if not one.whole]
 
     def get(self, content: bytes) -> Known | None:
         with self._lock:
@@ -234,14 +262,15 @@ class Catalog:
         with self._lock:
             self._refresh()
             if self._snapshot is None:
-                known = self._known.items()
+                known = self._special.items()
                 self._snapshot = Snapshot(
                     self._revision,
-                    {content: one.described for content, one in known if one.whole},
+                    self._stored.copy(),
                     {content: one.described for content, one in known if not one.whole},
-                    frozenset(content for content, one in known if one.durable),
+                    frozenset(self._durable),
                     frozenset(content for content, one in known if one.damaged),
                     frozenset(content for content, one in known if one.base),
+                    frozenset(c for c, one in known if one.whole and one.described.placed),
                 )
             return self._snapshot
 

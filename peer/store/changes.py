@@ -104,7 +104,7 @@ class Changes:
         for key in sorted({*self._catalog.unused(self._layout.all_files())}.difference(awaited)):
             self._unlink(self._layout.file(key))
         set_aside = self._layout.all_damaged()
-        wanted = {k for one in self._catalog.all() if not one.whole for k in one.files.by_key}
+        wanted = {k for one in self._catalog.unfinished() for k in one.files.by_key}
         for key in sorted(set_aside - wanted.union(awaited)):
             self._unlink(self._layout.damaged_file(key))
 

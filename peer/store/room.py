@@ -167,9 +167,7 @@ class Room:
         tally = _Tally()
         while True:
             held = [o for o in self._holdings(giving_way) if o.content not in (content, replaces)]
-            space = Space(
-                self._possible_bytes(held, new), limit_bytes, reserve + rounding, is_firm, lent
-            )
+            space = Space(self._possible_bytes(new), limit_bytes, reserve + rounding, is_firm, lent)
             looked, linked = dict[bytes, Holding](), dict[bytes, int]()
             decide = partial(to_free, new=new.by_key, space=space, linked=linked)
             plan = partial(self._plan, decide, looked, linked, giving_way)
@@ -208,9 +206,10 @@ class Room:
             if not going or not self._remove(going):
                 return
 
-    def discard(self, contents: Container[bytes]) -> list[bytes]:
+    def discard(self, contents: Iterable[bytes]) -> list[bytes]:
         """Remove those of ``contents`` that may be evicted, and return them."""
-        held = [*self._look(one for one in self._holdings() if one.content in contents).values()]
+        known = filter(None, map(self._catalog.get, sorted(contents)))
+        held = [*self._look(self._holding(one, ()) for one in known).values()]
         consent = with_consent(held, lambda these: [o for o in these if not o.kept], self.guard)
         self._remove(going := consent.going or ())
         return [one.content for one in going if self._catalog.get(one.content) is None]
@@ -250,7 +249,7 @@ class Room:
             held = [replace(o, kept=True) if o.content in needed else o for o in self._holdings()]
             if all(one.kept for one in held):
                 break
-            space = Space(self._possible_bytes(held, _NOTHING), None, free_bytes, all_or_nothing)
+            space = Space(self._possible_bytes(_NOTHING), None, free_bytes, all_or_nothing)
             now_s, linked = self._now_s(), dict[bytes, int]()
             recent_s = (now_s, now_s) if all_or_nothing else (now_s - RECENT_S, now_s + RECENT_S)
             decide = partial(to_relieve, space=space, linked=linked, recent_s=recent_s)
@@ -282,7 +281,7 @@ class Room:
         held = self._holdings()
         bases = self._look(one for one in held if evict_bases and one.base)
         held = [bases.get(one.content, replace(one, kept=True)) for one in held]
-        space = Space(self._possible_bytes(held, new) - spare, limit_bytes)
+        space = Space(self._possible_bytes(new) - spare, limit_bytes)
         going = to_evict(held, new.by_key, space.bytes_max)
         if not going:
             return going is not None
@@ -295,7 +294,7 @@ class Room:
         needed = sum(new.by_key.values())
         if limit_bytes is not None and self._catalog.used_bytes() + needed > limit_bytes:
             return False
-        promised = sum(one.files.size for one in self._catalog.all() if not one.whole)
+        promised = sum(one.files.size for one in self._catalog.unfinished())
         return needed + promised + spare <= self.free_bytes()
 
     def _plan(
@@ -390,7 +389,7 @@ class Room:
         consent, excess = Consent([]), None
         while limit_bytes is not None:
             rest = [*self._look(self._holdings()).values()]
-            space = Space(self._possible_bytes(rest, _NOTHING), limit_bytes)
+            space = Space(self._possible_bytes(_NOTHING), limit_bytes)
             plan = partial(to_collect, space=space, linked=self._linked(rest))
             consent = with_consent(rest, plan, self.guard)
             if self._remove(consent.going or ()):
@@ -419,31 +418,30 @@ class Room:
     def available_bytes(self, limit_bytes: int | None) -> int:
         """Return the bytes that would fit after evicting everything that is not pinned, placed here
         or known to be in use."""
-        holdings = self._holdings()
+        with self._lock:
+            in_use = [*self._in_use]
+        known = (*self._catalog.special(), *map(self._catalog.get, in_use))
+        holdings = [self._holding(one, ()) for one in known if one]
         reserve = self.reserve_bytes() - self._lent_bytes() if self._reserve.is_firm else 0
-        space = Space(self._recent_possible_bytes(holdings) - reserve, limit_bytes)
+        space = Space(self._recent_possible_bytes() - reserve, limit_bytes)
         return max(0, space.bytes_max - bytes_of(one.files for one in holdings if one.kept))
 
-    def _recent_possible_bytes(self, holdings: Iterable[Holding]) -> int:
+    def _recent_possible_bytes(self) -> int:
         """Return the space that the store could use, from an earlier measurement while many files
         are being fetched. A measurement looks at each of them, which slows the fetch, and the
         fetch's own writes do not change the result."""
-        unfinished = (one for one in self._catalog.all() if not one.whole)
+        unfinished = self._catalog.unfinished()
         files = sum(len(one.files.by_key) for one in unfinished if self._is_used(one))
         now_s, last = self._now_s(), self._measured
         if last is None or not 0 <= now_s - last[0] < files // MEASURED_FILES_S:
-            last = self._measured = now_s, self._possible_bytes(holdings, _NOTHING)
+            last = self._measured = now_s, self._possible_bytes(_NOTHING)
         return last[1]
 
-    def _possible_bytes(self, holdings: Iterable[Holding], new: ContentFiles) -> int:
+    def _possible_bytes(self, new: ContentFiles) -> int:
         """Return the space that the store could use on this disk: what it takes now, and what is
         free."""
-        here, others = dict[bytes, int](), [new.by_key]
-        for holding in holdings:
-            if holding.whole:
-                here.update(holding.files)
-            else:
-                others.append(holding.files)
-        for files in others:
-            here.update(self._inventory.present({k: files[k] for k in files if k not in here}))
-        return sum(here.values()) + self._layout.allocated_incoming() + self.free_bytes()
+        due = {k: n for one in self._catalog.unfinished() for k, n in one.files.by_key.items()}
+        others = {key: new.by_key[key] for key in self._catalog.unused(new.by_key)}
+        here = self._catalog.used_bytes() - sum(due.values())
+        here += sum(self._inventory.present(due | others).values())
+        return here + self._layout.allocated_incoming() + self.free_bytes()

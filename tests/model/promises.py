@@ -14,6 +14,7 @@ from tests.model.trackers import Trackers, content
 from tests.model.world import Event, Process, Service, World, has_turn, outcome
 from tracker_raft.machine.placement.rollouts.releases import COMPLETE, HALTED, IN_PROGRESS, UNDONE
 from tracker_raft.machine.placement.rollouts.rows import QUEUED, SWITCHING
+from tracker_raft.versions import SERVICE_SINCE
 
 Broken = Iterator[tuple[str, str]]
 INTERRUPTIONS = 3
@@ -65,6 +66,10 @@ def of_state(world: World) -> Broken:
     ways_back = {
         one for one in truth.complete - truth.undone - truth.halted if one < trackers.target
     }
+    if trackers.version >= SERVICE_SINCE and not truth.undone & truth.complete:
+        for lost in {max(ways_back, default=0)} - {0, *trackers.kept}:
+            yield "an undo exists", f"retention has dropped v{lost}"
+    ways_back &= trackers.kept if trackers.version >= SERVICE_SINCE else set()
     if ways_back and not (rollout.undo >= max(ways_back) and rollout.undo in trackers.spared):
         yield "an undo exists", f"v{max(ways_back)} was good, and the undo is v{rollout.undo}"
     latest = {one.version: one.state for one in trackers.releases}
@@ -171,11 +176,12 @@ def of_last_state(world: World) -> Broken:
 def needs_operator(world: World) -> bool:
     """Return whether a good release need not complete from this state. That is so if
 
-    * a server is dead, and its machine was neither set up again nor drained;
+    * a server has died unnoticed, which looks like a crash on the next version;
+    * dead servers fill the limit, and their machines were neither set up again nor drained;
     * a machine has died for good in its turn or while it was down, and was not drained; or
     * every machine with a switch command has died for good.
     """
-    trackers, servers = world.trackers, 0
+    trackers, servers, dead = world.trackers, 0, 0
     for host in world.hosts:
         if host.process is Process.LOST:
             row = trackers.hosts.get(host.peer)
@@ -187,14 +193,17 @@ def needs_operator(world: World) -> bool:
             ):
                 return True
         elif host.process is not Process.DRAINED:
-            if host.is_dead:
+            row = trackers.hosts.get(host.peer)
+            if host.is_dead and not (row and row.is_down):
                 return True
-            servers += host.agent.is_server
-    return not servers
+            dead += host.is_dead
+            servers += host.agent.is_server and not host.is_dead
+    return not servers or dead >= max(trackers.rollout.at_once, 1)
 
 
 def has_completed(world: World, version: int) -> bool:
     trackers = world.trackers
-    if trackers.rollout.last_good != version or outcome(trackers, version) != "complete":
+    ends = {"complete", "failed"} if any(one.is_dead for one in world.hosts) else {"complete"}
+    if trackers.rollout.last_good != version or outcome(trackers, version) not in ends:
         return False
     return all(one.process not in (Process.STOPPED, Process.CUT) for one in world.hosts)

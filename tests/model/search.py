@@ -52,7 +52,7 @@ class _Search:
         self._kinds = dict(enumerate(kinds, 1))
         self._spare = len(kinds)
         """The good version that is released last."""
-        self._cluster = Cluster(version)
+        self._cluster = Cluster(version - scenario.budget.upgrades)
         self._worlds: list[World] = []
         self._parents: list[int] = []
         self._sources: list[list[int]] = []

@@ -25,6 +25,8 @@ EVENT_OF = {
     "drains": "is drained",
     "undos": "undoes",
     "retries": "retries",
+    "trims": "drops",
+    "upgrades": "upgrades",
 }
 
 

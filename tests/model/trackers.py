@@ -18,12 +18,13 @@ from typing import Any, Final
 
 from tracker_raft.client.calls.placements import PlacementCalls, _assignments
 from tracker_raft.client.results import Assignment, Rollout
-from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.placement.copies.conditions import AWAY_MS
 from tracker_raft.machine.placement.rollouts.releases import ReleaseRow
 from tracker_raft.machine.placement.rollouts.rows import FAILED, HostRow
+from tracker_raft.machine.tracker_machine import RAISE_VERSION, TrackerMachine
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.entries import pack_entry, pack_operation
+from tracker_raft.versions import NEWEST
 
 BARE: Final = "m"
 NAME: Final = "m@stable"
@@ -32,6 +33,7 @@ LEASE_MS: Final = 60_000
 HOUR_MS: Final = 3_600_000
 _UNREAD: Final = {"changes", "sessions", "replies"}
 """No rule of rollouts reads these tables."""
+_UPGRADED: Final = (NEWEST,)
 _TWINS: Final = {"a1": "b1", "a2": "b2", "host-a": "host-b"}
 _TWINS.update({other: one for one, other in _TWINS.items()})
 
@@ -75,6 +77,8 @@ class Trackers:
         self.rollout: Rollout = _Reads(machine).rollout(NAME)
         self.target: int = self.rollout.file.version
         self.spared = frozenset(machine.placements.rollouts.current.spared(BARE))
+        self.version = machine.version
+        self.kept = {one["version"] for one in machine.query(ops.Versions(BARE))["files"]}
         self.releases: tuple[ReleaseRow, ...] = rows.get("releases", ())
         """The oldest comes first. There is none below cluster version 7."""
 
@@ -202,14 +206,15 @@ class Cluster:
         """Load the rows as a snapshot's are, but without their encoding and checks."""
         machine = TrackerMachine()
         machine.time_ms = NOW_MS
-        machine._is_at(self.version)
+        machine._is_at(rows.get("upgraded", (self.version,))[0])
         machine._by_kind["sessions"].load([(1, 0, NOW_MS)])
         for kind, table in rows.items():
-            machine._by_kind[kind].load(table)
+            if kind != "upgraded":
+                machine._by_kind[kind].load(table)
         return machine
 
     def _state_of(self, machine: TrackerMachine) -> Trackers:
-        rows = {}
+        rows = {} if machine.version == self.version else {"upgraded": _UPGRADED}
         for kind, table in machine._by_kind.items():
             if kind not in _UNREAD and (found := [row for _, row in table.after(None)]):
                 canonical = _canonical(kind, found, machine.time_ms)
@@ -224,7 +229,8 @@ def _apply(
     machine: TrackerMachine, body: dict[str, Any] | None, later_ms: int = 0
 ) -> dict[str, Any]:
     index = machine.applied + 1
-    operations = [] if body is None else [pack_operation(1, index, index, body)]
+    request = (0, 0, 0) if body and body["op"] == RAISE_VERSION else (1, index, index)
+    operations = [] if body is None else [pack_operation(*request, body)]
     replies = machine.apply(index, pack_entry(NOW_MS + later_ms, operations)).replies
     return replies[0] if replies else {}
 

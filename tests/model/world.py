@@ -19,8 +19,11 @@ from tests.model.trackers import BARE, HOUR_MS, NAME, Trackers, write_of
 from tracker_raft.client.rollout_wait import Wait
 from tracker_raft.client.undo import check_meant
 from tracker_raft.errors import Conflict
+from tracker_raft.machine.tracker_machine import RAISE_VERSION
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.copies import ready_mark
+from tracker_raft.protocol.retention import SetOwnRetention
+from tracker_raft.versions import NEWEST
 
 _mark_of: Final = cache(lambda record: ready_mark(NAME, record))
 
@@ -61,6 +64,10 @@ class Budget(NamedTuple):
     drains: int = 0
     undos: int = 0
     retries: int = 0
+    trims: int = 0
+    """The retention falls to one version, once all jobs have pushed."""
+    upgrades: int = 0
+    """The cluster begins one version behind, and is upgraded at any moment."""
 
 
 class Process(StrEnum):
@@ -390,3 +397,11 @@ def _of_operator(world: World) -> Iterator[Event]:
         retried, _ = trackers.after(write_of(ops.RetryRollout(NAME)))
         after = world._replace(trackers=retried).spending("retries")
         yield Event("an operator", "retries", after, None, True)
+    if budget.upgrades:
+        raised, _ = trackers.after((("op", RAISE_VERSION), ("version", NEWEST)))
+        after = world._replace(trackers=raised).spending("upgrades")
+        yield Event("an operator", "upgrades", after, None, True)
+    elif budget.trims and all(one.stage != "new" for one in world.jobs):
+        trimmed, reply = trackers.after(write_of(SetOwnRetention(BARE, 1)))
+        after = world._replace(trackers=trimmed).spending("trims")
+        yield Event("retention", "drops", after, str(reply["ok"]["dropped"]), True)

@@ -6,6 +6,7 @@ Runs whose fixed waits or sizes take over about ten seconds are marked ``slow``.
 from __future__ import annotations
 
 import json
+import os
 import random
 import shlex
 import shutil
@@ -25,7 +26,9 @@ LIMIT_S = 280
 
 needs_nginx = pytest.mark.skipif(not shutil.which("nginx"), reason="nginx is not installed")
 needs_containerd = pytest.mark.skipif(bool(containers.missing()), reason="containerd is missing")
-needs_faketime = pytest.mark.skipif(not library(), reason="libfaketime is not installed")
+needs_faketime = pytest.mark.skipif(
+    not library() or os.geteuid() > 0, reason="needs libfaketime and root"
+)
 needs_py_spy = pytest.mark.skipif(not py_spy(), reason="py-spy is not installed")
 
 
@@ -123,7 +126,7 @@ RUNS = [
     run("steady --kind disk --sync-ms 1 --runs 1", "disk 1 ms, at once"),
     run("swarm --peers 5 --peers 10 --pieces 8 --scenario racks", "racks 10"),
     slow("swarm-costs --agents 3 --runs 1", "costs", needs_namespaces),
-    run("year --releases 18 --weeks 4", "server1", needs_faketime),
+    run("year --releases 18 --weeks 4 --others 0", "server1", needs_faketime),
 ]
 
 

@@ -38,6 +38,8 @@ REFRESH_S: Final = 60.0
 """The time of a binding that has not changed is written at most this often."""
 ARRIVAL_S: Final = 86_400.0
 """A binding is kept for this long while the store has nothing of its content."""
+NEWEST: Final = 32
+"""Only this many bindings of a name wait so long, or a day of evicted versions would pile up."""
 _WIDE: Final = "tag "
 """The prefix that marks a tag such as ``1.0.3`` where it is stored among a binding's cluster
 members. No authority or address contains a space."""
@@ -165,9 +167,12 @@ class Bindings:
         new = bindings_for(reference, record, cluster)
 
         def added(known: Sequence[Binding]) -> Sequence[Binding]:
+            now = known
             for one in new:
-                known = with_binding(known, one, self.is_here, self._is_durable)
-            return known
+                now = with_binding(now, one, self.is_here, self._is_durable)
+            if len(now) <= len(known):
+                return now
+            return [*now[:NEWEST], *(one for one in now[NEWEST:] if self._stays(one, REFRESH_S))]
 
         with explained(f"record that {reference} is v{record.version}"):
             self._change(_key(reference), added)
@@ -223,16 +228,15 @@ class Bindings:
 
     def prune(self) -> None:
         """Forget old bindings of contents that have left the store, or never came."""
-
-        def stays(one: Binding) -> bool:
-            content = one.record.content
-            if one.age_s < ARRIVAL_S or self.is_here(content):
-                return True
-            return self._layout.incoming(content).exists() or self.is_here(content)  # it may move
-
         with explained("forget old bindings"):
             for key in self._keys():
-                self._change(key, lambda known: list(filter(stays, known)))
+                self._change(key, lambda known: [o for o in known if self._stays(o, ARRIVAL_S)])
+
+    def _stays(self, one: Binding, arrival_s: float) -> bool:
+        content = one.record.content
+        if one.age_s < arrival_s or self.is_here(content):
+            return True
+        return self._layout.incoming(content).exists() or self.is_here(content)  # it may move
 
     def _keys(self) -> list[str]:
         with explained(self._reading):

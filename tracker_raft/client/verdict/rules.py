@@ -8,7 +8,7 @@ The first of these that applies decides:
 4. A host that is down keeps the others from switching.
 5. Copies lack an agent.
 6. Hosts have failed, and try again by themselves. That is an obstacle only once no other host is on
-   its way, or if one refuses the signer.
+   its way, or if one refuses the signer. A host that has never loaded any version is only reported.
 7. No server is left that could prove the version.
 8. Hosts are on their way, or a server restarts.
 9. The rollout is complete. The trackers record that in the entry that makes it so.
@@ -31,6 +31,7 @@ from tracker_raft.client.verdict.tally import (
     Standing,
     Tally,
 )
+from tracker_raft.protocol.releases import ReleaseState
 from tracker_raft.support.output.severity import Severity
 from tracker_raft.support.output.units import first_few
 
@@ -150,6 +151,9 @@ def _unassigned(found: Rollout, hosts: Tally) -> Verdict | None:
 
 def _retried(found: Rollout, hosts: Tally) -> Verdict | None:
     if not (failed := hosts.first(*RETRIED)):
+        return None
+    is_recorded = found.release is not None and found.release.state is ReleaseState.COMPLETE
+    if is_recorded and all(one.down and not one.runs for one in failed):
         return None
     refusing, retrying = hosts.first(Standing.REFUSING), hosts.first(Standing.RETRYING)
     first, is_final = (refusing or retrying or failed)[0], not hosts.count(*ON_THE_WAY)

@@ -192,3 +192,15 @@ def test_only_the_releaser_succeeds_if_the_reference_moved_before_the_first_look
     fleet = after(("switch", "abc"), ("release", 3))
     assert fleet.failure(version=2).reason is WaitFailure.SUPERSEDED
     assert Waiter(fleet, [NAME], None, version=2).run()[0].file.version == 2
+
+
+def test_a_host_that_has_never_loaded_a_version_is_reported_and_fails_no_wait():
+    fleet = Fleet(at_once=1)
+    fleet.live.add("d")
+    fleet.runs["d"] = 0
+    fleet.pass_time(0)
+    fleet.fail("d")
+    fleet.release(2)
+    fleet.switch("abc")
+    fleet.fail("d")
+    assert "down on d (no CUDA device)" in judge(fleet.wait_for_rollout(NAME)).finding
