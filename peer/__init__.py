@@ -71,6 +71,7 @@ if TYPE_CHECKING:
     from peer.pushing import push as push
     from peer.pushing.artifacts import PublishedArtifact as PublishedArtifact
     from peer.pushing.artifacts import publish_artifact as publish_artifact
+    from peer.pushing.artifacts import publish_url as publish_url
     from peer.transfer.announce.publishing import Shared as Shared
     from peer.transfer.download.downloader import Cancelled as Cancelled
     from peer.transfer.download.downloader import Download as Download
@@ -93,7 +94,7 @@ else:
             "node": "Peer Settings",
             "progress": "Fetched Progress",
             "pushing": "NotPushed NotRolledOut Pushed push",
-            "pushing.artifacts": "PublishedArtifact publish_artifact",
+            "pushing.artifacts": "PublishedArtifact publish_artifact publish_url",
             "files.partial": "BeingFetched",
         },
         renamed={"Link": "Symlink"},

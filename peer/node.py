@@ -53,6 +53,7 @@ from peer.transfer.announce.publishing import (
 from peer.transfer.announce.service import SharingService
 from peer.transfer.announce.tracker_location import TrackerLocation
 from peer.transfer.download.downloader import Download, DownloadOptions
+from peer.transfer.download.last_resort import KnownOrigins
 from peer.transfer.download.pool import PeerPool
 from peer.transfer.download.request import FetchRequest
 from peer.transfer.protocol.replies import asked_text
@@ -253,6 +254,7 @@ class Peer(
             self._fetches,
             host,
             PeerPool(limits, tls),
+            KnownOrigins(self.trackers, meant.origins),
         )
         self._fetcher = Fetcher(self._resolver, sources, weakly(self.publish_read))
         self._openers: dict[int, Opener] = {}

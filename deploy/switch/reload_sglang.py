@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import json
 import os
+from http import HTTPStatus
 from typing import Any
 
 from reloading import Failure, Output, Question, Server, main
@@ -26,6 +27,20 @@ def model_info(server: Server) -> dict[str, Any]:
     return info
 
 
+def draft_model(server: Server) -> str:
+    """Return the path of the model for speculative decoding, or empty text."""
+    try:
+        return str(
+            json.loads(server.call("GET", "/server_info")).get("speculative_draft_model_path") or ""
+        )
+    except (ValueError, AttributeError):
+        raise Failure("/server_info has an unknown form; check SGLang's version") from None
+    except Failure as failure:
+        if failure.status != HTTPStatus.NOT_FOUND:
+            raise
+        return ""
+
+
 def load(server: Server, path: str) -> None:
     """SGLang renames its model to the path that it is sent. So this sends the present name, which
     must be the link that the agent has just switched."""
@@ -34,6 +49,11 @@ def load(server: Server, path: str) -> None:
         raise Failure(
             "start SGLang with the link's absolute path as --model-path, and without "
             f"--served-model-name: a load would rename its model {name!r}"
+        )
+    if (draft := draft_model(server)) and os.path.realpath(draft) != os.path.realpath(path):
+        raise Failure(
+            f"nothing was loaded, because SGLang would put these weights into its draft model "
+            f"{draft!r} too. Use a switch command that restarts the server"
         )
     server.call(
         "POST",

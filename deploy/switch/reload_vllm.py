@@ -19,6 +19,9 @@ NO_ROUTE = (HTTPStatus.NOT_FOUND, HTTPStatus.NOT_IMPLEMENTED)
 
 def load(server: Server, path: str) -> None:
     try:
+        # A sleeping engine has released the GPU memory into which the weights would go.
+        if (sickness := server.sickness()) and "sleeping" in str(sickness):
+            server.call("POST", "/wake_up", limit_s=None)
         # The other modes answer new requests with 503. The cache holds results of the old weights.
         server.call("POST", "/pause?mode=keep&clear_cache=true", limit_s=None)
         reload = {"method": "reload_weights", "kwargs": {"weights_path": path}}

@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 import os
 import threading
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import Future
 from contextlib import ExitStack
 from functools import partial
@@ -23,8 +23,9 @@ from peer.progress import Progress
 from peer.store import ContentStore
 from peer.tasks import Cancel, Job, Jobs, Scope, result_of, wait_for
 from peer.transfer.download.downloader import Cancelled, Download
+from peer.transfer.download.request import Resolved
 from peer.transfer.origin.fetching import Read
-from tracker_raft.errors import Forbidden, NotFound, P2PError
+from tracker_raft.errors import Forbidden, NotFound, P2PError, Refused
 from tracker_raft.protocol.commands import AgentReport
 from tracker_raft.support.output.units import size
 
@@ -145,6 +146,23 @@ class BoundNames:
         content = self._contents.get((name, draft))
         return content if content is not None and self._store.find(content) else None
 
+    def first(self, names: Sequence[str]) -> Resolved | None:
+        """Read the first of ``names`` that is bound into the store, and return its content."""
+        for name in names:
+            kept = self.kept
+            try:
+                content = self.content_of(name, self._peer.trackers.origin(name).origin.draft)
+            except Refused:
+                continue
+            if content is None and (read := self.join_since(name, kept)) is not None:
+                try:
+                    result = result_of(read.done, self._scope.cancel)
+                finally:
+                    self.leave(read)
+                return Resolved(name, bytes(result.fetched.content), None) if result else None
+            return self.first([name]) if content is None else Resolved(name, content, None)
+        return None
+
     def join(self, name: str) -> BoundRead:
         """Join the running read of ``name``, or start one. Match each call with one of
         :meth:`leave`. Raises the errors of :meth:`Jobs.join`."""
@@ -195,7 +213,7 @@ class BoundNames:
         except NotFound:
             raise Forbidden(
                 "it was read at its origin, but this host may not publish it; "
-                "run 'get --seed' for it as a publisher, until an agent has it"
+                "repeat the 'publish' command, which then signs it"
             ) from None
         return True
 

@@ -73,7 +73,9 @@ class ContentFetch(Job[Fetched]):
     @property
     def is_sourceless(self) -> bool:
         """Whether the download has looked for a source, and has none, not even a busy one."""
-        return self._download is not None and not self._download.expects_data
+        return self._download is not None and not (
+            self._download.expects_data or self._download.rereads
+        )
 
     def began(self, download: Download) -> None:
         self._download = download

@@ -3,23 +3,23 @@
 from __future__ import annotations
 
 import os
-from functools import partial
-from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
 from peer.cli.checks import checked
 from peer.cli.publishing import meta_option
 from tracker_raft.cli.common import check_no_path, emit_json, json_option
+from tracker_raft.cli.rollout import headline
 from tracker_raft.cli.selection import cluster_meant, trackers_option
-from tracker_raft.cli.value_types import DIGEST, RATE
+from tracker_raft.cli.value_types import DIGEST, RATE, time_option
 from tracker_raft.client import OriginState, TrackerClient
 from tracker_raft.errors import BadRequest, NotFound, UnknownOperation
 from tracker_raft.protocol.commands import (
     Level,
     check_new_name,
     check_new_url,
+    check_tag,
 )
 from tracker_raft.protocol.image_names import names_a_registry
 from tracker_raft.protocol.meta import Metadata
@@ -30,10 +30,6 @@ from tracker_raft.support.output.printing import echo, with_typed_options
 from tracker_raft.support.output.units import size
 from tracker_raft.support.system.stopping import stopped_by_signals
 from tracker_raft.support.system.streams import as_text
-
-if TYPE_CHECKING:
-    from peer.pushing import Pushed
-    from tracker_raft.settings import Settings
 
 
 def _url(context: click.Context, parameter: click.Parameter, typed: str) -> str:
@@ -52,16 +48,17 @@ def _url(context: click.Context, parameter: click.Parameter, typed: str) -> str:
 @click.command(
     short_help="Publish files that are at a URL.",
     help="""\
-    Bind NAME to the file or directory at a URL, its origin, without fetching it.
+    Publish the file or directory at a URL, its origin, as NAME.
 
     Use 'publish' for files that are already in S3, on the Hugging Face Hub or on a web server. For
     local files use 'push', which stores them on agents, or 'share', which serves them until Ctrl-C.
 
-    The first machines that 'get' NAME each read a part from the origin, and exchange the parts. So
-    the origin sends every byte once, however many machines fetch it.
+    A new name is bound at once. Its first readers each take a part from the origin, and exchange
+    the parts. With '--tag' or '--wait', for a later version, or if agents have the reader role,
+    this machine reads the files and pushes them. Unchanged files make no new version.
 
-    An oci:// URL names a model artifact (ORAS, ModelPack), and is pinned to its present digest. If
-    NAME has a version already, this machine downloads the artifact and pushes it as the next one.
+    Hosts read the origin again when all copies are gone. An oci:// URL names a model artifact
+    (ORAS, ModelPack), and is pinned to its present digest.
 
     \b
     Examples:
@@ -102,6 +99,18 @@ def _url(context: click.Context, parameter: click.Parameter, typed: str) -> str:
     metavar="RATE",
     help="Limit on reading from the origin, across all machines: 12M, 50MiB/s, 100Mbit.",
 )
+@click.option(
+    "--tag",
+    "tags",
+    multiple=True,
+    metavar="TAG",
+    callback=checked(lambda tags: [*map(check_tag, tags)]),
+    help="Move this tag to the version. Repeatable.",
+)
+@click.option(
+    "--wait", "waits", is_flag=True, help="Also wait until the hosts of its placements run it."
+)
+@time_option("--timeout", "Fail after this long in total: 90s, 15m, 2h. Default: no limit.")
 @meta_option
 @trackers_option
 @json_option
@@ -111,31 +120,45 @@ def publish(
     sha256: str | None,
     readers: int,
     rate: int | None,
+    tags: tuple[str, ...],
+    waits: bool,
+    timeout_s: float | None,
     meta: Metadata,
     trackers: str | None,
     as_json: bool,
 ) -> None:
-    is_artifact, pushed = names_a_registry(url), None
+    from peer.pushing.artifacts import publish_url
+
+    is_artifact = names_a_registry(url)
     if is_artifact and sha256 is not None:
         raise click.UsageError("an artifact lists its own hashes; leave --sha256 out")
     settings = cluster_meant(trackers)
-    with TrackerClient(settings=settings) as client:
-        terms: dict[str, Any] = {"readers": readers, "bytes_s": rate or 0, "meta": meta}
-        if is_artifact:
-            from peer.pushing.artifacts import publish_pinned
-
-            push = partial(_push, settings, name, meta)
-            with stopped_by_signals():
-                done = publish_pinned(client, name, url, settings.origins, push, **terms)
-            url, created, pushed = done.url, done.created, done.pushed
-        else:
-            created = client.bind_origin(name, url, sha256=sha256, **terms)
+    with stopped_by_signals():
+        done = publish_url(
+            name,
+            url,
+            sha256=sha256,
+            tag=tags,
+            meta=meta,
+            wait=waits,
+            readers=readers,
+            bytes_s=rate or 0,
+            deadline_s=timeout_s,
+            settings=settings,
+        )
+    url, created, pushed = done.url, done.created, done.pushed
+    if pushed and pushed.warning:
+        echo(f"warning: {pushed.warning}", err=True)
     if as_json:
         version = {"version": pushed.version} if pushed else {}
         emit_json({"name": name, "origin": url, "created": created, **version})
         return
     if pushed:
         echo(f"{pushed.record.versioned} {'has' if created else 'already had'} the files of {url}")
+        for tag, _ in pushed.tags:
+            echo(f"{name}@{tag} is v{pushed.version}")
+        for one in pushed.rollouts:
+            echo(headline(one))
         return
     echo(f"{name} {'is bound' if created else 'was bound already'} to {url}")
     echo(
@@ -145,17 +168,6 @@ def publish(
     )
     if sha256 is None and not is_artifact:
         echo("without --sha256, machines trust each other's reads (docs/origins.md)", err=True)
-
-
-def _push(settings: Settings, name: str, meta: Metadata, path: Path) -> Pushed:
-    from peer.node import Peer
-    from peer.pushing.artifacts import push_whole
-
-    with Peer(settings=settings) as peer:
-        pushed = push_whole(peer, name, meta, path)
-    if pushed.warning:
-        echo(f"warning: {pushed.warning}", err=True)
-    return pushed
 
 
 # -- in other commands ----------------------------------------------------------------------------

@@ -10,18 +10,18 @@ from __future__ import annotations
 
 import logging
 import os
-import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from peer.content.manifest import Kind, Manifest
+from peer.fetching.bound_names import resolve_bound
 from peer.fetching.cancelling import reading_until
 from peer.fetching.followed import ASK_S, among_others, recognise_earlier
 from peer.fetching.resolver import Resolved, Resolver
-from peer.fetching.sources import Sources
+from peer.fetching.sources import NO_LINK, Sources
 from peer.fetching.through_agent import AgentFetch, NothingArrives
 from peer.files.destination import asked_name, explained, is_directory, is_vacant, place_for
 from peer.files.keeping import recover
@@ -34,11 +34,12 @@ from peer.progress import Fetched
 from peer.store.local.linked import already_linked, looks_linked
 from peer.store.local.versions import VersionPaths
 from peer.support.agent_socket.connection import AgentFailed
+from peer.support.scratch import scratch_directory
 from peer.transfer.download.downloader import Cancelled, Download, DownloadOptions, NoSource
 from peer.transfer.download.interfaces import PieceSource
 from peer.transfer.download.request import FetchRequest, ResolvedRequest
 from peer.transfer.download.time_limits import for_trackers
-from tracker_raft.errors import LocalError, NotFound, P2PError, Unavailable
+from tracker_raft.errors import BadRequest, LocalError, NotFound, P2PError, Unavailable
 from tracker_raft.protocol.commands import PIECE_BYTES_MIN, ContentId, FileRecord, parse_content_hex
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.system import real_time as time
@@ -74,9 +75,16 @@ class Fetcher:
         def place(_: bytes, record: FileRecord | None = None) -> Path:
             return place_for(request.dest, request.name, record, update=request.options.update)
 
+        by_itself = request.seed or request.options.include or request.options.sequential
         try:
-            request, found = self._resolve(request)
+            request, found = (
+                self._resolve(request)
+                if by_itself
+                else self._resolve_any(request, only_by_agent=True)
+            )
         except NotFound:
+            if request.link and self._is_bound(request):
+                raise BadRequest(NO_LINK) from None
             reuses = not request.follows and not request.options.include
             if (read := self.read_origin(request, place, reuses=reuses)) is not None:
                 if request.seed:
@@ -175,6 +183,24 @@ class Fetcher:
         request = replace(request, name=found.asked, offline=offline, is_local=found.is_local)
         return request, found
 
+    def _resolve_any(
+        self, request: FetchRequest, *, only_by_agent: bool = False
+    ) -> tuple[FetchRequest, Resolved]:
+        """Resolve a name as :meth:`_resolve` does, or else by reading its origin."""
+        try:
+            return self._resolve(request)
+        except NotFound:
+            found = resolve_bound(self.resolver, self.sources, request, only_by_agent=only_by_agent)
+            if found is None:
+                raise
+        return replace(request, is_local=found.is_local), found
+
+    def first_bound(self, names: Sequence[str]) -> Resolved | None:
+        """Read the first of ``names`` that is bound to an origin, and return what it has."""
+        requests = (FetchRequest(one, DownloadOptions(), cancel=interrupting()) for one in names)
+        found = (resolve_bound(self.resolver, self.sources, one) for one in requests)
+        return None if self.sources.is_offline else next(filter(None, found), None)
+
     def _find(self, request: ResolvedRequest, copy: LocalCopy) -> tuple[Scanned, Fetched] | None:
         """Return the files and the result if the destination already has the content, and otherwise
         None. Hard links to the store are not hashed."""
@@ -219,19 +245,19 @@ class Fetcher:
 
     def resolved(self, request: FetchRequest) -> ResolvedRequest:
         """Resolve the name of a request that has no destination, and fetch nothing."""
-        request, found = self._resolve(request)
+        request, found = self._resolve_any(request)
         return request.resolved(found.content, found.record, Path())
 
     def path(self, request: FetchRequest) -> tuple[Path, Resolved]:
         try:
-            request, found = self._resolve(request)
+            request, found = self._resolve_any(request, only_by_agent=True)
         except NotFound:
             if not self._is_bound(request):
                 raise
             raise NoSuchVersion(
-                f"{request.name!r} is bound to an origin and has no version yet, so it has no "
-                f"path. Let agents read it with {quoted_command('place', request.name)}, and wait "
-                f"for them with {quoted_command('rollout', request.name, '--wait')}"
+                f"{request.name!r} is bound to an origin, and no agent of this host has read it. "
+                f"Start one with 'p2p-cluster agent --detach', or use "
+                f"{quoted_command('get', request.name)}"
             ) from None
         return self._path(request, found), found
 
@@ -287,7 +313,7 @@ class Fetcher:
         content, options = request.content, replace(request.options, only_manifest=True)
         if (store := self.sources.host.store_with(content)) and (stored := store.find(content)):
             return stored.manifest
-        with tempfile.TemporaryDirectory(prefix="p2p-list-") as place:
+        with scratch_directory() as place:
             listing = replace(request, options=options, destination=Path(place, "content"))
             return self.sources.download(listing).list()
 

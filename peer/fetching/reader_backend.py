@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from peer.content.manifest import Manifest
 from peer.fetching.fetcher import Fetcher
@@ -16,7 +16,12 @@ from tracker_raft.protocol.commands import FileRecord, parse_content_hex
 class ReaderBackend:
     """Implements :class:`peer.reading.interfaces.Backend` with the fetcher of one peer."""
 
-    def __init__(self, fetcher: Fetcher) -> None:
+    def __init__(
+        self,
+        fetcher: Fetcher,
+        first_bound: Callable[[Sequence[str]], Resolved | None] | None = None,
+    ) -> None:
+        self._first_bound = first_bound or fetcher.first_bound
         self._fetcher, self._resolver, self._sources = fetcher, fetcher.resolver, fetcher.sources
 
     @property
@@ -36,6 +41,9 @@ class ReaderBackend:
         if parse_content_hex(request.name) is not None:
             return self._resolver.resolve(request)
         return self._resolver.first(request, names)
+
+    def first_bound(self, names: Sequence[str]) -> Resolved | None:
+        return self._first_bound(names)
 
     def as_linked(self, records: Iterable[FileRecord]) -> Iterator[FileRecord]:
         return self._sources.host.as_linked(records)

@@ -19,8 +19,10 @@ from peer.transfer.announce.place import local_address
 from peer.transfer.announce.service import SharingService
 from peer.transfer.announce.tracker_location import TrackerLocation
 from peer.transfer.announce.trackers import PeerFinder, may_read
+from peer.transfer.download.arriving import Demand
 from peer.transfer.download.downloader import Download
-from peer.transfer.download.interfaces import PieceSource, TrackerView
+from peer.transfer.download.interfaces import FindPeers, PieceSource, TrackerView
+from peer.transfer.download.last_resort import KnownOrigins, LastResort
 from peer.transfer.download.neighbours import Neighbours
 from peer.transfer.download.partial_service import PartialService
 from peer.transfer.download.pool import PeerPool
@@ -55,6 +57,7 @@ class Sources:
     counters: FetchCounters
     host: Host
     pool: PeerPool
+    origins: KnownOrigins
 
     def choose(self, request: ResolvedRequest) -> AgentFetch | Download:
         """Return the transfer for ``request``: a copy from the agent's store, or a download from
@@ -120,6 +123,17 @@ class Sources:
         address = str(self.service.local_address)
         return [replace(one, address=address) if one.peer == self.peer else one for one in finder()]
 
+    def _last_resort(
+        self, request: ResolvedRequest, source: PieceSource | None, find: FindPeers
+    ) -> LastResort | None:
+        hashed = (one for one in self.origins.records() if one.content == request.content)
+        record = next(hashed, request.record)
+        if not (record.origin if record else isinstance(source, Demand)):
+            return None
+        place = None if request.options.only_manifest else request.destination.parent
+        is_unpublished = record is not None and not record.version  # so it has no swarm
+        return LastResort(self.origins, record, tuple if is_unpublished else find, place)
+
     def download(
         self, request: ResolvedRequest, takes_turns: bool = False, source: PieceSource | None = None
     ) -> Download:
@@ -155,11 +169,13 @@ class Sources:
                 local = str(local_address(running.seeder.address))
                 neighbours = Neighbours(content, replace(own, address=local))
         finder = PeerFinder(self.trackers, content, tickets=self.tls.tickets if self.tls else None)
+        find: FindPeers = partial(self._with_own_seeder, finder) if is_guest else finder
+        resort = self._last_resort(request, source, find)
         download = Download(
             content,
             request.destination,
             TrackerView(
-                partial(self._with_own_seeder, finder) if is_guest else finder,
+                resort.find_peers if resort else find,
                 record.manifest_bytes if record else None,
                 self.location.any_local,
                 partial(may_read, self.trackers),
@@ -177,6 +193,7 @@ class Sources:
             source=source,
             pool=self.pool.of_this_process(),
         )
+        download.last_resort = resort
         if request.on_start is not None:
             request.on_start(download)
         return download

@@ -129,7 +129,7 @@ class HostAgent:
             ends.callback(scope.cancel.set)
             bound = BoundNames(store, peer, scope, on_event, wakeups=core.wakeups)
             ends.callback(bound.close)
-            self._reader = reader = Reader(ReaderBackend(fetcher), scope, core.fetches)
+            self._reader = reader = Reader(ReaderBackend(fetcher, bound.first), scope, core.fetches)
             interface = Interface(peer, store, core.fetches, bound, reader, scope)
             if mirror is not None or oci is not None:
                 # Imported here: the mirrors load urllib3, which other agents may never need.

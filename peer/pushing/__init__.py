@@ -14,7 +14,7 @@ Each step is idempotent, so an interrupted push is repeated from its start.
 * :mod:`undoing`: how it takes them back
 * :mod:`staged`: its version at the trackers, as a transaction
 * :mod:`unstaged`: the same for older trackers, and for a version that exists
-* :mod:`artifacts`: a model artifact of a registry, which is bound at first and pushed later
+* :mod:`urls`: the files at a URL, which are bound or pushed; :mod:`artifacts`: its Python calls
 """
 
 from __future__ import annotations

@@ -38,6 +38,8 @@ class Backend(Protocol):
     def resolve_first(self, names: Sequence[str], *, fresh: bool) -> Resolved:
         """Resolve the first of these names that exists, and check its signature."""
 
+    def first_bound(self, names: Sequence[str]) -> Resolved | None: ...
+
     def as_linked(self, records: Iterable[FileRecord]) -> Iterator[FileRecord]:
         """Replace each record by the version that its name has on this host."""
 

@@ -97,9 +97,12 @@ class Reader:
 
     # -- names ------------------------------------------------------------------------------------
 
-    def resolve(self, text: str, *, fresh: bool = False) -> tuple[Resolved, str]:
+    def resolve(
+        self, text: str, *, fresh: bool = False, or_bound: bool = False
+    ) -> tuple[Resolved, str]:
         """Resolve ``NAME[@TAG][/PATH]`` or ``ID[/PATH]`` to a content and a path in it. With
-        ``fresh``, fail without trackers rather than use the last known version."""
+        ``fresh``, fail without trackers rather than use the last known version. With ``or_bound``,
+        a name that is bound to an origin is read there first."""
         paths = meanings(text)
         for name, path in paths.items():
             if (content := parse_content_hex(name)) is not None:
@@ -108,6 +111,8 @@ class Reader:
             if paths:
                 found = self._lookups.first(list(paths), fresh=fresh)
                 return found, paths[found.asked]
+        if or_bound and (bound := self._backend.first_bound([*paths])):
+            return bound, paths[bound.asked]
         raise NotFound(
             f"nothing is published as {text[:200]!a}, nor as a part of it; 'p2p-cluster ls' lists "
             f"the names"

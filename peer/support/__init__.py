@@ -2,6 +2,7 @@
 
 * :mod:`.agent_socket` finds the agent of this machine, and sends it requests.
 * :mod:`.throttle` limits rates, and :mod:`.counters` counts fetches for the metrics.
+* :mod:`.scratch` makes temporary directories, and removes abandoned ones.
 * :mod:`.http_thread` runs an HTTP port as a task.
 * :mod:`.file_buffer` allocates memory that the kernel fills from files at full speed.
 * :mod:`.boundary` keeps an unexpected exception within one connection or one step.

@@ -53,6 +53,24 @@ class CountedDownload(Protocol):
     def counts(self) -> DownloadCounts: ...
 
 
+class LabelledCounts:
+    """Counts by a label that callers may choose, so the labels beyond a bound share one count."""
+
+    LABELS_MAX: Final = 64
+
+    def __init__(self) -> None:
+        self._lock, self._counts = threading.Lock(), Counter[str]()
+
+    def add(self, label: str, count: int = 1) -> None:
+        with self._lock:
+            has_room = label in self._counts or len(self._counts) < self.LABELS_MAX
+            self._counts[label if has_room else "other"] += count
+
+    def read(self) -> dict[str, int]:
+        with self._lock:
+            return dict(self._counts)
+
+
 class FetchCounters:
     """The metrics of all fetches since the peer started. Any thread may use it."""
 
@@ -62,6 +80,8 @@ class FetchCounters:
         self._ended = DownloadCounts()
         self._outcomes: Counter[str] = Counter()
         self._started = 0
+        self.mirrored, self.refusals = LabelledCounts(), LabelledCounts()
+        """The mirrors' bytes by source, and their refusals by reason."""
 
     @contextmanager
     def fetching(self, download: CountedDownload) -> Iterator[None]:

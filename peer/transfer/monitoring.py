@@ -97,6 +97,20 @@ METRICS: Final[tuple[Metric[PeerReadings], ...]] = (
         lambda now: dict(LOOKUPS),
         "result",
     ),
+    # -- mirrors
+    Metric(
+        "p2p_peer_mirror_bytes_total",
+        "from the `store`, `peers`, the `hub`, or a registry by its name",
+        lambda now: now.fetches.mirrored.read(),
+        "source",
+    ),
+    Metric(
+        "p2p_peer_mirror_refusals_total",
+        "`unlisted`, `login`, `denied`, `not_found`, `quota`, `unavailable`, `wrong_bytes`, "
+        "`bad_request`",
+        lambda now: now.fetches.refusals.read(),
+        "reason",
+    ),
 )
 
 

@@ -60,7 +60,8 @@ class OriginReader:
             name = f"{self._client}/{step}"
             return commands.BindOrigin(name, f"https://origin/{name}", readers=2)
         if drawn > 0.95:
-            return commands.BindHash(content_of(str(random.randrange(3))), 1)
+            bind = commands.BindStream if drawn > 0.975 else commands.BindHash
+            return bind(content_of(str(random.randrange(3))), 1)
         if self._own and drawn < 0.3:
             name, self._own = self._own, ""
             if drawn < 0.2:

@@ -111,6 +111,8 @@ class AgentRecord(AsJson):
     draining: bool = False
     key: str = ""
     """The id of the agent's key, as in :attr:`KeyState.key`. Only operators see it."""
+    is_reader: bool = False
+    """Whether the agent's key is known to have the reader role, which cannot publish."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -26,6 +26,9 @@ META_BYTES_MAX: Final = 1_024
 META_FIELDS: Final = ("meta", "clear_meta")
 """The fields of operations that releases before cluster version 7 ignore."""
 
+ORIGIN_KEY: Final = "p2p_read_from"
+"""The key under which the publisher signs the :func:`origin_note`. Records show it apart."""
+
 _KEY: Final = re.compile(rf"[A-Za-z][A-Za-z0-9_]{{0,{META_KEY_CHARS_MAX - 1}}}")
 _INTEGER_BITS_MAX: Final = 4 * META_BYTES_MAX
 _CURE: Final = "Put larger data into a file of the version"
@@ -75,6 +78,26 @@ def checked_meta(meta: Meta | None) -> Metadata:
     for key, value in found.items():
         check_text(f"the metadata {key}, which must be one line:", value, META_BYTES_MAX)
     return found
+
+
+def origin_note(url: str, draft: bytes) -> str:
+    """Return the text that says where a version was read, and how that origin listed its files."""
+    return f"{draft[:16].hex()} {url}"
+
+
+def with_origin(meta: Meta, note: str) -> Meta:
+    """Return ``meta`` with an :func:`origin_note`, unless both together exceed the limits."""
+    try:
+        return checked_meta({**meta, ORIGIN_KEY: note})
+    except BadRequest:
+        return meta
+
+
+def without_origin(meta: Metadata) -> tuple[Metadata, str]:
+    """Split signed metadata into the user's own and the :func:`origin_note`."""
+    if not (note := meta.get(ORIGIN_KEY)):
+        return meta, ""
+    return Metadata(one for one in meta.items() if one[0] != ORIGIN_KEY), note
 
 
 def meta_of_pairs(pairs: Iterable[str]) -> Metadata:

@@ -168,6 +168,12 @@ class BindHash(Operation):
         check_int("size", self.size, 1, HASHED_BYTES_MAX)
 
 
+@write("bind_stream", since=8, role=READER, names=None, phrase=None)
+class BindStream(BindHash):
+    """Bind a file as :class:`BindHash` does, but let one peer read it in order, with one
+    request."""
+
+
 @write("claim_part", since=3, role=READER, names=None, phrase=None)
 class ClaimPart(Operation):
     """Ask the trackers for a part of a name's origin that ``peer`` is to read.

@@ -17,6 +17,7 @@ WORDS: Final = {
     "assignments": "asking for this host's assignments",
     "audit": "reading the audit trail",
     "authority": "asking for the cluster's authority",
+    "bind_stream": "announcing the layer's hash",
     "bind_hash": "announcing the file's hash",
     "bind_origin": "binding the name to its origin",
     "check_push": "checking the push",

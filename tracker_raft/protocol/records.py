@@ -26,7 +26,7 @@ from tracker_raft.protocol.fields import (
     check_text,
     parse_content_hex,
 )
-from tracker_raft.protocol.meta import NO_META, checked_meta
+from tracker_raft.protocol.meta import NO_META, ORIGIN_KEY, checked_meta, without_origin
 from tracker_raft.protocol.signatures import check_signature
 from tracker_raft.support import deprecated
 from tracker_raft.support.as_json import AsJson, HexBytes, json_ready
@@ -81,8 +81,20 @@ class FileRecord(AsJson):
     the version was published before cluster version 7."""
     meta: Mapping[str, str] = NO_META
     """The metadata that the publisher gave, with each value as text."""
+    origin_note: str = ""
+    """A fingerprint of the listing of :attr:`origin`, a space, and that URL."""
 
     unsourced_ms = deprecated.attribute("unsourced_ms", "unseeded_ms")
+
+    @property
+    def origin(self) -> str:
+        """The URL from which the version was published, or empty text."""
+        return self.origin_note.partition(" ")[2]
+
+    @property
+    def signed_meta(self) -> Mapping[str, str]:
+        """The metadata as it is signed and stored, with the note on the origin."""
+        return {**self.meta, ORIGIN_KEY: self.origin_note} if self.origin_note else self.meta
 
     @property
     def published_at(self) -> datetime | None:
@@ -101,6 +113,7 @@ class FileRecord(AsJson):
             "published_at": self.published_at,
             "publisher": self.publisher,
             "meta": self.meta,
+            **({"read_from": self.origin} if self.origin else {}),
         }
         found: dict[str, Any] = json_ready(self.to_wire() | always)
         return found
@@ -132,8 +145,8 @@ class FileRecord(AsJson):
             message["published_ms"] = self.published_ms
         if self.publisher:
             message["publisher"] = self.publisher
-        if self.meta:
-            message["meta"] = dict(self.meta)
+        if meta := self.signed_meta:
+            message["meta"] = dict(meta)
         return message
 
     @classmethod
@@ -158,7 +171,7 @@ class FileRecord(AsJson):
                 check_int("publishers_ms", message.get("publishers_ms", 0), 0, INTEGER_MAX),
                 check_int("published_ms", message.get("published_ms", 0), 0, PUBLISHED_MS_MAX),
                 check_text("publisher", message.get("publisher", ""), LABEL_BYTES_MAX),
-                checked_meta(message.get("meta")),
+                *without_origin(checked_meta(message.get("meta"))),
             )
         except KeyError as error:
             raise BadRequest(f"file record lacks {error}") from None

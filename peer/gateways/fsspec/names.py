@@ -167,9 +167,6 @@ class Names:
         for name, inside in meanings(path).items():
             if self._first([name]):
                 return f"{name} has no file {inside!r}"
-            with suppress(NotFound, BadRequest):
-                self.peer.client.origin(name)
-                return f"{name} is still at its origin; 'p2p-cluster get --seed' publishes it"
         return "no published name, version or tag matches; 'p2p-cluster ls' lists the names"
 
     def _names_below(self, path: str) -> list[Info]:
@@ -210,9 +207,9 @@ class Names:
         if not names or names[0] in known:
             return known[names[0]] if names else None
         try:
-            found = self.peer.resolve_first(names)
+            found: Resolved | None = self.peer.resolve_first(names)
         except NotFound:
-            found = None
+            found = self.peer.fetcher.first_bound(names)
         with self._lock:
             for name in names:
                 is_it = found is not None and name == found.asked

@@ -163,6 +163,8 @@ class Interface:
 
     def _fetch(self, reference: str, request: Request) -> Response:
         kept = self._bound.kept
+        if parse_content_hex(reference) is None:  # it may mean other files in another cluster
+            self._check_cluster(request.query.get("trackers", [""])[0].split(","))
         try:
             found = self._look_up(reference, request)
         except NotFound:

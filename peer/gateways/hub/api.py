@@ -73,9 +73,15 @@ class HubApi:
         self._hub, self._files, self._own_api = hub, core.files, own_api
         self._responder, self._access, self._own = responder, access, own
         self._opener = core.opener
+        self._meter = core.files.meter
         self._xet = xet.XetService(hub, self._opener, responder)
 
     def answer(self, request: Request) -> Response:
+        response = self._answer_or_refuse(request)
+        self._meter.answered(response.status)
+        return response
+
+    def _answer_or_refuse(self, request: Request) -> Response:
         try:
             return self._answer(request)
         except HubRefusal as error:

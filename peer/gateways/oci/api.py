@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import hashlib
+import logging
+from collections import deque
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
@@ -10,8 +12,8 @@ from typing import Final
 from peer.gateways.access import Access
 from peer.gateways.http.responses import BYTES, HeldBody, OpenedFile, Responder, Unread
 from peer.gateways.oci.callers import Callers
-from peer.gateways.oci.catalog import Catalog, Grant
-from peer.gateways.oci.replies import VERSION, as_error, as_list, error_reply
+from peer.gateways.oci.catalog import REGISTRIES_MAX, Catalog, Grant
+from peer.gateways.oci.replies import VERSION, QuotaSpent, Unlisted, as_error, as_list, error_reply
 from peer.gateways.oci.routes import BLOBS, MANIFESTS, Route, is_accepted, list_query, route_of
 from peer.gateways.pull_through.blob import Refusal, WrongBytes
 from peer.gateways.pull_through.opening import Opener
@@ -29,6 +31,9 @@ LIMITS: Final = replace(
     ),
 )
 _EMPTY: Final = f"sha256:{hashlib.sha256().hexdigest()}"
+_REASONS: Final[dict[type, str]] = {Unlisted: "unlisted", QuotaSpent: "quota"}
+
+_log = logging.getLogger(__name__)
 
 
 class OciApi:
@@ -46,6 +51,7 @@ class OciApi:
     ) -> None:
         self._catalog, self._opener, self._responder = catalog, opener, responder
         self._access, self._callers, self._is_own = access, callers, is_own
+        self._bypassed: deque[str] = deque(maxlen=REGISTRIES_MAX)
 
     def answer(self, request: Request) -> Response:
         route = None
@@ -57,7 +63,16 @@ class OciApi:
             route = route_of(request)
             return self._answer(request, route)
         except P2PError as error:
-            return as_error(error, route)
+            response = as_error(error, route)
+            self._opener.meter.answered(response.status, _REASONS.get(type(error), ""))
+            if (
+                isinstance(error, Unlisted)
+                and route
+                and route.repository.registry not in self._bypassed
+            ):
+                self._bypassed.append(registry := route.repository.registry)
+                _log.warning("pulls from %s go past the mirror: %s", registry, error)
+            return response
 
     def _answer(self, request: Request, route: Route) -> Response:
         if self._is_own(route.repository.registry):
@@ -77,7 +92,7 @@ class OciApi:
         elif route.kind == MANIFESTS:
             body = HeldBody(self._catalog.manifest(grant).body)
         else:
-            body, is_whole = self._open(request, grant, tag)
+            body, is_whole = self._open(request, route, grant, tag)
             request = replace(request, range="") if is_whole else request
         headers = VERSION, ("Docker-Content-Digest", found.digest)
         response = self._responder.file(request, body, tag=tag, kind=kind, headers=headers)
@@ -85,11 +100,15 @@ class OciApi:
             return error_reply(416, "SIZE_INVALID", response.body.decode(), *response.headers)
         return response
 
-    def _open(self, request: Request, grant: Grant, tag: str) -> tuple[OpenedFile, bool]:
+    def _open(
+        self, request: Request, route: Route, grant: Grant, tag: str
+    ) -> tuple[OpenedFile, bool]:
         found = grant.descriptor
         if found.size:
             blob = self._catalog.blob(grant.client, found, is_private=bool(grant.authorization))
-            return self._opener.for_request(request, blob, tag)
+            return self._opener.for_request(
+                request, replace(blob, is_patient=route.is_path_form), tag
+            )
         if found.digest != _EMPTY:
             raise WrongBytes(f"the registry has no bytes for {found.digest}; push the image again")
         return Unread(0), True

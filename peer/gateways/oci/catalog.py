@@ -6,33 +6,41 @@ Rules
 * What the registry shows to an anonymous client is public. That answer counts for some seconds, and
   is kept on disk for when the registry fails. A refusal ends it, and a denial suspends all answers
   about the repository.
+* A public manifest vouches for its blobs, so one question confirms them all.
+* While the registry fails, a peer's copy shows that a manifest is public, unless this host was
+  denied.
 * For anything else, the registry is asked each time, with the caller's own credentials. Neither
   they nor the answer are kept.
 """
 
 from __future__ import annotations
 
+import math
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
-from peer.gateways.oci.replies import Denied
+from peer.gateways.oci.replies import Denied, QuotaSpent
 from peer.gateways.oci.routes import BLOBS, MANIFESTS, Route
+from peer.gateways.oci.shared_manifests import SharedManifests
 from peer.gateways.oci.upstream import RegistryUpstream, refusal_of
 from peer.gateways.pull_through.answers import Answers
 from peer.gateways.pull_through.blob import Blob, Refusal
+from peer.gateways.pull_through.files import BlobFiles
 from peer.gateways.pull_through.questions import Questions, Recent
 from peer.tasks import Scope
 from peer.transfer.origin.oci.client import Client, Registries
 from peer.transfer.origin.oci.manifests import BadManifest, Descriptor, Manifest
-from peer.transfer.origin.oci.names import SCHEME, Repository, hash_of
-from tracker_raft.errors import P2PError
+from peer.transfer.origin.oci.names import SCHEME, Repository, hash_of, is_digest
+from tracker_raft.errors import P2PError, Unavailable
 from tracker_raft.support.structs import dataclass
 
 FRESH_S: Final = 5.0
 """How long the registry's answer to an anonymous request is reused without asking again."""
+PRIVATE_S: Final = 600.0
+"""How long callers with credentials skip the anonymous attempt in a private repository."""
 ANSWER_S: Final = 7.5
 """The time limit for all registry calls that one request causes, so that its caller has an answer
 within 8 s."""
@@ -45,6 +53,8 @@ REGISTRIES_MAX: Final = 64
 LISTED_MAX: Final = 256
 """The most blobs of one public manifest that are recorded as public with it. A runtime mounts about
 128 layers."""
+_OWN_LOGIN: Final = "\n"
+"""It stands for this host's login in a grant. No caller can send it as a header."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +70,13 @@ class Grant:
     """The deadline for answering the caller, on the clock of the scope."""
 
 
+class _Listed(NamedTuple):
+    """What a manifest says of a blob. ``public_in`` is its digest, if it was public."""
+
+    size: int
+    public_in: str
+
+
 class Catalog:
     """Checks a caller's access at the registry, and caches tags and manifests. Any thread may use
     it. ``shared`` has the validated repository prefixes whose private layers hosts exchange.
@@ -68,10 +85,15 @@ class Catalog:
     """
 
     def __init__(
-        self, registries: Registries, answers: Answers, shared: Sequence[str], scope: Scope
+        self,
+        registries: Registries,
+        answers: Answers,
+        shared: Sequence[str],
+        scope: Scope,
+        files: BlobFiles,
     ) -> None:
         self._registries, self._answers, self._shared = registries, answers, shared
-        self._scope, self._lock = scope, threading.Lock()
+        self._scope, self._files, self._lock = scope, files, threading.Lock()
         self._recent = Recent(RECENT_MAX, scope.now_s)
         self._manifests = Recent(MANIFESTS_MAX, scope.now_s)
         self._questions: dict[str, Questions] = {}
@@ -80,16 +102,46 @@ class Catalog:
         """Check that the caller may read a manifest or blob, and return the grant. ``fresh``
         bypasses cached answers."""
         until_s, repository = self._scope.now_s() + ANSWER_S, route.repository
-        client = self._registries.anonymous(repository)
-        try:
-            row = self._public(client, route, until_s, fresh)
-            return Grant(Descriptor(*row), client, "", until_s)
-        except Refusal:  # some registries hide a private repository behind a 404
-            if not authorization:
-                raise
+        private, is_refused = _key(repository, "private"), False
+        if not (authorization and self._recent.recall(private, "")):
+            try:
+                row = self._public(route, until_s, fresh)
+                client = self._registries.for_public(repository, authorization)
+                return Grant(Descriptor(*row), client, "", until_s)
+            except (Refusal, QuotaSpent) as error:
+                if not authorization:
+                    raise self._with_challenge(route, error) from None
+                is_refused = isinstance(error, Refusal)
         client = self._registries.as_caller(repository, authorization)
-        row = self._ask(client, route.path, authorization, partial(_head, client, route), until_s)
+        row = self._ask(
+            client, route.path, authorization, partial(self._head, client, route), until_s
+        )
+        if is_refused and not self._answers.has(_key(repository, "open")):
+            self._recent.keep(private, "", True, PRIVATE_S)
         return Grant(Descriptor(*row), client, authorization, until_s)
+
+    def find_as_host(self, route: Route, client: Client, *, fresh: bool) -> Grant:
+        """Find a placed manifest with this host's login. The answer is kept, but for no caller."""
+        key = _key(route.repository, f"placed/{route.path}")
+
+        def ask() -> list[Any]:
+            self._answers.keep(key, row := self._head(client, route))
+            return row
+
+        row = self._questions_to(route.repository).answer(key, "", ask, fresh=fresh)
+        return Grant(Descriptor(*row), client, _OWN_LOGIN, math.inf)
+
+    def _with_challenge(self, route: Route, error: P2PError) -> P2PError:
+        """Return what the registry says to a request without credentials. It refuses an anonymous
+        token in other ways, and some hide a private repository behind a 404."""
+        challenge = self._registries.first_challenge(route.repository)
+        is_unknown = isinstance(error, Refusal) and error.status == 404 and not route.is_path_form
+        may_hide = is_unknown and not self._answers.has(_key(route.repository, "open"))
+        if not challenge or not (may_hide or isinstance(error, Denied)):
+            return error
+        denied = Denied(error.message, 401)
+        denied.challenge = challenge
+        return denied
 
     def manifest(self, grant: Grant) -> Manifest:
         """Return the manifest of a grant, with the bytes that the registry sent."""
@@ -97,17 +149,15 @@ class Catalog:
         key = _key(client.repository, f"bytes/{digest}")
 
         def fetch() -> Manifest:
-            found = client.manifest(digest)
-            self._answers.keep(key, [found.media_type, found.body.decode("latin-1")])
-            return found
+            shared = None if grant.authorization else self._peers(client).get(grant.descriptor)
+            return self._keep(client.repository, shared or client.manifest(digest))
 
         found: Manifest | None = self._manifests.recall(key, "") or self._kept(key, digest)
         if found is None:
             found = self._ask(client, f"bytes/{digest}", grant.authorization, fetch, grant.until_s)
         assert found is not None
         self._manifests.keep(key, "", found, FRESH_S)
-        if not grant.authorization:
-            self._note_blobs(client.repository, found)
+        self._note_blobs(client.repository, found, is_public=not grant.authorization)
         return found
 
     def blob(self, client: Client, descriptor: Descriptor, *, is_private: bool) -> Blob:
@@ -136,19 +186,64 @@ class Catalog:
         body, said = self._ask(client, path, authorization, partial(client.listing, path), until_s)
         return body, said
 
-    def _public(self, client: Client, route: Route, until_s: float, fresh: bool) -> Any:
-        """Return the media type, digest and size that an anonymous client is told."""
+    def _peers(self, client: Client) -> SharedManifests:
+        return SharedManifests(self._files, client, self._questions_to(client.repository))
+
+    def _keep(self, repository: Repository, found: Manifest) -> Manifest:
+        row = [found.media_type, found.body.decode("latin-1")]
+        self._answers.keep(_key(repository, f"bytes/{found.digest}"), row)
+        return found
+
+    def _public(self, route: Route, until_s: float, fresh: bool) -> Any:
+        """Return the media type, digest and size of what an anonymous client may read."""
+        repository, client = route.repository, self._registries.anonymous(route.repository)
+        listed = self._recent.recall(_key(repository, f"listed/{route.path}"), "")
+        if listed and listed.public_in:
+            try:
+                self._anonymous(
+                    client, Route(repository, MANIFESTS, listed.public_in), until_s, fresh
+                )
+                return ["", route.reference, listed.size]
+            except Refusal as error:
+                if error.status != 404:
+                    raise
+        try:
+            return self._anonymous(client, route, until_s, fresh)
+        except Unavailable:
+            is_pinned = route.kind == MANIFESTS and is_digest(route.reference)
+            may_share = is_pinned and not self._answers.has(_key(repository, "denied"))
+            if not may_share or (found := self._peers(client).offered(route.reference)) is None:
+                raise
+        self._keep(repository, found)
+        self._answers.keep(_key(repository, "open"), True)
+        self._note(repository, route.path, row := [found.media_type, found.digest, len(found.body)])
+        return row
+
+    def _head(self, client: Client, route: Route) -> list[Any]:
+        if route.kind == BLOBS:
+            listed = self._recent.recall(_key(route.repository, f"listed/{route.path}"), "")
+            return ["", route.reference, client.blob_size(route.reference, listed and listed.size)]
+        found = client.head_manifest(route.reference)
+        return [found.media_type, found.digest, found.size]
+
+    def _anonymous(self, client: Client, route: Route, until_s: float, fresh: bool) -> Any:
         repository, answers = route.repository, self._answers
         key, opened = _key(repository, route.path), _key(repository, "open")
 
         def ask() -> list[Any]:
             try:
-                row = _head(client, route)
+                row = self._head(client, route)
             except P2PError as error:
-                if isinstance(refusal_of(error), Denied):
+                if isinstance(refusal := refusal_of(error), Denied):
                     answers.forget(opened)
+                if isinstance(refusal, Denied) or (
+                    isinstance(refusal, Refusal) and answers.has(key)
+                ):
+                    answers.keep(_key(repository, "denied"), True)
                 raise
             answers.keep(opened, True)
+            answers.forget(_key(repository, "denied"))
+            self._recent.keep(_key(repository, "private"), "", False, 0)
             for path in {route.path, f"{route.kind}/{row[1]}"}:  # a tag also vouches for its digest
                 self._note(repository, path, row)
             return row
@@ -172,15 +267,18 @@ class Catalog:
         self._answers.keep(_key(repository, path), row)
         self._recent.keep(_key(repository, path), "", row, FRESH_S)
 
-    def _note_blobs(self, repository: Repository, manifest: Manifest) -> None:
+    def _note_blobs(self, repository: Repository, manifest: Manifest, *, is_public: bool) -> None:
         """Record that the blobs of a public manifest are public too. That saves a request for each,
-        and lets peers supply them during an outage. Do nothing unless the registry itself has just
-        confirmed the manifest."""
-        if not self._recent.recall(_key(repository, f"{MANIFESTS}/{manifest.digest}"), ""):
-            return
+        and lets peers supply them during an outage. Of a private or unconfirmed manifest, only the
+        sizes are noted."""
+        confirmed = self._recent.recall(_key(repository, f"{MANIFESTS}/{manifest.digest}"), "")
+        public_in = manifest.digest if is_public and confirmed else ""
         with suppress(BadManifest):  # the mirror serves formats that it cannot read
             for one in manifest.blobs()[:LISTED_MAX]:
-                self._note(repository, f"{BLOBS}/{one.digest}", ["", one.digest, one.size])
+                path, listed = f"{BLOBS}/{one.digest}", _Listed(one.size, public_in)
+                self._recent.keep(_key(repository, f"listed/{path}"), "", listed, math.inf)
+                if public_in:
+                    self._note(repository, path, ["", one.digest, one.size])
 
     def _kept(self, key: str, digest: str) -> Manifest | None:
         with suppress(AttributeError, TypeError, ValueError):  # unknown, or damaged on the disk
@@ -204,10 +302,3 @@ class Catalog:
 
 def _key(repository: Repository, path: str) -> str:
     return f"{SCHEME}{repository} {path}"
-
-
-def _head(client: Client, route: Route) -> list[Any]:
-    if route.kind == BLOBS:
-        return ["", route.reference, client.blob_size(route.reference)]
-    found = client.head_manifest(route.reference)
-    return [found.media_type, found.digest, found.size]

@@ -51,7 +51,7 @@ class OciMirror:
             self.registries = Registries(origins)
             ends.callback(self.registries.close)
             ends.callback(scope.close)  # all parts at once: they wait for each other
-            self.catalog = Catalog(self.registries, core.answers, self.shared, scope)
+            self.catalog = Catalog(self.registries, core.answers, self.shared, scope, core.files)
             self.placed = placed_images(self.catalog, self.registries, core.answers, tuple(origins))
             access = Access(self._hosts, is_local=is_loopback(bind.host))
             api = OciApi(self.catalog, core.opener, responder, access, callers, self._is_own)

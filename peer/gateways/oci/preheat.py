@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from peer.gateways.oci.catalog import Catalog
+from peer.gateways.oci.catalog import Catalog, Grant
+from peer.gateways.oci.replies import Denied, QuotaSpent
 from peer.gateways.oci.routes import MANIFESTS, Route
 from peer.gateways.pull_through.answers import Answers
 from peer.gateways.pull_through.blob import Blob, Refusal
@@ -13,6 +15,7 @@ from peer.gateways.pull_through.preheat import Source
 from peer.transfer.origin.oci.client import INDEX_DEPTH_MAX, Registries
 from peer.transfer.origin.oci.manifests import BadManifest, Manifest, own_platform
 from peer.transfer.origin.oci.names import Image, is_digest, listed_scheme
+from tracker_raft.errors import Unavailable
 from tracker_raft.protocol.placed_repos import repo_url
 
 FOLLOW_S: Final = 60.0
@@ -35,28 +38,42 @@ def _blobs(
     """
     image, asked = Image.parse(repo_url(name)), f"asked for {name}"
     repository, is_private = image.repository, False
+    fresh = not is_digest(image.reference) and not answers.has(asked)
     try:
-        fresh = not is_digest(image.reference) and not answers.has(asked)
-        manifest = _public(catalog, image, fresh=fresh)
-        answers.keep(asked, True)
-        client = registries.anonymous(repository)
-    except Refusal as error:
+        manifest = _resolved(catalog, image, partial(catalog.find, authorization=""), fresh=fresh)
+        client = registries.for_public(repository, "")
+    except (Refusal, Unavailable) as error:
+        was_private = answers.recall(asked) == "private"
+        if not (was_private or isinstance(error, Refusal | QuotaSpent)):
+            raise
         if not listed_scheme(repository, origins):
             hint = "If it is private, list its registry in the agent's setting 'origins'"
-            raise Refusal(f"{error.message.rstrip('.')}. {hint}", error.status) from None
+            if isinstance(error, Refusal):
+                raise Refusal(f"{error.message.rstrip('.')}. {hint}", error.status) from None
+            raise
         client, is_private = registries.as_host(repository), True
-        manifest = client.resolve(image.reference, own_platform())
+        try:
+            manifest = _resolved(
+                catalog, image, partial(catalog.find_as_host, client=client), fresh=fresh
+            )
+        except Denied as denied:
+            raise Refusal(
+                f"{denied.message}: use 'docker login' as the agent's user", denied.status
+            ) from None
+    answers.keep(asked, "private" if is_private else True)
     found = (one for one in manifest.blobs() if one.size)
     return [catalog.blob(client, one, is_private=is_private) for one in found]
 
 
-def _public(catalog: Catalog, image: Image, *, fresh: bool) -> Manifest:
-    """Return the manifest of a public image for this platform. It is read through the catalog,
+def _resolved(
+    catalog: Catalog, image: Image, find: Callable[..., Grant], *, fresh: bool
+) -> Manifest:
+    """Return the manifest of an image for this platform. It is read through the catalog,
     which caches the answers for an outage."""
     reference = image.reference
     for _ in range(INDEX_DEPTH_MAX + 1):
         route = Route(image.repository, MANIFESTS, reference)
-        manifest = catalog.manifest(catalog.find(route, "", fresh=fresh))
+        manifest = catalog.manifest(find(route, fresh=fresh))
         if not manifest.is_index:
             return manifest
         reference, fresh = manifest.choose(own_platform()).digest, False

@@ -12,7 +12,7 @@ from urllib.parse import parse_qsl, urlencode
 from peer.gateways.oci.routes import BLOBS, MANIFESTS, Route
 from peer.gateways.pull_through.blob import Refusal, WrongBytes
 from peer.transfer.origin.oci.names import BadName
-from tracker_raft.errors import Forbidden, P2PError
+from tracker_raft.errors import Forbidden, P2PError, Unavailable
 from tracker_raft.support.http.messages import JSON, Request, Response
 
 VERSION: Final = ("Docker-Distribution-API-Version", "registry/2.0")
@@ -25,6 +25,14 @@ class Denied(Refusal):
     """The registry does not let this caller read. ``challenge`` is its ``WWW-Authenticate``."""
 
     challenge = ""
+
+
+class Unlisted(Refusal):
+    """The registry has an internal address, and the setting ``origins`` does not list it."""
+
+
+class QuotaSpent(Unavailable):
+    """The registry has answered 429."""
 
 
 def error_reply(status: int, code: str, message: str, *headers: tuple[str, str]) -> Response:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from peer.gateways.oci.replies import Denied
+from peer.gateways.oci.replies import Denied, QuotaSpent, Unlisted
 from peer.gateways.pull_through.blob import Blob, Refusal, WrongBytes
 from peer.gateways.pull_through.questions import Questions
 from peer.store.room import NoRoom
@@ -41,10 +41,12 @@ def refusal_of(error: P2PError) -> P2PError:
     if isinstance(error, (Refusal, WrongBytes)):
         return error
     if isinstance(error, NotAllowed):
-        return Refusal(error.message, 403)
+        return Unlisted(error.message, 403)
     if isinstance(error, BadManifest):
         return Refusal(error.message, 502)
-    if not isinstance(error, OriginRefused) or not 400 <= error.status < 500:
+    if getattr(error, "status", 0) == 429:
+        return QuotaSpent(error.message, retry_after_s=error.retry_after_s)
+    if not isinstance(error, OriginRefused) or error.is_redirected or not 400 <= error.status < 500:
         return Unavailable(error.message, retry_after_s=error.retry_after_s)
     text = f"the registry answers {error.status}; check the name of the image"
     if error.status not in (401, 403):

@@ -7,6 +7,7 @@ A mirror speaks one protocol and decides who may read what. It hands each file t
 * :mod:`files`: the blobs in the stores; :mod:`fetch`: one on its way there.
 * :mod:`opening`: chooses the source for a response; :mod:`bodies`: streams it;
   :mod:`sent`: what was streamed before it could be checked; :mod:`unstored`: what has no room.
+* :mod:`meter`: the agent's rate limit, and the counts for its metrics.
 * :mod:`questions`: asks an upstream once for all callers; :mod:`answers`: keeps what it said, for
   when it is down.
 

@@ -14,8 +14,10 @@ from peer.transfer.origin.files import Origin, OriginChanged
 from tracker_raft.errors import P2PError
 from tracker_raft.support.structs import dataclass
 
+MANIFEST_MARK: Final = "-manifest"
 _NAME: Final = re.compile(
-    r"(?:(hf://[^:]+):[^#]*|(oci://[^#]+))#((?:[0-9a-f]{2}){20,32})" f"({PRIVATE_MARK})?"
+    r"(?:(hf://[^:]+):[^#]*|(oci://[^#]+))#((?:[0-9a-f]{2}){20,32})"
+    f"({PRIVATE_MARK})?({MANIFEST_MARK})?"
 )
 
 
@@ -97,9 +99,15 @@ class Blob:
     failed_s: float = 15.0
     """How long callers get :class:`WrongBytes` after the repository has sent wrong bytes for this
     blob. Otherwise containerd would resume for ever, and cause a download each time."""
+    is_manifest: bool = False
+    """Whether this is a public manifest, which is known only within its repository."""
+    is_patient: bool = field(default=False, compare=False)
+    """Whether the caller has no other way to the blob, and so waits for a late first byte."""
 
     @property
     def key(self) -> Key:
+        if self.is_manifest:
+            return Key(f"{self.repository}#{MANIFEST_MARK}", self.digest, self.size)
         return Key(self.repository if self.is_private else "", self.digest, self.size)
 
     @property
@@ -117,7 +125,9 @@ class Blob:
     def name(self) -> str:
         """The blob's name in the store, in a form that no published name can have."""
         path = f":{quote(self.path)}" if self.path else ""
-        mark = PRIVATE_MARK if self.is_private and self.is_shared else ""
+        mark = (
+            PRIVATE_MARK if self.is_private and self.is_shared else MANIFEST_MARK * self.is_manifest
+        )
         return f"{self.repository}{path}#{self.digest.hex()}{mark}"
 
 
@@ -131,5 +141,7 @@ def key_named(name: str, size: int, *, in_private_store: bool) -> Key | None:
     """Return the key of the blob that has this :attr:`Blob.name`, or None for any other name."""
     if (found := _NAME.fullmatch(name)) is None:
         return None
+    if found[5]:
+        return Key(f"{found[2]}#{MANIFEST_MARK}", bytes.fromhex(found[3]), size)
     is_private = in_private_store or found[4]
     return Key((found[1] or found[2]) if is_private else "", bytes.fromhex(found[3]), size)

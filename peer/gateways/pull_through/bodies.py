@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import math
 import os
 import threading
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from contextlib import ExitStack, suppress
@@ -12,18 +14,18 @@ from typing import Final, NoReturn
 from peer.files.destination import explained
 from peer.files.scan import Scanned
 from peer.gateways.http.responses import OpenedFile
-from peer.gateways.pull_through.blob import Blob, WrongBytes
+from peer.gateways.pull_through.blob import Blob, WrongBytes, is_of_registry
 from peer.gateways.pull_through.fetch import FileFetch
+from peer.gateways.pull_through.meter import Meter
 from peer.gateways.pull_through.sent import SentPart
 from peer.reading.file import VerifiedFile
 from peer.reading.sources import StoredSource
 from peer.store import ContentStore
 from peer.store.checked_file import DamagedFile, PublishedFile
 from peer.tasks import Cancel, interrupted_by, wait_for
-from peer.transfer.origin.files import Interrupted, OriginError, OriginFile
+from peer.transfer.origin.files import OriginError, OriginFile, TooSlow, read_all
 from tracker_raft.errors import Damaged, LocalError, P2PError, Unavailable
 from tracker_raft.support.http.messages import Part
-from tracker_raft.support.net.least_rate import PROGRESS_BYTES
 
 RESERVE_BYTES: Final = 1024
 DRIP_S: Final = 3.0
@@ -66,21 +68,17 @@ def stored_file(
     return VerifiedFile(StoredSource(fd, file, replace, on_close))
 
 
-def read_upstream(blob: Blob, start: int, end: int) -> Iterator[bytes]:
-    """Yield a range of the blob straight from upstream, unverified. A request that breaks off or
-    trickles is continued at once if it has made progress. The origin's errors are passed on."""
-    wanted = OriginFile("", blob.size, "", address=blob.upstream.address(blob))
-    while True:
-        progress_at = start + PROGRESS_BYTES
-        try:
-            for chunk in blob.upstream.origin(blob).read(wanted, start, end):
-                start += len(chunk)
-                yield chunk
-        except Interrupted:
-            if not progress_at <= start < end:
-                raise
-        else:
-            return
+def read_upstream(blob: Blob, start: int, end: int, meter: Meter | None = None) -> Iterator[bytes]:
+    """Yield a range of the blob straight from upstream, unverified. A caller waits for it, so a
+    request is only repeated if it has made progress."""
+    wanted, meter = (
+        OriginFile("", blob.size, "", address=blob.upstream.address(blob)),
+        meter or Meter(),
+    )
+    for chunk in read_all(blob.upstream.origin(blob), wanted, start, end, None):
+        meter.from_upstream(blob, len(chunk))
+        meter.down.wait(len(chunk), time.sleep)
+        yield chunk
 
 
 class ArrivingBody(OpenedFile):
@@ -116,12 +114,14 @@ class ArrivingBody(OpenedFile):
         self._stored: VerifiedFile | None = None
         self._lock, self._left = threading.Lock(), Cancel(fetch.scope.cancel)
         replies, began_s = fetch.address.replies, fetch.scope.now_s()
-        if not self._begins_within(FIRST_S):
+        if is_of_registry(blob.repository):
+            self._await_layer(began_s, is_crowded)
+        elif not self._begins_within(FIRST_S):
             lead_end = min(start + RESERVE_BYTES, end)
 
             def read_lead() -> bytes:
                 with interrupted_by(self._left):
-                    return b"".join(read_upstream(blob, start, lead_end))
+                    return b"".join(read_upstream(blob, start, lead_end, fetch.meter))
 
             self._lead = lead = fetch.scope.spawn("mirror-lead", read_lead)
             wait_for([lead], self._left, LEAD_S)
@@ -133,20 +133,42 @@ class ArrivingBody(OpenedFile):
 
             if is_ignored() and not blob.upstream.is_silent():
                 wait_for([lead, fetch.stored], self._left, ANSWER_S)
-            while is_ignored() and is_crowded() and fetch.scope.now_s() < began_s + CROWDED_S:
-                if wait_for([lead, fetch.stored], self._left, LOOK_S) or self._left.is_set():
-                    break
             if is_ignored() and not self._begins_within(0):
                 self._left.set()
-                raise Unavailable(
-                    f"{blob.upstream.name} does not answer, and no peer has {blob.title}; try "
-                    f"again later"
-                )
+                raise self._silence()
             error = lead.exception() if lead.done() else None
             if isinstance(error, P2PError) and not fetch.has_company and not self._begins_within(0):
                 raise blob.upstream.refusal(error)
         if fetch.stored.done() and isinstance(error := fetch.stored.exception(), P2PError):
             raise error if isinstance(error, WrongBytes) else blob.upstream.refusal(error)
+
+    def _await_layer(self, began_s: float, is_crowded: Callable[[], bool]) -> None:
+        """Wait for a sign that a layer will come. Runtimes bear a pause within a body, so this
+        makes no request of its own."""
+        fetch, blob = self._fetch, self._blob
+        while not self._begins_within(LOOK_S) and not self._left.is_set():
+            if (waited_s := fetch.scope.now_s() - began_s) < FIRST_S:
+                continue
+            if fetch.has_company or (fetch.trouble is None and fetch.is_repository_moving(began_s)):
+                return
+            if fetch.trouble is not None and not (
+                blob.is_patient and isinstance(fetch.trouble, TooSlow)
+            ):
+                raise blob.upstream.refusal(fetch.trouble)
+            limit_s = FIRST_S + LEAD_S
+            if not blob.upstream.is_silent():
+                is_queued = is_crowded() or not fetch.has_asked
+                limit_s = (
+                    math.inf if blob.is_patient else CROWDED_S if is_queued else limit_s + ANSWER_S
+                )
+            if waited_s >= limit_s:
+                raise self._silence()
+
+    def _silence(self) -> Unavailable:
+        blob = self._blob
+        return Unavailable(
+            f"{blob.upstream.name} does not answer, and no peer has {blob.title}; try again later"
+        )
 
     def _begins_within(self, seconds: float) -> bool:
         until_s = self._fetch.scope.now_s() + seconds

@@ -27,7 +27,8 @@ from peer.files.destination import explained, part_path
 from peer.files.scan import Scanned
 from peer.files.touches import Touches, has_coarse_time
 from peer.files.verification import count_damaged
-from peer.gateways.pull_through.blob import Blob, Key, WrongBytes
+from peer.gateways.pull_through.blob import Blob, Key, WrongBytes, is_of_registry
+from peer.gateways.pull_through.meter import Meter
 from peer.gateways.pull_through.questions import Recent
 from peer.gateways.pull_through.sent import SentParts
 from peer.progress import Progress
@@ -38,12 +39,21 @@ from peer.transfer.download.downloader import Cancelled, Download, DownloadOptio
 from peer.transfer.download.request import FetchRequest
 from peer.transfer.origin.checking import new_hashes
 from peer.transfer.origin.draft import draft_of
-from peer.transfer.origin.files import OriginChanged, OriginFile, OriginRefused, read_all
+from peer.transfer.origin.files import OriginChanged, OriginFile, OriginRefused
 from peer.transfer.origin.given import GivenOrigin
+from peer.transfer.origin.whole import LoneReader
 from tracker_raft.client import OriginState
-from tracker_raft.errors import Conflict, LocalError, P2PError, Unavailable
+from tracker_raft.errors import (
+    Conflict,
+    LocalError,
+    P2PError,
+    Unavailable,
+    UnknownOperation,
+    Unsupported,
+)
 from tracker_raft.protocol.commands import Level
-from tracker_raft.protocol.hashed_files import version_of
+from tracker_raft.protocol.hashed_files import hashed_name, version_of
+from tracker_raft.protocol.origins import BindStream
 
 LINGER_S: Final = 60.0
 """A fetch goes on for this long without a caller: clients come back after a time-out."""
@@ -73,10 +83,11 @@ class _FileOrigin:
 
     has_ranges = True
 
-    def __init__(self, blob: Blob, on_bytes: Callable[[], None]) -> None:
+    def __init__(self, blob: Blob, on_bytes: Callable[[int], None]) -> None:
         self._origin, self._lock = blob.upstream.origin(blob), threading.Lock()
         self._on_bytes = on_bytes
-        self.bytes_read = 0
+        self.bytes_read, self.has_asked = 0, False
+        self.trouble: P2PError | None = None
         self.address = blob.upstream.address(blob)
         self.file = OriginFile("", blob.size, version_of(blob.key.bound_as), address=self.address)
 
@@ -84,11 +95,16 @@ class _FileOrigin:
         return [self.file]
 
     def read(self, file: OriginFile, start: int, end: int) -> Iterator[bytes]:
-        for chunk in self._origin.read(replace(file, version=""), start, end):
-            with self._lock:
-                self.bytes_read += len(chunk)
-            self._on_bytes()
-            yield chunk
+        self.has_asked = True
+        try:
+            for chunk in self._origin.read(replace(file, version=""), start, end):
+                with self._lock:
+                    self.bytes_read, self.trouble = self.bytes_read + len(chunk), None
+                self._on_bytes(len(chunk))
+                yield chunk
+        except P2PError as error:
+            self.trouble = error
+            raise
 
     def close(self) -> None:
         """Do nothing, because other readers share the connections."""
@@ -109,13 +125,14 @@ class FileFetch(Job[None]):
         store: ContentStore,
         sent: SentParts,
         arrivals: Recent,
+        meter: Meter,
         scope: Scope,
         work: Callable[[FileFetch], None],
     ) -> None:
         super().__init__()
         self.blob, self.store, self.sent = blob, store, sent
         self.scope, self._work, self._arrivals = scope, work, arrivals
-        self.title = blob.title
+        self.title, self.meter = blob.title, meter
         self.stored: Future[bytes] = Future()
         """The future that gives the blob's content id once it is verified and stored."""
         self.done.add_done_callback(lambda done: self.fail(done.exception()))
@@ -145,6 +162,17 @@ class FileFetch(Job[None]):
     @property
     def bytes_read(self) -> int:
         return self._origin.bytes_read
+
+    @property
+    def has_asked(self) -> bool:
+        """Whether this host has sent a request upstream, and does not wait for its turn or a
+        peer."""
+        return self._origin.has_asked
+
+    @property
+    def trouble(self) -> P2PError | None:
+        """The error of the last upstream request, unless bytes have come since."""
+        return self._origin.trouble
 
     def is_repository_moving(self, since_s: float) -> bool:
         """Return whether any file of the repository has received bytes after ``since_s``, from
@@ -181,7 +209,8 @@ class FileFetch(Job[None]):
 
     # -- in its own thread ------------------------------------------------------------------------
 
-    def _note_arrival(self) -> None:
+    def _note_arrival(self, read_bytes: int = 0) -> None:
+        self.meter.from_upstream(self.blob, read_bytes)
         self._arrivals.keep(self.blob.repository, "", self.scope.now_s(), STALL_S)
 
     def _wake(self) -> None:
@@ -209,7 +238,12 @@ class FileFetch(Job[None]):
     def bind(self, trackers: Trackers) -> OriginState:
         """Register the blob's hash with the trackers, so that hosts share its download, and return
         the origin's state. The trackers' errors are passed on."""
-        name = trackers.bind_hash(self.blob.key.bound_as, self.blob.size, deadline_s=TRACKERS_S)
+        file, name = (self.blob.key.bound_as, self.blob.size), ""
+        if is_of_registry(self.blob.repository):  # one plain request, as a runtime would send
+            with suppress(UnknownOperation, Unsupported):
+                trackers.call(BindStream(*file), deadline_s=TRACKERS_S)
+                name = hashed_name(*file)
+        name = name or trackers.bind_hash(*file, deadline_s=TRACKERS_S)
         update = trackers.origin(name, level=Level.SESSION, deadline_s=TRACKERS_S)
         if update.origin.draft != self.draft:
             raise Conflict(f"{name} is bound to another file")
@@ -284,6 +318,7 @@ class FileFetch(Job[None]):
         )
         if (read := fetcher.read_origin(request, lambda _: place, given)) is None:
             raise Conflict("the trackers have forgotten it")
+        self.meter.counters.mirrored.add("peers", sum(n for _, n in read.fetched.bytes_by_peer))
         return read.manifest
 
     def _alone(self, place: Path, kept: Ranges) -> Manifest:
@@ -339,13 +374,7 @@ class FileFetch(Job[None]):
     def _from_upstream(self, runs: Iterable[tuple[int, int]]) -> Generator[bytes, None, None]:
         """Yield the pieces of each range ``(first, end)`` in ``runs``, with one upstream request
         for each range."""
-        size, origin = self.piece_bytes, self._origin
+        size, reader = self.piece_bytes, LoneReader(self._origin, self.pause, [self.meter.down])
         for first, end in runs:
-            data, stop = bytearray(), min(end * size, self.blob.size)
-            for chunk in read_all(origin, origin.file, first * size, stop, self.pause):
-                data += chunk
-                while len(data) >= size:
-                    yield bytes(data[:size])
-                    del data[:size]
-            if data:
-                yield bytes(data)
+            stop = min(end * size, self.blob.size)
+            yield from reader.pieces(self._origin.file, first * size, stop, size)

@@ -11,7 +11,9 @@ import logging
 import threading
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
+from dataclasses import replace
 from functools import partial
+from itertools import islice
 from pathlib import Path
 from typing import Final
 from weakref import WeakValueDictionary
@@ -23,6 +25,7 @@ from peer.files.scan import Scanned
 from peer.gateways.pull_through.blob import Blob, Key, WrongBytes, is_of_registry, key_named
 from peer.gateways.pull_through.bodies import stored_file
 from peer.gateways.pull_through.fetch import LINGER_S, FileFetch, draft_for
+from peer.gateways.pull_through.meter import Meter
 from peer.gateways.pull_through.questions import Recent
 from peer.gateways.pull_through.sent import SentParts
 from peer.store import ContentStore
@@ -44,6 +47,7 @@ LAYERS_MAX: Final = 4
 """The most layers of one repository that are fetched at a time. A client may ask for all at once,
 and each fetch has threads and connections of its own, to the registry and to every peer."""
 WAITING_MAX: Final = 1024
+SIZES_MAX: Final = 4
 OUTAGE_S: Final = 15.0
 """How long files are fetched without the swarm after the trackers failed to answer."""
 OFFERED_S: Final = 2.0
@@ -71,6 +75,7 @@ class BlobFiles:
         self._fetcher, self._serving = fetcher, serving
         self._service, self._trackers = fetcher.sources.service, fetcher.sources.trackers
         self._public, self._private, self._sent, self._on_event = public, private, sent, on_event
+        self.meter = Meter(fetcher.sources.pool.down, fetcher.sources.counters)
         self._lock = threading.Lock()
         self._stored: dict[Key, bytes] = {}
         self._is_plain: dict[Key, bool] = {}
@@ -149,6 +154,14 @@ class BlobFiles:
             return False
         return update.peers > 0
 
+    def sizes_offered(self, blob: Blob) -> list[int]:
+        """Return the sizes with which peers offer a blob whose own ``size`` is 0, for unknown."""
+        prefix = hashed_name(blob.key.bound_as, 0).removesuffix("0")
+        with suppress(P2PError):
+            bound = islice(self._trackers.origins(prefix, deadline_s=OFFERED_S), SIZES_MAX)
+            return [one.size for one in bound if self.is_offered(replace(blob, size=one.size))]
+        return []
+
     def sent_wrong(self, blob: Blob) -> bool:
         """Whether a caller may have wrong bytes of a file that is stored by now."""
         return self._sent_of(blob).is_recorded()
@@ -187,6 +200,7 @@ class BlobFiles:
             store=self.store_of(blob),
             sent=self._sent_of(blob),
             arrivals=self._arrivals,
+            meter=self.meter,
             scope=self._scope,
             work=self._run,
         )
@@ -194,18 +208,21 @@ class BlobFiles:
     # -- one fetch --------------------------------------------------------------------------------
 
     def _run(self, fetch: FileFetch) -> None:
-        is_unwanted = False
+        is_resumable = False
         try:
             self._fetch(fetch)
         except P2PError as error:
-            if not (is_unwanted := fetch.cancel.is_set()):
+            is_resumable = fetch.cancel.is_set() or (
+                isinstance(error, OriginRefused) and fetch.bytes_done > 0
+            )
+            if not fetch.cancel.is_set():
                 self._on_event(f"{fetch.title}: {error}")
             fetch.fail(error)
         finally:
             try:
                 self._withdraw(fetch)
             finally:
-                fetch.clear(resumable=is_unwanted)
+                fetch.clear(resumable=is_resumable)
 
     def _withdraw(self, fetch: FileFetch) -> None:
         """Stop serving the fetch's partial file to peers, because it is about to be removed."""
@@ -215,8 +232,8 @@ class BlobFiles:
 
     def _read(self, fetch: FileFetch) -> Scanned:
         """Download the blob, trying each caller's upstream in turn, so that one bad token or
-        repository does not fail all callers. Only the first attempt uses the swarm, because peers
-        may have its wrong pieces."""
+        repository does not fail all callers. After another failure than a refused token, it leaves
+        the swarm, whose pieces may be wrong."""
         together = self._bind(fetch) if fetch.blob.is_exchanged else None
         tried: list[Blob] = []
         while True:
@@ -234,12 +251,15 @@ class BlobFiles:
                     if other is None:
                         fetch.fail(error)
                         raise
+                is_sound = isinstance(error, OriginRefused) and other.repository == blob.repository
             self._withdraw(fetch)
-            fetch.clear(resumable=False)
+            fetch.clear(resumable=is_sound)
             fetch.turn_to(other)
-            together = None
+            together = together if is_sound else None
 
     def _places_for(self, blob: Blob) -> list[Slots]:
+        if blob.is_manifest:  # its caller waits for seconds only
+            return []
         of_size = self._places[blob.size > LARGE_BYTES]
         if not is_of_registry(blob.repository):
             return [of_size]
@@ -263,7 +283,7 @@ class BlobFiles:
             self._stored[blob.key] = content
         fetch.stored.set_result(content)
         took_s, read = self._scope.now_s() - began_s, size(fetch.bytes_read)
-        self._on_event(
+        (_log.info if blob.is_manifest else self._on_event)(
             f"{fetch.title}: here after {took_s:.1f} s, {read} from {blob.upstream.name}"
         )
         if blob.is_exchanged:

@@ -38,7 +38,7 @@ class Opener:
     it."""
 
     def __init__(self, files: BlobFiles, scope: Scope) -> None:
-        self._files, self._scope = files, scope
+        self._files, self._scope, self.meter = files, scope, files.meter
         self._lock = threading.Lock()
         self._passed: dict[bytes, int] = {}
         self._wrong = questions.Recent(PASSED_MAX, scope.now_s)
@@ -91,6 +91,7 @@ class Opener:
                 if may_pass:
                     body = OrUnstored(body, partial(self._unstored, blob))
             else:
+                files.meter.counters.mirrored.add("store", end - start)
                 is_whole = resumes and files.sent_wrong(blob)
                 body = stored_file(files.store_of(blob), found, kept.close)
             kept.push(ends.pop_all())
@@ -137,7 +138,10 @@ class Opener:
     def _read_soon(self, blob: Blob, start: int, end: int) -> Generator[bytes]:
         """Yield a range of the blob from upstream. Raise :class:`Unavailable` if the first chunk
         does not arrive in time."""
-        chunks, late = read_upstream(blob, start, end), Cancel(self._scope.cancel)
+        chunks, late = (
+            read_upstream(blob, start, end, self._files.meter),
+            Cancel(self._scope.cancel),
+        )
 
         def begin() -> bytes:
             with interrupted_by(late):

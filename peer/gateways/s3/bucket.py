@@ -116,7 +116,7 @@ class Bucket:
             raise self._denied()
         if not {"", ".", ".."}.isdisjoint(key.split("/")):
             raise NotFound("a key must have no empty, '.' or '..' segment")
-        found, path = self._reader.resolve(key)
+        found, path = self._reader.resolve(key, or_bound=True)
         if not self._may_read(found.asked):  # a shorter name than the opened one
             raise NotFound(
                 "no published name, version or tag matches; 'p2p-cluster ls' lists the names"

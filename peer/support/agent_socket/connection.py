@@ -98,9 +98,9 @@ class LocalAgent:
     ) -> Iterator[Iterator[dict[str, Any]]]:
         """Have the agent fetch a content into its store unless it is there, and yield the events up
         to ``done``. ``name`` is the name that the caller asked for. ``cancel`` ends any wait for
-        the agent."""
+        the agent. An empty ``content`` stands for the files at the origin of ``name``."""
         query = urlencode({"name": name, "trackers": self._trackers})
-        with self.get(f"/fetch/{content.hex()}?{query}", cancel=cancel) as response:
+        with self.get(f"/fetch/{content.hex() or quote(name)}?{query}", cancel=cancel) as response:
             yield _events(response)
 
     @contextmanager

@@ -11,6 +11,7 @@ write them. A *neighbour* is another fetch of the same content on this machine.
 * :mod:`.pool` keeps the connections that all downloads of one peer share.
 * :mod:`.outcome` says what the end of a connection shows about its peer.
 * :mod:`.peer_table` chooses the peers to dial, and :mod:`.peer_search` asks the trackers for more.
+* :mod:`.last_resort` turns to a version's origin when no peer has it.
 * :mod:`.inviting` asks peers behind a router to connect to this one.
 * :mod:`.neighbours` lets only one of several neighbours use the network.
 * :mod:`.equal_pieces` requests one of several equal pieces, and copies it.

@@ -42,7 +42,6 @@ from peer.files.written import WrittenVersions
 from peer.limits import PeerLimits
 from peer.progress import Fetched, Progress, RateMeter
 from peer.support.counters import DownloadCounts, FetchCounters
-from peer.support.throttle import Throttle
 from peer.tasks import Cancel, Scope
 from peer.tasks.scope import Closing
 from peer.transfer.download.arriving import Demand
@@ -75,6 +74,7 @@ from tracker_raft.support.system import real_time as time
 
 if TYPE_CHECKING:
     from peer.transfer.delta.receiving import DeltaReceiver
+    from peer.transfer.download.last_resort import LastResort
 
 TICK_S = 0.1
 """The interval at which a download checks its time limits and reports progress."""
@@ -165,6 +165,7 @@ class Download:
     expects_data = True
     """Whether the download has a source or may soon have one, however slow the fleet is."""
     deltas: DeltaReceiver | None = None
+    last_resort: LastResort | None = None
     _copies: Copies | None = None
     _failure: P2PError | None = None
     _manifest_alone: Manifest | None = None
@@ -212,7 +213,7 @@ class Download:
         ends."""
         self.store: Store | None = None
         self.swarm = Swarm(chance, sequential=options.sequential, tuning=limits.tuning)
-        self.down, self.waiting = Throttle(limits.down_bytes_s), set[IdleConnection]()
+        self.down, self.waiting = self.pool.down, set[IdleConnection]()
         self._destination, self._options, self._limits = destination, options, limits
         self._manifest_bytes, self._may_read = trackers.manifest_bytes, trackers.may_read
         self._service = service or PartialService(content)
@@ -247,6 +248,11 @@ class Download:
         """The time since a peer sent a byte or was busy, or this machine worked on the files;
         infinite until then. Any thread may read it."""
         return 0.0 if self.stopped else time.monotonic() - self._active_at_s
+
+    @property
+    def rereads(self) -> bool:
+        """Whether this host or another one reads the version at its origin again."""
+        return self.last_resort is not None and self.last_resort.works
 
     @property
     def served_at(self) -> tuple[str, str]:
@@ -585,7 +591,9 @@ class Download:
                 self._report(moment, self._rate_bytes_s)
             if done:
                 return
-            if now_payload_bytes != payload_bytes or self._works_here():
+            if self.last_resort is not None:
+                self.last_resort.look(self, self._scope, now_s - alive_at_s)
+            if now_payload_bytes != payload_bytes or self._works_here() or self.rereads:
                 self._active_at_s = now_s
             if now_payload_bytes != payload_bytes or self._works():
                 payload_bytes, alive_at_s, busy_s = now_payload_bytes, now_s, 0.0
@@ -663,7 +671,9 @@ class Download:
     def _works(self) -> bool:
         """Return whether this machine is hashing or reserving space, or reads elsewhere, so silence
         is no fault of the peers."""
-        return (self._source is not None and self._source.works) or self._works_here()
+        return (
+            (self._source is not None and self._source.works) or self.rereads or self._works_here()
+        )
 
     def _works_here(self) -> bool:
         if self.deltas is not None and self.deltas.works:
@@ -690,7 +700,7 @@ class Download:
             rate_bytes_s=0.0,
             phase="hashing" if self._checking else "fetching",
             silent_s=None if math.isinf(silent_s := self.silent_s) else silent_s,
-            reads_origin=self._source is not None and self._source.is_reading,
+            reads_origin=self.rereads or (self._source is not None and self._source.is_reading),
         )
 
     def _report(self, moment: Progress, rate_bytes_s: float) -> None:
@@ -714,6 +724,8 @@ class Download:
                 pieces, ranges = self.store.manifest.pieces, self.swarm.missing()
                 missing = f"{ranges.count} of {pieces.count} pieces are missing (numbers {ranges})"
             troubles = self._peers.troubles()
+            if self.last_resort is not None and self.last_resort.trouble:
+                troubles.append(self.last_resort.trouble)
             if self._search.trouble:
                 troubles.append(f"trackers: {self._search.trouble}")
             if self._peers.unanswered and not self._service.can_be_reached:

@@ -15,6 +15,7 @@ from copy import copy
 from typing import NamedTuple
 
 from peer.limits import PeerLimits
+from peer.support.throttle import Throttle
 from peer.tasks import Cancel, Loop, Scope
 from peer.tasks.scope import Closing
 from peer.tasks.waiting import Slots
@@ -59,6 +60,8 @@ class PeerPool:
         self._scope = Scope()
         self._lock = threading.Lock()
         self.budget = Budget()
+        self.down = Throttle(limits.down_bytes_s)
+        """The limit on all that the peer receives, from peers and from origins."""
         self._lender: Lender[PeerConnection] = Lender(
             self.budget,
             max(CONNECTIONS_MAX, limits.fetch_peers_max),

@@ -84,6 +84,7 @@ class Read:
     """The files that were written, or those that the destination already had."""
     meta: Mapping[str, str] = NO_META
     """The metadata that was given when the name was bound to its origin."""
+    url: str = ""
 
     def scanned(self) -> Scanned:
         """Return the content where it was written, to be served. Raises
@@ -176,7 +177,7 @@ class BoundFetch:
         encoded = manifest.encode()
         content = ContentId(content_id(encoded))
         fetched = replace(fetched, content=content, bytes_read=work.bytes_read)
-        return Read(fetched, store.encoded, manifest, encoded, store, state.meta)
+        return Read(fetched, store.encoded, manifest, encoded, store, state.meta, state.url)
 
     # -- a destination that other fetches have written --------------------------------------------
 
@@ -217,7 +218,9 @@ class BoundFetch:
         there, fetched = found
         with suppress(OSError):  # what cannot be read is no content
             if has_listed_hashes(there, listed, state.sha256, self._stopped):
-                return Read(fetched, listed.encode(), manifest, encoded, there, state.meta)
+                return Read(
+                    fetched, listed.encode(), manifest, encoded, there, state.meta, state.url
+                )
         return None
 
     def _list_once(self, state: OriginState) -> Manifest | None:

@@ -61,6 +61,9 @@ class OriginChanged(OriginError):
 class OriginRefused(OriginError):
     """The origin denies access, or has no such file. Asking again does not help."""
 
+    is_redirected = False
+    """Whether the refusal came from another server, to which the origin had sent the request."""
+
     def __init__(self, message: str, status: int = 0, headers: Mapping[str, str] | None = None):
         super().__init__(message)
         self.status, self.headers = status, headers or {}
@@ -71,6 +74,8 @@ class Interrupted(Unavailable):
     """Reading broke off. It can go on where it stopped, after ``retry_after_s``."""
 
     code = "interrupted"
+    status = 0
+    """The status of the HTTP reply, if there was one."""
 
 
 class TooSlow(Interrupted):
@@ -150,7 +155,7 @@ def read_all(
     file: OriginFile,
     start: int,
     end: int,
-    pause: Pause,
+    pause: Pause | None,
     asked: Pause | None = None,
     on_slow: OnSlow | None = None,
 ) -> Iterator[bytes]:
@@ -158,11 +163,11 @@ def read_all(
 
     Raises :class:`OriginError` after :data:`ATTEMPTS_MAX` interruptions without progress. The bytes
     of several attempts add up, so a link that is too slow for each of its connections still gets
-    through.
+    through. Without ``pause``, it resumes at once after progress, and else raises the interruption.
     """
-    failures, progress_at = 0, start + PROGRESS_BYTES
+    failures, first, progress_at = 0, start, start + PROGRESS_BYTES
     while start < end:
-        trouble = Interrupted("the connection ended early")
+        trouble, before = Interrupted("the connection ended early"), start
         try:
             for chunk in origin.read(file, start, end):
                 start += len(chunk)
@@ -172,8 +177,15 @@ def read_all(
         except Interrupted as error:
             trouble = error
         if start < end:
+            if start > first and not (file.is_pinned or file.address or file.git_blob):
+                raise OriginError(
+                    f"{trouble}, and a file without a version cannot resume. Try again"
+                )
             failures += 1
-            back_off(failures, trouble, pause, asked, on_slow)
+            if pause is not None:
+                back_off(failures, trouble, pause, asked, on_slow)
+            elif start < before + PROGRESS_BYTES:
+                raise trouble
 
 
 def describe_all(

@@ -65,7 +65,8 @@ class HttpOrigin:
         with self._get(start, end, file.address) as reply:
             if reply.status == 416:
                 raise OriginChanged(f"{self._url} changed while it was read: it is shorter")
-            extent = extent_of(self._url, reply.status, reply.headers)
+            known = file.size if file.sha256 else None
+            extent = extent_of(self._url, reply.status, reply.headers, known)
             version, size = _version_of(reply.headers), extent.size
             is_known = bool(file.sha256) or (self._is_listed and size == file.size)
             check_codings(self._url, reply.headers, target=reply.url or "", is_known=is_known)

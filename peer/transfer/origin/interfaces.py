@@ -7,12 +7,15 @@ from typing import Protocol
 from peer.content.pieces import Span
 from peer.content.ranges import Ranges
 from peer.files.store import Store
+from peer.support.throttle import Throttle
 from tracker_raft.errors import P2PError
 
 
 class PieceTaker(Protocol):
     """A download that accepts pieces read at an origin.
     :class:`~peer.transfer.download.downloader.Download` implements it."""
+
+    down: Throttle
 
     @property
     def store(self) -> Store | None: ...

@@ -12,6 +12,7 @@ from peer.transfer.announce.service import SharingService, Withdrawn
 from peer.transfer.origin.fetching import Read
 from peer.transfer.origin.lingering import Lingering
 from tracker_raft.errors import Refused
+from tracker_raft.protocol.meta import origin_note, with_origin
 
 _log = logging.getLogger(__name__)
 
@@ -30,6 +31,11 @@ def publish_read(
     A peer that may not publish serves it all the same, and others get it under the id of its draft.
     Raises what trackers raise.
     """
+    meta = with_origin(read.meta, origin_note(read.url, content_id(read.draft)))
+    try:
+        trackers.require_meta(meta)
+    except Refused:  # the trackers are too old
+        meta = read.meta
     try:
         publish_one(
             trackers,
@@ -38,7 +44,7 @@ def publish_read(
             scanned,
             replace=False,
             on_withdrawn=on_withdrawn,
-            meta=read.meta or None,
+            meta=meta or None,
         )
     except Refused as error:
         _log.info("%s was read and is served, but not published: %s", name, error)

@@ -177,7 +177,7 @@ class PartReader:
             if self._unreported:
                 with suppress(P2PError):
                     self._report()
-        if self._claim.done < count or claim.done == count:
+        if self._claim.done < count or (claim.done == count and not self._state.in_order):
             with interrupted_by(None):
                 self._trackers.release_part(self._state.name, self._peer, self._claim)
 
@@ -210,6 +210,7 @@ class PartReader:
             self._throttle = Throttle(self._rate or None)
         self._holder.got(size)
         self._throttle.wait(size, self._holder.rest)
+        self._download.down.wait(size, self._holder.rest)
         is_due = time.monotonic() - self._reported_at_s >= self._claim.lease_s / RENEWALS
         if is_due and (self._unreported or self._holder.stalled_s < 0):
             self._report()

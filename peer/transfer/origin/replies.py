@@ -37,13 +37,17 @@ class Extent:
     size: int
 
 
-def extent_of(url: str, status: int, headers: Mapping[str, str]) -> Extent:
+def extent_of(
+    url: str, status: int, headers: Mapping[str, str], known: int | None = None
+) -> Extent:
     """Return the byte range and the file size that a reply states. ``Content-Range`` counts with
-    any status: some servers send a part with 200. Raises :class:`OriginError`."""
+    any status: some servers send a part with 200. ``known`` is the size of a file whose hash will
+    be checked. Raises :class:`OriginError`."""
     stated, length = headers.get("Content-Range", "").strip(), headers.get("Content-Length", "")
     sent = int(length) if _LENGTH.fullmatch(length.strip()) else None
-    if not stated and status not in (206, 416) and sent is not None:
-        return Extent(0, sent, sent)
+    whole = known if sent is None else sent
+    if not stated and status not in (206, 416) and whole is not None:
+        return Extent(0, whole, whole)
     found = _RANGE.fullmatch(stated)
     if found is None:
         raise OriginError(

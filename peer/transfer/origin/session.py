@@ -95,7 +95,10 @@ class Session:
                     yield reply
                     return
                 if not (location := reply.get_redirect_location()):
-                    raise _refusal(url, reply)
+                    refusal = _refusal(url, reply)
+                    if isinstance(refusal, OriginRefused):
+                        refusal.is_redirected = not is_same_server(url, at)
+                    raise refusal
             finally:
                 _finish(reply)
             with _failures(url):
@@ -211,7 +214,9 @@ def _finish(reply: Reply) -> None:
 def _refusal(url: str, reply: Reply) -> OriginRefused | Interrupted:
     text, wait_s = f"{url} answers {reply.status} {reply.reason}", retry_after_s(reply.headers)
     if reply.status in _LATER or (reply.status == 403 and wait_s is not None):  # as GitHub limits
-        return Interrupted(text, retry_after_s=wait_s)
+        later = Interrupted(text, retry_after_s=wait_s)
+        later.status = reply.status
+        return later
     if code := reply.headers.get("X-Error-Code"):
         text += f" ({code})"
     if reply.status in (401, 403):

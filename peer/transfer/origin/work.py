@@ -402,7 +402,7 @@ class OriginWork:
             return None, False
         name, draft = self._state.name, self._state.draft
         while self._lost:
-            lost = self._lost.pop()
+            lost = self._lost.pop(0)
             claim = self._trackers.claim_part(name, self._peer, draft=draft, lost=lost)
             if claim is not None:
                 return claim, True

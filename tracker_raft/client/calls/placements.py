@@ -432,6 +432,7 @@ def _agent(row: dict[str, Any]) -> AgentRecord:
         count_of(row, "seen_ms") / 1000,
         row.get("draining") is True,
         str(row.get("key", "")),
+        row.get("reader") is True,
     )
 
 

@@ -157,8 +157,8 @@ class SteeringCalls(Shown, shows=""):
         again = commands.Publish(
             *(name, bytes(good.content), good.size, good.manifest_bytes, good.piece_bytes),
             replace=True,
-            meta=meta_text(good.meta),
-            clear_meta=bool(present.meta),  # the newest version may differ in nothing else
+            meta=meta_text(good.signed_meta),
+            clear_meta=bool(present.signed_meta),  # the newest version may differ in nothing else
             expected_newest=newest if found.release else 0,  # an older cluster cannot check it
             gives_up=gives_up,
         )

@@ -125,9 +125,9 @@ def misdescribed(record: FileRecord, *, is_stored: bool = False) -> str:
     signature = Signature.parse(record.signature)._replace(version=record.version)
     if signature.time_ms > STAGED_AT_MS and record.published_ms not in (0, signature.time_ms):
         return "another time than the one"
-    if signature.signed(signature.description(record.name, meta_text(record.meta))):
+    if signature.signed(signature.description(record.name, meta_text(record.signed_meta))):
         return ""
-    if record.meta:
+    if record.signed_meta:
         return "other metadata than that"
     is_stripped = not is_stored and signature.signed(signature.description(record.name, None))
     return "none of the metadata" if is_stripped else ""

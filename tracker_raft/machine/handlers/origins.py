@@ -33,6 +33,12 @@ def bind_hash(op: ops.BindHash, tables: Tables, call: Call) -> Reply:
 
 
 @handler
+def bind_stream(op: ops.BindStream, tables: Tables, call: Call) -> Reply:
+    _seen(hashed_name(op.digest, op.size), tables, call).bind_hash(op, call.time_ms, in_order=True)
+    return {}
+
+
+@handler
 def claim_part(op: ops.ClaimPart, tables: Tables, call: Call) -> Reply:
     return _seen(op.name, tables, call).claim(op, call.time_ms, tables.swarm.has)
 

@@ -33,7 +33,12 @@ def report_agent(op: ops.ReportAgent, tables: Tables, call: Call) -> Reply:
 @handler
 def agents(op: ops.ReadAgents, tables: Tables, call: Call) -> Reply:
     with_keys = op.with_keys and call.actor is not None and call.actor.is_operator
-    return tables.placements.agents_after(op.after, op.limit, call.now_ms, with_keys=with_keys)
+    found = tables.placements.agents_after(op.after, op.limit, call.now_ms, with_keys=True)
+    for row in found["agents"]:
+        key = row.get("key", "") if with_keys else row.pop("key", "")
+        if (owner := tables.access.owner_of(key, call.now_ms)) and owner[0] == "reader":
+            row["reader"] = True
+    return found
 
 
 @handler

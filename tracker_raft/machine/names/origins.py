@@ -18,6 +18,7 @@ Rules
 from __future__ import annotations
 
 import heapq
+import string
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
@@ -224,7 +225,7 @@ class OriginTable(StatePart):
         self._put(new)
         return {"created": True}
 
-    def bind_hash(self, wanted: BindHash, now_ms: int) -> None:
+    def bind_hash(self, wanted: BindHash, now_ms: int, *, in_order: bool = False) -> None:
         """Bind a file by its hash and size, without a URL. Raises :class:`Conflict` or
         :class:`LimitReached`."""
         name = hashed_name(wanted.digest, wanted.size)
@@ -236,7 +237,7 @@ class OriginTable(StatePart):
         described = hashed_draft(wanted.digest, wanted.size)
         for old in self._in_the_way(described.pieces):
             self.forget(old)
-        self._put(OriginRow(name, "", b"", READERS, 0, now_ms, 0, 0, "", *described))
+        self._put(OriginRow(name, "", b"", READERS, 0, now_ms, 0, 0, "", *described, in_order))
 
     def _in_the_way(self, pieces: int) -> list[str]:
         """Return the bindings by hash to evict so that a new one with ``pieces`` pieces fits.
@@ -508,7 +509,8 @@ class OriginTable(StatePart):
         for name in self._names_after(wanted.after):
             if not name.startswith(wanted.prefix) or (sees is not None and not sees(name)):
                 continue
-            if not self._bound[name].origin.url:
+            names_the_hash = wanted.prefix == name.rstrip(string.digits)
+            if not (self._bound[name].origin.url or names_the_hash):
                 continue
             if len(rows) == wanted.limit:
                 return {"origins": rows, "more": True}

@@ -7,12 +7,15 @@ user. Tokens stay in memory.
 
 from __future__ import annotations
 
+import math
 import re
 import threading
 import time
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, contextmanager
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from dataclasses import replace
 from typing import Final
+from urllib.parse import urlencode
 
 from urllib3 import BaseHTTPResponse as Reply
 
@@ -20,7 +23,7 @@ from peer.transfer.origin.address import KeptAddress
 from peer.transfer.origin.files import Interrupted, OriginError, OriginFile, OriginRefused
 from peer.transfer.origin.http import HttpOrigin
 from peer.transfer.origin.oci.challenges import challenges_in, realm_of, token_in, token_query
-from peer.transfer.origin.oci.logins import own_login
+from peer.transfer.origin.oci.logins import REFRESH, own_login
 from peer.transfer.origin.oci.manifests import (
     MANIFEST_BYTES_MAX,
     MEDIA_TYPES,
@@ -46,7 +49,10 @@ TOKENS_MAX: Final = 256
 TOKEN_REPLY_BYTES_MAX: Final = 64 * 1024
 TOKEN_MARGIN_S: Final = 10.0
 """The time before its expiry from which a token is no longer used."""
+PAUSE_MAX_S: Final = 10.0
+"""The longest pause that a mirror makes within a layer. After that, its caller must fall back."""
 INDEX_DEPTH_MAX: Final = 4
+_CHALLENGE: Final = "challenge"
 _ACCEPT: Final = {"Accept": ", ".join((*MEDIA_TYPES, "*/*"))}
 _MEDIA_TYPE: Final = re.compile(r"[\w!#$&^.+-]{1,127}/[\w!#$&^.+-]{1,127}", re.ASCII)
 
@@ -63,6 +69,24 @@ class Registries:
     def anonymous(self, repository: Repository) -> Client:
         """Return a client without a login, which reads what everybody may read."""
         return self._client(repository, self._tokens)
+
+    def for_public(self, repository: Repository, authorization: str) -> Client:
+        """Return a client for what is known to be public. When the anonymous quota ends, it uses a
+        caller's ``authorization``, and then the login of this user."""
+
+        def others() -> Iterator[Client]:
+            if authorization:
+                yield self.as_caller(repository, authorization)
+            if (own := self.as_host(repository)).has_login:
+                yield own
+
+        client = self.anonymous(repository)
+        client.others = others
+        return client
+
+    def first_challenge(self, repository: Repository) -> str:
+        """Return how the registry last challenged a request without credentials, or ""."""
+        return self._tokens.get(repository, _CHALLENGE)
 
     def as_caller(self, repository: Repository, authorization: str) -> Client:
         """Return a client that sends a caller's ``Authorization`` header as it is, and nothing
@@ -110,13 +134,17 @@ class Client:
         self.repository, self.session = repository, session
         self.url = f"{scheme}://{repository.server}/v2/{repository.name}"
         self._tokens, self._login, self._is_listed = tokens, login, is_listed
+        self.has_login = bool(login)
+        self.others: Callable[[], Iterable[Client]] = tuple
+        """It gives the clients to try after the status 429."""
 
     def head_manifest(self, reference: str) -> Descriptor:
         """Return the descriptor of the manifest that a tag or digest names now. Docker Hub counts
         no pull for this."""
         url = f"{self.url}/manifests/{check_reference(reference)}"
-        with self.request(url, _ACCEPT, method="HEAD") as reply:
+        with self.request(url, _ACCEPT, method="HEAD", accept=[400, 405, 501]) as reply:
             digest, size = reply.headers.get("Docker-Content-Digest", ""), _length_of(reply)
+        size = size if reply.status < 400 else 0
         if not size or not is_digest(digest) or (is_digest(reference) and digest != reference):
             return self.manifest(reference).descriptor  # old registries omit the headers
         if size > MANIFEST_BYTES_MAX:
@@ -151,16 +179,22 @@ class Client:
             f"manifests by its digest"
         )
 
-    def blob_size(self, digest: str) -> int:
+    def blob_size(self, digest: str, listed: int | None = None) -> int:
         """Ask for the size of a blob. An answer shows that this client may read it in this
-        repository."""
+        repository. ``listed`` is its size in a manifest, for a registry that states none."""
         url = f"{self.url}/blobs/{check_digest(digest)}"
-        with self.request(url, method="HEAD", accept=[403, 405]) as reply:
-            if reply.status == 200 and (size := _length_of(reply)):
+        # Runtimes send no HEAD for a blob, so registries refuse it in many ways.
+        with suppress(OriginRefused), self.request(url, method="HEAD", accept=[500]) as reply:
+            if reply.status == 200 and (size := _length_of(reply) or listed):
                 return size
-        # An address that is signed for GET refuses HEAD.
         with self.request(url, {"Range": "bytes=0-0"}, accept=[416]) as reply:
-            return 0 if reply.status == 416 else extent_of(url, reply.status, reply.headers).size
+            if reply.status == 200 and not _length_of(reply) and not listed:
+                return sum(map(len, chunks_of(url, reply)))
+            return (
+                0
+                if reply.status == 416
+                else extent_of(url, reply.status, reply.headers, listed).size
+            )
 
     def blob(self, digest: str, size: int) -> BlobOrigin:
         """Return an origin from which to read a blob. The caller must check the digest."""
@@ -183,49 +217,92 @@ class Client:
     ) -> Iterator[Reply]:
         """Send a request as :meth:`Session.request` does, and answer the registry's challenge if
         there is one. Only the server of the registry gets credentials."""
-        with self._explained(url):
-            is_own, tokens = is_same_server(self.url, url), self._tokens
-            sent = self._login if tokens is None else tokens.get(self.repository, self._login)
-            for is_last in (False, True):
-                with self.session.request(
-                    url,
-                    headers,
-                    credentials={"Authorization": sent} if sent and is_own else None,
-                    method=method,
-                    accept=[401, *accept],
-                ) as reply:
-                    if reply.status != 401:
-                        yield reply
-                        return
-                if not is_same_server(self.url, reply.url or ""):
-                    raise OriginRefused("", 403)  # its challenge would lead a login elsewhere
-                if is_last or tokens is None:
-                    break
-                if not (sent := self._answer(reply.headers.get("WWW-Authenticate", ""), tokens)):
-                    break
-            raise OriginRefused("", 401, reply.headers)
+        asked = url, headers, method, accept
+        with self._explained(url), ExitStack() as ends:
+            try:
+                reply = self._send(ends, *asked)
+            except Interrupted as error:
+                for other in self.others() if error.status == 429 else ():
+                    with suppress(OriginError, Interrupted):
+                        reply = other._send(ends, *asked)
+                        break
+                else:
+                    raise
+            yield reply
 
-    def _answer(self, header: str, tokens: _Tokens) -> str:
-        """Return the ``Authorization`` value that meets a challenge, or "" if this client has
-        none."""
+    def _send(
+        self,
+        ends: ExitStack,
+        url: str,
+        headers: Mapping[str, str] | None,
+        method: str,
+        accept: Sequence[int],
+    ) -> Reply:
+        def send(url: str, value: str) -> Reply:
+            ends.close()
+            credentials = {"Authorization": value} if value else None
+            return ends.enter_context(
+                self.session.request(
+                    url, headers, credentials=credentials, method=method, accept=[401, *accept]
+                )
+            )
+
+        tokens, repository = self._tokens, self.repository
+        sent = self._login if tokens is None else tokens.get(repository, self._login)
+        reply = send(url, sent if is_same_server(self.url, url) else "")
+        if reply.status == 401 and tokens is not None and is_same_server(self.url, reply.url or ""):
+            challenge = reply.headers.get("WWW-Authenticate", "")
+            if not sent:
+                tokens.put(repository, _CHALLENGE, challenge, math.inf)
+            ends.close()
+            # Harbor answers an expired token with another challenge than the first.
+            first = (
+                "" if "bearer" in challenges_in(challenge) else tokens.get(repository, _CHALLENGE)
+            )
+            answer, life_s = self._answer(first or challenge, self._login)
+            tokens.put(repository, self._login, answer, life_s - TOKEN_MARGIN_S)
+            reply = send(reply.url or url, answer) if answer else reply
+        if reply.status == 401 and not is_same_server(self.url, at := reply.url or ""):
+            # Another registry gets an anonymous token, because no login may go elsewhere.
+            answer, _ = self._answer(reply.headers.get("WWW-Authenticate", ""), "")
+            if not answer or (reply := send(at, answer)).status == 401:
+                raise OriginRefused("", 403)
+        if reply.status == 401:
+            raise OriginRefused("", 401, reply.headers)
+        return reply
+
+    def _answer(self, header: str, login: str) -> tuple[str, float]:
+        """Return the ``Authorization`` value that meets a challenge, or "", and how long it
+        lasts."""
         challenges = challenges_in(header)
         if "bearer" in challenges:
-            answer, life_s = self._token(challenges["bearer"])
-        else:
-            answer, life_s = self._login if "basic" in challenges else "", float("inf")
-        tokens.put(self.repository, self._login, answer, life_s - TOKEN_MARGIN_S)
-        return answer
+            return self._token(challenges["bearer"], login)
+        return login if "basic" in challenges and not login.startswith(REFRESH) else "", math.inf
 
-    def _token(self, challenge: Mapping[str, str]) -> tuple[str, float]:
+    def _token(self, challenge: Mapping[str, str], login: str) -> tuple[str, float]:
         realm = realm_of(challenge, self.repository.registry, is_plain=self.url.startswith("http:"))
-        url = f"{realm}{'&' if '?' in realm else '?'}{token_query(challenge, self.repository.name)}"
-        credentials = {"Authorization": self._login} if self._login else None
+        query = token_query(challenge, self.repository.name)
+        if login.startswith(REFRESH):
+            grant = {"grant_type": "refresh_token", "refresh_token": login.removeprefix(REFRESH)}
+            form = f"{query}&client_id=p2p-cluster&{urlencode(grant)}".encode()
+            kind = {"Content-Type": "application/x-www-form-urlencoded"}
+            # A redirect would take the secret along.
+            asked = self.session.request(
+                realm, kind, method="POST", body=form, accept=range(300, 400)
+            )
+        else:
+            url = f"{realm}{'&' if '?' in realm else '?'}{query}"
+            asked = self.session.request(
+                url, credentials={"Authorization": login} if login else None
+            )
         try:
-            with self.session.request(url, credentials=credentials) as reply:
+            with asked as reply:
                 body = _body_of(realm, reply, TOKEN_REPLY_BYTES_MAX)
         except OriginRefused as error:
             if not error.status:
                 raise
+            if error.status not in (400, 401, 403, 404):
+                raise Interrupted(f"{realm} answers {error.status}") from None
             return "", 0  # some realms refuse a token for a private or unknown repository
         token, life_s = token_in(body, realm)
         return f"Bearer {token}", life_s
@@ -258,7 +335,9 @@ class Client:
                 cure += ". If it is private, use 'docker login' as the user who reads it"
                 cure += "" if self._is_listed else f", and list {entry!r} in origins"
             text = f"{url.partition('?')[0]} answers {error.status}. {cure}"
-            raise OriginRefused(text, error.status, error.headers) from None
+            refusal = OriginRefused(text, error.status, error.headers)
+            refusal.is_redirected = error.is_redirected and "/blobs/" in url
+            raise refusal from None
 
 
 class BlobOrigin(HttpOrigin):
@@ -274,6 +353,16 @@ class BlobOrigin(HttpOrigin):
     def describe(self) -> Sequence[OriginFile]:
         return [self.file]
 
+    def read(self, file: OriginFile, start: int, end: int) -> Iterator[bytes]:
+        try:
+            yield from super().read(replace(file, sha256=self.file.sha256), start, end)
+        except Interrupted as error:
+            if file.place or (error.retry_after_s or 0) <= PAUSE_MAX_S:  # an artifact can wait
+                raise
+            spent = OriginRefused(error.message, error.status)
+            spent.retry_after_s = error.retry_after_s
+            raise spent from None
+
     def close(self) -> None:
         """Do nothing, because the connections belong to :class:`Registries`."""
 
@@ -281,7 +370,8 @@ class BlobOrigin(HttpOrigin):
         self, start: int, end: int, address: KeptAddress | None = None
     ) -> AbstractContextManager[Reply]:
         def send(url: str) -> AbstractContextManager[Reply]:
-            return self._client.request(url, {"Range": f"bytes={start}-{end - 1}"}, accept=[416])
+            part = {} if end - start == self.file.size else {"Range": f"bytes={start}-{end - 1}"}
+            return self._client.request(url, part, accept=[416])
 
         return send(self.url) if address is None else address.request(self.url, send)
 

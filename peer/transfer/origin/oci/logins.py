@@ -7,12 +7,18 @@ import json
 import logging
 import os
 import re
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from peer.transfer.origin.credentials import own_credentials
-from peer.transfer.origin.oci.names import BadName, Repository, checked_prefix
+from peer.transfer.origin.oci.names import DOCKER_HUB, BadName, Repository, checked_prefix
+
+REFRESH: Final = "Refresh "
+"""The start of a login that is an identity token, which only a realm takes."""
+HELPER_S: Final = 20.0
+_DOCKER_KEY: Final = "https://index.docker.io/v1/"
 
 _log = logging.getLogger(__name__)
 
@@ -48,6 +54,11 @@ def _files() -> Iterator[str]:
 def _login_in(settings: Any, repository: Repository) -> str:
     """Return the login for ``repository`` from a parsed auth file. The entry with the longest
     matching prefix counts."""
+    server = _DOCKER_KEY if repository.registry == DOCKER_HUB else repository.registry
+    helpers = settings.get("credHelpers") or {}
+    helper = helpers.get(server, helpers.get(repository.registry, settings.get("credsStore")))
+    if helper and (login := _from_helper(helper, server)):
+        return login
     found: dict[str, str] = {}
     for key, entry in (settings.get("auths") or {}).items():
         try:  # of a URL, only the host counts: Docker Hub is https://index.docker.io/v1/
@@ -59,9 +70,35 @@ def _login_in(settings: Any, repository: Repository) -> str:
     return found[max(found, key=len)] if found else ""
 
 
+def _from_helper(helper: str, server: str) -> str:
+    """Ask a credential helper. Its output is never logged, because it may have the secret."""
+    command = [f"docker-credential-{helper}", "get"]
+    try:
+        done = subprocess.run(
+            command, input=server.encode(), capture_output=True, timeout=HELPER_S, check=False
+        )
+    except (OSError, subprocess.TimeoutExpired) as error:
+        _log.warning(
+            "%s gave no login: %s. Check that it is on this user's PATH", command[0], error
+        )
+        return ""
+    if done.returncode:
+        if b"credentials not found" not in done.stdout:
+            _log.warning(
+                "%s failed; to see why, run: echo %s | %s get", command[0], server, command[0]
+            )
+        return ""
+    said = json.loads(done.stdout)
+    if said.get("Username") == "<token>":
+        return _header_of({"identitytoken": said.get("Secret")})
+    return _header_of({"username": said.get("Username"), "password": said.get("Secret")})
+
+
 def _header_of(entry: Any) -> str:
     if token := entry.get("registrytoken"):
         return f"Bearer {token}"
+    if token := entry.get("identitytoken"):
+        return f"{REFRESH}{token}"
     pair = base64.b64decode(entry.get("auth") or "")
     if not pair and entry.get("username"):
         pair = f"{entry['username']}:{entry.get('password', '')}".encode()

@@ -61,7 +61,7 @@ class Fleet(MachineClient):
         if step is TurnStep.DONE:
             self.runs[host] = file.version
         about = host, 1, self.name, file.version, bytes(file.content), step, message
-        more = {"down": step is TurnStep.FAILED, "no_command": host == "c"}
+        more = {"down": step is TurnStep.FAILED or host == "d", "no_command": host == "c"}
         self.call(commands.ReportSwitch(*about, runs=self.runs[host], **more))
 
     def switch(self, hosts):

@@ -1,0 +1,273 @@
+"""Publishes the files at a URL.
+
+A new name is only bound: its first readers share the download, and an agent publishes the result.
+That cannot make a later version or move a tag, and agents with the reader role cannot sign. In
+those cases this machine reads the files and signs them. It hands them to agents if it can.
+"""
+
+from __future__ import annotations
+
+import logging
+import shutil
+import time
+from collections.abc import Sequence
+from contextlib import closing, suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from peer.content.manifest import Kind, Manifest, content_id
+from peer.pushing import rollouts
+from peer.pushing.request import NotPushed, Pushed, PushRequest
+from peer.pushing.restarts import takers
+from peer.pushing.run import Push
+from peer.support.scratch import scratch_directory
+from peer.support.throttle import Throttle
+from peer.transfer.origin.draft import draft_of
+from peer.transfer.origin.files import (
+    Interrupted,
+    Origin,
+    OriginError,
+    OriginFile,
+    OriginRefused,
+    describe_all,
+)
+from peer.transfer.origin.oci.manifests import BadManifest
+from peer.transfer.origin.oci.names import Image, is_digest
+from peer.transfer.origin.oci.origin import ArtifactOrigin
+from peer.transfer.origin.opening import open_origin
+from peer.transfer.origin.whole import LoneReader
+from tracker_raft.client.calls.waiting import Waiter
+from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.errors import BadRequest, Conflict, LocalError, NotFound, NotTrusted, Unsupported
+from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.image_names import names_a_registry
+from tracker_raft.protocol.meta import ORIGIN_KEY, Meta, origin_note, with_origin
+from tracker_raft.protocol.origins import READERS, check_new_url
+from tracker_raft.support.as_json import AsJson
+
+if TYPE_CHECKING:
+    from peer.node import Peer
+
+ROOM_FACTOR: Final = 1.25
+"""The files are downloaded if the temporary directory has this many times their size free."""
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class PublishedArtifact(AsJson):
+    """The result of publishing a URL, which was bound to a name or has become its version."""
+
+    url: str
+    """The URL. That of a registry has the digest of the manifest."""
+    created: bool
+    """Whether the call made a binding or a version. It is False if the name already had this
+    binding or these files."""
+    pushed: Pushed | None = None
+    """The version, or None if the name is only bound. It has no holders if nothing was sent."""
+
+
+@dataclass
+class UrlPublication:
+    """One publication of ``url`` as ``request`` says, whose path is not used."""
+
+    peer: Peer
+    request: PushRequest
+    url: str
+    sha256: bytes = b""
+    readers: int = READERS
+    bytes_s: int = 0
+    limit: Deadline | None = None
+
+    def run(self) -> PublishedArtifact:
+        client, request, before = self.peer.client, self.request, 0
+        check_new_url(self.url)
+        if request.wait:
+            rollouts.check_placed(client, request)
+        with suppress(NotFound):
+            before = client.lookup(request.name).version
+        may_bind = not (before or request.tags or request.wait)
+        if may_bind and not self._hosts_need_a_version():
+            return self._bind()
+        is_listed = False
+        try:
+            with closing(open_origin(self.url, self.peer.settings.origins)) as origin:
+                files, is_listed = describe_all(origin, self._pause, sha256=self.sha256), True
+                self.url = origin.pinned_url if isinstance(origin, ArtifactOrigin) else self.url
+                pushed = self._publish(origin, files, is_new=not before)
+        except OriginError as error:
+            if is_listed or not may_bind:
+                raise
+            bound = self._bind()
+            _log.warning(
+                "%s is only bound, so it cannot roll out: no agent may publish it, and this "
+                "machine cannot read it. Publish it again on a machine that can. %s",
+                *(request.name, error),
+            )
+            return bound
+        if request.wait:
+            placed = {one.name for one in client.placements(request.name)}
+            moved = rollouts.moved(placed, request, pushed.record, True)
+            waiter = Waiter(client, moved, self.limit, version=pushed.version, has_answered=True)
+            pushed = replace(pushed, rollouts=waiter.run())
+        return PublishedArtifact(self.url, pushed.version > before, pushed)
+
+    def _hosts_need_a_version(self) -> bool:
+        """Return whether an agent may come to read the name without the right to publish it."""
+        return any(one.is_reader for one in self.peer.client.agents())
+
+    def _pause(self, seconds: float) -> None:
+        if self.limit is not None and self.limit.left_s() <= seconds:
+            raise NotPushed(
+                f"{self.url} was not read within {self.limit.seconds:g} s; nothing was published. "
+                f"Raise --timeout (deadline_s)"
+            )
+        time.sleep(seconds)
+
+    # -- a version --------------------------------------------------------------------------------
+
+    def _publish(self, origin: Origin, files: Sequence[OriginFile], *, is_new: bool) -> Pushed:
+        draft, newest = draft_of(files), self._newest()
+        if self.sha256 and draft.kind is not Kind.FILE:
+            raise BadRequest(f"{self.url} is a directory; leave --sha256 out, which is for a file")
+        note = origin_note(self.url, content_id(draft.encode()))
+        if newest and newest.origin_note == note and all(one.is_pinned for one in files):
+            return self._tagged(newest)
+        meta = self._meta(note)
+        reader = LoneReader(
+            origin, self._pause, [Throttle(self.bytes_s), self.peer.sources.pool.down]
+        )
+        with scratch_directory() as directory:
+            top, has_room = (
+                directory / "files",
+                shutil.disk_usage(directory).free > ROOM_FACTOR * draft.size,
+            )
+            has_agents = bool(takers([*self.peer.client.agents()], None))
+            hands_over = (has_room and has_agents) or ORIGIN_KEY not in meta
+            _log.warning("this machine reads %s, to sign it as a version", self.url)
+            manifest = _download(reader, files, top) if hands_over else reader.manifest(files)
+            if isinstance(origin, ArtifactOrigin) and origin.has_moved():
+                raise Conflict(  # an older artifact must not follow one that another job published
+                    f"{origin.image.url} moved during the download; nothing was published. Run "
+                    f"'publish' again to take the new artifact"
+                )
+            if newest and newest.content == content_id(manifest.encode()):
+                return self._tagged(newest)
+            try:
+                if hands_over:
+                    return self._push(top, meta)
+            except NotPushed as error:
+                if not is_new or ORIGIN_KEY not in meta or (self.limit and self.limit.over):
+                    raise
+                _log.warning("no agent took the files, so hosts read the origin (%s)", error)
+        return self._without_copies(manifest, meta)
+
+    def _newest(self) -> FileRecord | None:
+        """Return the newest version, if it may stand for this publication."""
+        with suppress(NotFound, NotTrusted):
+            found = self.peer.resolve(self.request.name, fresh=True).record
+            if found and self.request.meta in ({}, found.meta):
+                return found
+        return None
+
+    def _meta(self, note: str) -> Meta:
+        meta = with_origin(own := self.request.meta or {}, note)
+        try:
+            self.peer.client.require_meta(meta)
+        except Unsupported:
+            return own
+        return meta
+
+    def _push(self, path: Path, meta: Meta) -> Pushed:
+        request = replace(self.request, path=path, selection=None, meta=meta, wait=False, anew=True)
+        left_s = None if self.limit is None else self.limit.rest()
+        with closing(Push(self.peer, request, self.peer.settings.agent, left_s)) as job:
+            return job.run()
+
+    def _without_copies(self, manifest: Manifest, meta: Meta) -> Pushed:
+        encoded = manifest.encode()
+        published = self.peer.client.publish(
+            self.request.name,
+            content=content_id(encoded),
+            size=manifest.size,
+            manifest_bytes=len(encoded),
+            piece_bytes=manifest.piece_bytes,
+            replace=True,
+            meta=meta,
+        )
+        return self._tagged(published.file)
+
+    def _tagged(self, record: FileRecord) -> Pushed:
+        move = partial(self.peer.client.tag, record.name)
+        tags = tuple((tag, move(tag, record.version).before) for tag in self.request.tags)
+        tag, before = tags[0] if tags else (None, 0)
+        return Pushed(record, (), (), False, tag, before, tags=tags)
+
+    # -- a binding --------------------------------------------------------------------------------
+
+    def _bind(self) -> PublishedArtifact:
+        client, name, url = self.peer.client, self.request.name, self.url
+        if names_a_registry(url):
+            with closing(ArtifactOrigin(url, self.peer.settings.origins)) as origin:
+                url = _pinned(origin)
+        bind = partial(
+            client.bind_origin,
+            name,
+            url,
+            sha256=self.sha256 or None,
+            meta=self.request.meta,
+            readers=self.readers,
+            bytes_s=self.bytes_s,
+        )
+        try:
+            return PublishedArtifact(url, bind())
+        except Conflict:
+            if not self._replaces_binding(url):
+                raise
+        client.unbind_origin(name)
+        return PublishedArtifact(url, bind())
+
+    def _replaces_binding(self, url: str) -> bool:
+        """Return whether the name is bound to other bytes at the same URL or repository."""
+        with suppress(NotFound, OriginError):
+            bound = self.peer.client.origin(self.request.name).origin
+            if bound.url == url:
+                return self.sha256 not in (b"", bound.sha256)
+            return Image.parse(bound.url).repository == Image.parse(url).repository
+        return False
+
+
+def _download(reader: LoneReader, files: Sequence[OriginFile], top: Path) -> Manifest:
+    def append(file: OriginFile, piece: bytes) -> None:
+        with (top / file.path).open("ab") as written:
+            written.write(piece)
+
+    try:
+        for file in files:
+            (path := top / file.path).parent.mkdir(parents=True, exist_ok=True)
+            path.touch(0o755 if file.executable else 0o644, exist_ok=False)
+        return reader.manifest(files, append)
+    except OSError as error:
+        raise LocalError(
+            f"cannot write below {top}: {error.strerror}; nothing was published. Set TMPDIR to a "
+            f"directory with room for the files"
+        ) from None
+
+
+def _pinned(origin: ArtifactOrigin) -> str:
+    """Return the artifact's URL with its digest. A URL that already has a digest needs no access
+    from this machine, because the readers check the artifact too."""
+    try:
+        origin.describe()
+    except (OriginError, Interrupted) as error:
+        is_unknown = isinstance(error, OriginRefused) and error.status == 404
+        if is_unknown or isinstance(error, BadManifest):
+            raise
+        if not is_digest(origin.image.reference):
+            cure = "A URL with @sha256:HEX in the place of the tag needs no access from here"
+            raise type(error)(f"{error.message.rstrip('.')}. {cure}") from None
+        _log.warning("the artifact is bound unchecked: %s", error)
+        return origin.image.url
+    return origin.pinned_url

@@ -1,0 +1,143 @@
+"""Reads a version at its origin again when no peer has it, and accepts only the same bytes.
+
+The trackers keep no manifest. So if that is lost too, the files are hashed first, and must give the
+version's content id. One host reads at a time, and the others get the pieces from it.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import itertools
+import shutil
+import tempfile
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager, suppress
+from pathlib import Path
+from typing import IO, Final
+
+from peer.content.manifest import content_id
+from peer.transfer.download.downloader import Cancelled, Download
+from peer.transfer.download.last_resort import LastResort
+from peer.transfer.origin.claims import LISTING_S, ClaimHolder
+from peer.transfer.origin.draft import draft_of
+from peer.transfer.origin.files import OriginChanged, OriginFile, describe_all
+from peer.transfer.origin.opening import open_origin
+from peer.transfer.origin.whole import LoneReader
+from tracker_raft.errors import P2PError
+from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.support.system.cancel import interrupted_by
+
+TURN_S: Final = 1.0
+"""The pause between two requests for the turn to read."""
+ANNOUNCED_S: Final = 3.0
+"""The time in which the host that has just read the origin becomes known as a peer."""
+SPOOL_FACTOR: Final = 4
+"""Hashed bytes are set aside if the disk has this many times their size free. Otherwise they are
+read a second time."""
+
+
+class Rereading:
+    """Brings ``download`` what it lacks of ``record``. It may set bytes aside in ``place``."""
+
+    def __init__(
+        self, resort: LastResort, download: Download, record: FileRecord, place: Path | None
+    ) -> None:
+        self._resort, self._download, self._record, self._place = resort, download, record, place
+        self._known, self._holder = resort.known, list[ClaimHolder]()
+
+    def run(self) -> None:
+        with self._turn() as is_needed:
+            if is_needed:
+                with closing(open_origin(self._record.origin, self._known.allowed)) as origin:
+                    reader = LoneReader(origin, self._pause, [self._download.down])
+                    self._read(reader, describe_all(origin, self._pause))
+
+    def _pause(self, seconds: float) -> None:
+        for holder in self._holder:
+            holder.alive(LISTING_S)
+        self._download.pause(seconds)
+        if self._download.stopped:
+            raise Cancelled("the download has ended")
+
+    @contextmanager
+    def _turn(self) -> Iterator[bool]:
+        """Hold the claim on a one-byte binding that stands for this content, and yield whether the
+        download still needs the origin. If the trackers refuse, read without a turn."""
+        trackers, peer = self._known.trackers, self._download.own.peer
+        key, is_needed = hashlib.sha256(b"again" + self._record.content).digest()[:20], True
+        with ExitStack() as ends:
+            with suppress(P2PError):
+                state, wait_s = trackers.origin(trackers.bind_hash(key, 1)).origin, 0.0
+                while is_needed and not self._holder:
+                    with interrupted_by(None):
+                        claim = trackers.claim_part(state.name, peer, draft=state.draft, lost=1)
+                    if claim:
+                        self._holder.append(one := ClaimHolder(trackers, peer, state, self._pause))
+                        ends.callback(one.release, claim)
+                        ends.enter_context(closing(one)).hold(claim)
+                    self._pause(wait_s if claim else TURN_S)
+                    is_needed, wait_s = self._resort.is_needed(self._download), ANNOUNCED_S
+            yield is_needed and not self._download.stopped
+
+    def _read(self, reader: LoneReader, files: Sequence[OriginFile]) -> None:
+        download, draft = self._download, draft_of(files)
+        state = content_id(draft.encode()) + self._record.content
+        if draft.size != self._record.size or state in self._known.changed:
+            raise self._changed()
+        try:
+            if download.store is None:
+                self._describe(reader, files)
+            self._bring(reader, {one.path: one for one in files})
+        except OriginChanged:
+            if all(one.is_pinned for one in files):
+                self._known.changed.append(state)
+            raise
+
+    def _describe(self, reader: LoneReader, files: Sequence[OriginFile]) -> None:
+        download = self._download
+        if encoded := self._known.manifest_of(download.content):
+            download.describe(bytearray(encoded))
+            return
+        with ExitStack() as ends:
+            spool = self._spool(ends)
+            manifest = reader.manifest(files, lambda _, piece: spool and spool.write(piece))
+            if content_id(encoded := manifest.encode()) != download.content:
+                raise self._changed()
+            self._known.add(self._record, encoded)
+            download.describe(bytearray(encoded))
+            if spool is not None and (store := download.store) is not None and manifest.size:
+                spool.seek(0)
+                for span in manifest.pieces.spans(0, manifest.pieces.count):
+                    self._pause(0)
+                    piece = spool.read(span.length)
+                    if span.piece in store.wanted and not store.has(span.piece):
+                        download.bring(span, memoryview(piece))
+
+    def _spool(self, ends: ExitStack) -> IO[bytes] | None:
+        with suppress(OSError):
+            needed = SPOOL_FACTOR * self._record.size
+            if self._place is not None and shutil.disk_usage(self._place).free > needed:
+                return ends.enter_context(tempfile.TemporaryFile(dir=self._place))
+        return None
+
+    def _bring(self, reader: LoneReader, files: dict[str, OriginFile]) -> None:
+        download = self._download
+        while (store := download.store) is not None and (missing := [*download.unavailable()]):
+            manifest, (first, end) = store.manifest, missing[0]
+            spans = manifest.pieces.spans(first, end - first)
+            for number, group in itertools.groupby(spans, lambda one: one.file):
+                run, entry, step = [*group], manifest.files[number], manifest.piece_bytes
+                if (file := files.get(entry.path)) is None or file.size != entry.size:
+                    raise self._changed()
+                pieces = reader.pieces(file, run[0].offset, run[-1].offset + run[-1].length, step)
+                for span, piece in zip(run, pieces, strict=True):
+                    digest = hashlib.sha256(piece).digest()
+                    if digest != manifest.hash_of(number, span.offset // step):
+                        raise self._changed()
+                    download.bring(span, memoryview(piece), digest)
+
+    def _changed(self) -> OriginChanged:
+        return OriginChanged(
+            f"{self._record.origin} no longer has the files of {self._record.versioned}. Publish "
+            f"the URL again to make its present files the next version"
+        )
