@@ -11,6 +11,7 @@ import hashlib
 import json
 import os
 import platform
+import re
 import shutil
 import tarfile
 from collections.abc import Iterator, Sequence
@@ -91,6 +92,11 @@ class DockerRegistry:
         (self.directory / "settings.yml").write_text(json.dumps(settings), encoding="utf-8")
         command = "docker-registry", "serve", self.directory / "settings.yml"
         self.process = host.start(*command, ready="listening on")
+
+    def requests(self) -> int:
+        """Count the lines of the access logs of all registries on this host."""
+        logs = (one.read_text(errors="replace") for one in self.host.home.glob("*.log"))
+        return sum(len(re.findall('"(?:GET|HEAD) /v2/', one)) for one in logs)
 
     def push(self, repository: str, tag: str, sizes: Sequence[int]) -> str:
         """Make an image with a random layer of each size, and return its digest."""

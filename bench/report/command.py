@@ -61,6 +61,7 @@ CASES: dict[str, Case] = {
         delegated.deltas,
         delegated.mirror,
         images.image_fleet,
+        images.image_requests,
         images.image_alone,
         images.image_memory,
         delegated.lost_copy,

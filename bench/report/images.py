@@ -8,12 +8,13 @@ import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
 from bench.harness.certificates import make_certificate
-from bench.harness.containers import Containerd, DockerRegistry, containerd, missing
+from bench.harness.containers import DockerRegistry, containerd, missing
 from bench.harness.hosts import Host, hosts, on_each
 from bench.harness.memory import WarmMemory
 from bench.report.figure import Figure
@@ -25,8 +26,8 @@ LAYERS_KB = (
     *(90_000, 40, 4_000, 1, 25_000, 700, 2_500, 120, 4_100, 10),
 )
 """Like a real image, it has a few large layers, and many that add a script or a setting."""
-HOSTS, UPLINK_MBIT = 8, 25
-"""With a faster link, two cores cannot keep up with eight agents and eight runtimes."""
+HOSTS, UPLINK_MBIT = 8, 100
+LOGIN = "bench:bench", "bench:$2b$04$zroA.9Ma6R1wsHdfIfcste7.aTqx1elspHdek38MmiaLoY4hOWRwO"
 HUGE_MB, MEMORY_GOAL_MIB = 5000, 200
 MIRROR = "http://127.0.0.1:7183"
 
@@ -36,14 +37,19 @@ class Pulls(NamedTuple):
 
     seconds: float
     sent_bytes: int
+    requests: int
 
 
 class Site:
     """A registry, and hosts that trust it."""
 
-    def __init__(self, server: Host, pullers: Sequence[Host]) -> None:
+    def __init__(self, server: Host, pullers: Sequence[Host], *, is_private: bool = False) -> None:
         certificate = make_certificate(server.home, server.address)
-        self.registry, self.pullers = DockerRegistry(server, certificate), pullers
+        self.registry, self.pullers = (
+            DockerRegistry(server, certificate, login=LOGIN if is_private else None),
+            pullers,
+        )
+        self._options = ("--user", LOGIN[0]) if is_private else ()
         self._pushed = 0
         for host in pullers:
             host.environment["SSL_CERT_FILE"] = certificate[0]
@@ -62,25 +68,30 @@ class Site:
             for runtime in runtimes if mirrored else ():
                 runtime.use_only(self.registry.name, MIRROR)
             os.sync()
+            asked = self.registry.requests()
             sent, begun_s = self.registry.host.sent_bytes(), time.perf_counter()
-            list(pool.map(Containerd.pull, runtimes, [image] * count))
-            return Pulls(time.perf_counter() - begun_s, self.registry.host.sent_bytes() - sent)
+            list(pool.map(lambda one: one.pull(image, *self._options), runtimes))
+            return Pulls(
+                time.perf_counter() - begun_s,
+                self.registry.host.sent_bytes() - sent,
+                self.registry.requests() - asked,
+            )
 
 
 @contextmanager
-def _site(count: int, folder: Path) -> Iterator[Site]:
+def _site(count: int, folder: Path, *, is_private: bool = False) -> Iterator[Site]:
     if absent := missing():
         raise FileNotFoundError(f"install these programs: {', '.join(absent)}")
     with (
         TemporaryDirectory(dir=folder) as homes,
         hosts(2 + count, Path(homes), tracker_nice=TRACKER_NICE) as (_, server, *pullers),
     ):
-        yield Site(server, pullers)
+        yield Site(server, pullers, is_private=is_private)
 
 
-def _start_mirror(host: Host) -> int:
+def _start_mirror(host: Host, options: Sequence[str] = ()) -> int:
     """Start an agent, and return its process id."""
-    agent = host.serve("agent", "--oci")
+    agent = host.serve("agent", "--oci", *options)
     host.wait_listening(7183)
     return agent.pid
 
@@ -112,6 +123,21 @@ def image_fleet(folder: Path, scale: Scale) -> Iterator[Figure]:
     copies = [ours.sent_bytes / one.sent_bytes for ours, one in zip(together, alone, strict=True)]
     case = f"sent by the registry to those {HOSTS} hosts"
     yield Figure(case, "one direct pull", "copies", copies, [1.0] * rounds)
+
+
+def image_requests(folder: Path, scale: Scale) -> Iterator[Figure]:
+    sizes = [scale.of(100 * kilobytes) for kilobytes in LAYERS_KB]
+    for kind in ("public", "private"):
+        with _site(HOSTS, folder, is_private=kind == "private") as site:
+            image = site.new_image(sizes)
+            direct = site.pull(image, HOSTS, mirrored=False).requests
+            site.registry.host.limit_uplink(UPLINK_MBIT)
+            on_each(
+                site.pullers, partial(_start_mirror, options=("--oci-share", site.registry.name))
+            )
+            ours = site.pull(image, HOSTS, mirrored=True).requests
+        case = f"requests of {HOSTS} hosts for a {kind} image of {len(sizes)} layers"
+        yield Figure(case, "their direct pulls", "requests", [ours], [direct])
 
 
 def image_alone(folder: Path, scale: Scale) -> Iterator[Figure]:

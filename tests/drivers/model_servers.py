@@ -110,6 +110,8 @@ class Vllm(ModelServer):
         self.running.set()
         super().server_close()
 
+    sleeps = False
+
     def answer(self, route, fields, key):
         if route == "GET /health_generate":
             return self.check_health() if self.running.is_set() else (503, {"reason": "sleeping"})
@@ -128,8 +130,13 @@ class Vllm(ModelServer):
                 case "POST /pause":
                     self.pause_mode = fields.get("mode", "abort")
                     self.running.clear()
-                case "POST /resume":
-                    self.pause_mode = None
+                case "POST /sleep":
+                    self.sleeps = True
+                    self.running.clear()
+                case "POST /resume" if self.sleeps:
+                    pass
+                case "POST /resume" | "POST /wake_up":
+                    self.pause_mode, self.sleeps = None, False
                     self.running.set()
                 case "POST /collective_rpc" if fields["method"] == "reload_weights":
                     if error := self.load(fields["kwargs"]["weights_path"]):
@@ -167,6 +174,8 @@ class Sglang(ModelServer):
             return 200, {"success": True}
         if self.api_key not in (None, key):
             return 401, {}
+        if route == "GET /server_info":
+            return 200, {"speculative_draft_model_path": getattr(self, "draft", None)}
         if route == "GET /model_info":
             return 200, {
                 "served_model_name": self.name,

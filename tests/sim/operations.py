@@ -225,6 +225,7 @@ NOT_DRAWN: dict[type[Operation], str] = {
     commands.ReadLog: _BY_ITSELF,
     commands.TakeSnapshot: _BY_ITSELF,
     commands.SnapshotPart: _BY_ITSELF,
+    commands.ReportMirror: _BY_ITSELF,
     commands.QueueWrite: _BY_ITSELF,
     commands.Invite: _BY_ITSELF,
     commands.Invitations: _BY_ITSELF,

@@ -298,3 +298,15 @@ def test_bad_input_is_refused_before_any_request(make_host, option, key, cure):
     host.environment["VLLM_API_KEY"] = key
     assert cure in host.switch("two", option)
     assert host.server.requests == []
+
+
+def test_a_sleeping_vllm_is_woken(make_host):
+    host = make_host(Vllm)
+    host.server.answer("POST /sleep", {}, "")
+    assert host.switch("two") is None
+
+
+def test_sglang_with_a_separate_draft_model_gets_no_weights(make_host):
+    host = make_host(Sglang)
+    host.server.draft = "/models/draft"
+    assert "draft model" in host.switch("two")

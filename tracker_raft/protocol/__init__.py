@@ -50,4 +50,6 @@ The rest are formats and phrases that both sides must agree on:
 * :mod:`.log_view` shows entries to people, and :mod:`.backup_format` defines the file of a backup.
 
 ``docs/internals/protocol.md`` specifies the protocol for authors of other clients.
+
+:mod:`.mirror_use` has the counts that the agents' mirrors report for the live page.
 """

@@ -52,6 +52,7 @@ WORDS: Final = {
     "namespace": "reading the namespace",
     "namespaces": "listing the namespaces",
     "needed_copies": "listing the copies that the cluster needs",
+    "report_mirror": "reporting the mirror's counts",
     "queue_write": "waiting for other writers of the name",
     "next_versions": "asking for the next version numbers",
     "note_backup": "recording the backup",

@@ -32,4 +32,6 @@ Modules, in reading order
 6. :mod:`.admin` answers for status, members and the log, and :mod:`.backups` serves snapshots.
 
 No request may stop a tracker: unexpected exceptions end at :mod:`tracker_raft.support.boundary`.
+
+:mod:`.mirror_use` has the counts that the agents' mirrors report for the live page.
 """

@@ -60,6 +60,7 @@ from tracker_raft.raft.replica import Replica
 from tracker_raft.server.assignments import AssignmentBoard
 from tracker_raft.server.connection import OPENING_MAX, ClientConnection
 from tracker_raft.server.invitations import InvitationBoard
+from tracker_raft.server.mirror_use import MirrorUse
 from tracker_raft.server.own_signatures import check_signer
 from tracker_raft.server.owners import User, admit, check_secret
 from tracker_raft.server.peer_polls import PollCallback
@@ -170,6 +171,7 @@ class Requests:
         self._invitations = InvitationBoard(loop, self._has_lease, limits.watches_max, boundary)
         self._assignments = AssignmentBoard(loop, replica, limits.watches_max, boundary)
         self._write_queues = WriteQueues(loop, limits.watches_max, boundary)
+        self.mirror_use = MirrorUse(loop.time)
         self.handlers: dict[str, Callable[[ClientRequest], None]] = {
             **dict.fromkeys(commands.BY_NAME, self._run_admin),
             **{cls.op: self._write for cls in commands.WRITES},
@@ -178,6 +180,7 @@ class Requests:
             commands.WatchChanges.op: self._watch,
             commands.Renew.op: self._renew_lease,
             commands.QueueWrite.op: self._queue_write,
+            commands.ReportMirror.op: self._report_mirror,
             commands.Invite.op: self._invite,
             commands.Invitations.op: self._await_invitations,
             commands.ReportAgent.op: self._report_agent,
@@ -598,6 +601,11 @@ class Requests:
             raise Unavailable("only the leader has the queues of writers; try another tracker")
         with self._resting(request) as answer:
             self._write_queues.wait(wanted, deadline_s, connection, answer, connection.owner)
+
+    def _report_mirror(self, request: ClientRequest) -> None:
+        self._deadline_s(request)  # raises if it is invalid
+        self.mirror_use.note(commands.ReportMirror.from_wire(request.message))
+        request.answer({"ok": {}}, NOWHERE)
 
     def _invite(self, request: ClientRequest) -> None:
         invite = commands.Invite.from_wire(request.message)

@@ -136,7 +136,11 @@ class Catalog:
         token in other ways, and some hide a private repository behind a 404."""
         challenge = self._registries.first_challenge(route.repository)
         is_unknown = isinstance(error, Refusal) and error.status == 404 and not route.is_path_form
-        may_hide = is_unknown and not self._answers.has(_key(route.repository, "open"))
+        may_hide = (
+            is_unknown
+            and route.kind == MANIFESTS
+            and not self._answers.has(_key(route.repository, "open"))
+        )
         if not challenge or not (may_hide or isinstance(error, Denied)):
             return error
         denied = Denied(error.message, 401)
@@ -236,6 +240,8 @@ class Catalog:
             except P2PError as error:
                 if isinstance(refusal := refusal_of(error), Denied):
                     answers.forget(opened)
+                    if route.kind == MANIFESTS:
+                        self._recent.keep(_key(repository, "denied"), "", error, FRESH_S)
                 if isinstance(refusal, Denied) or (
                     isinstance(refusal, Refusal) and answers.has(key)
                 ):
@@ -249,6 +255,8 @@ class Catalog:
             return row
 
         fresh = fresh or not answers.has(opened)
+        if denied := self._recent.recall(_key(repository, "denied"), ""):
+            raise refusal_of(denied)
         if not fresh and (row := self._recent.recall(key, "")):
             return row
         questions = self._questions_to(repository)
@@ -272,12 +280,12 @@ class Catalog:
         and lets peers supply them during an outage. Of a private or unconfirmed manifest, only the
         sizes are noted."""
         confirmed = self._recent.recall(_key(repository, f"{MANIFESTS}/{manifest.digest}"), "")
-        public_in = manifest.digest if is_public and confirmed else ""
+        public_in = manifest.digest if is_public else ""
         with suppress(BadManifest):  # the mirror serves formats that it cannot read
             for one in manifest.blobs()[:LISTED_MAX]:
                 path, listed = f"{BLOBS}/{one.digest}", _Listed(one.size, public_in)
                 self._recent.keep(_key(repository, f"listed/{path}"), "", listed, math.inf)
-                if public_in:
+                if public_in and confirmed:
                     self._note(repository, path, ["", one.digest, one.size])
 
     def _kept(self, key: str, digest: str) -> Manifest | None:

@@ -17,6 +17,7 @@ from peer.fetching.fetcher import Fetcher
 from peer.files.destination import explained
 from peer.gateways.pull_through.answers import Answers
 from peer.gateways.pull_through.files import BlobFiles
+from peer.gateways.pull_through.meter import UseReports
 from peer.gateways.pull_through.opening import Opener
 from peer.store import ContentStore, Upkeep
 from peer.store.reserve_watch import watch_reserve
@@ -59,3 +60,5 @@ class PullThrough:
             on_event=on_event,
         )
         self.opener = Opener(self.files, scope)
+        sources = fetcher.sources
+        scope.every("mirror-use", UseReports(sources.trackers, sources.peer, sources.counters).step)

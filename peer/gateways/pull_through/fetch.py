@@ -176,8 +176,8 @@ class FileFetch(Job[None]):
 
     def is_repository_moving(self, since_s: float) -> bool:
         """Return whether any file of the repository has received bytes after ``since_s``, from
-        upstream or a peer."""
-        at_s = self._arrivals.recall(self.blob.repository, "")
+        upstream or a peer. While this fetch waits for its place, every repository counts."""
+        at_s = self._arrivals.recall(self.blob.repository if self._arriving else "", "")
         return at_s is not None and at_s > since_s
 
     def piece(self, number: int) -> bytes | None:
@@ -211,7 +211,8 @@ class FileFetch(Job[None]):
 
     def _note_arrival(self, read_bytes: int = 0) -> None:
         self.meter.from_upstream(self.blob, read_bytes)
-        self._arrivals.keep(self.blob.repository, "", self.scope.now_s(), STALL_S)
+        for repository in (self.blob.repository, ""):
+            self._arrivals.keep(repository, "", self.scope.now_s(), STALL_S)
 
     def _wake(self) -> None:
         changed, self._changed = self._changed, Future()

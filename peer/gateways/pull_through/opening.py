@@ -87,7 +87,7 @@ class Opener:
                 except NoRoom:
                     if not may_pass:
                         raise
-                    return self._unstored(blob, b""), False
+                    return self._unstored(blob), False
                 if may_pass:
                     body = OrUnstored(body, partial(self._unstored, blob))
             else:
@@ -97,18 +97,18 @@ class Opener:
             kept.push(ends.pop_all())
         return body, is_whole
 
-    def _unstored(self, blob: Blob, sent: bytes) -> OpenedFile:
-        """Return the body that follows ``sent``, for a blob that does not fit into the store."""
+    def _unstored(self, blob: Blob) -> OpenedFile:
+        """Return the body for a blob that does not fit into the store."""
         try:
-            return PassedBody(blob.size, self._read_checked(blob, sent))
+            return PassedBody(blob.size, self._read_checked(blob))
         except P2PError as error:
             raise blob.upstream.refusal(error) from None
 
-    def _read_checked(self, blob: Blob, sent: bytes) -> Iterator[bytes]:
-        """Yield the bytes of the blob that follow ``sent``, from upstream. Verify the hash of the
+    def _read_checked(self, blob: Blob) -> Iterator[bytes]:
+        """Yield the blob from upstream. Verify the hash of the
         whole blob before the last chunk."""
-        whole, left, last = hashlib.sha256(sent), blob.size - len(sent), b""
-        with closing(self._read_soon(blob, len(sent), blob.size)) as chunks:
+        whole, left, last = hashlib.sha256(), blob.size, b""
+        with closing(self._read_soon(blob, 0, blob.size)) as chunks:
             for chunk in chunks:
                 whole.update(chunk)
                 if (left := left - len(chunk)) > 0:

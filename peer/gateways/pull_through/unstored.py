@@ -6,34 +6,28 @@ import threading
 from collections.abc import Callable
 
 from peer.gateways.http.responses import OpenedFile
-from peer.gateways.pull_through.bodies import RESERVE_BYTES
 from peer.store.room import NoRoom
 from tracker_raft.support.http.messages import Part
 
 
 class OrUnstored(OpenedFile):
     """The response body of a whole blob, which switches to upstream if the queued fetch finds no
-    room in the store. ``unstored`` then gets the bytes that were sent, and returns the body for the
-    rest."""
+    room in the store. ``unstored`` returns that body."""
 
-    def __init__(self, arriving: OpenedFile, unstored: Callable[[bytes], OpenedFile]) -> None:
+    def __init__(self, arriving: OpenedFile, unstored: Callable[[], OpenedFile]) -> None:
         self.size, self._arriving, self._unstored = arriving.size, arriving, unstored
         self._rest: OpenedFile | None = None
-        self._first, self._lock = b"", threading.Lock()
+        self._lock = threading.Lock()
 
     def read(self, position: int, count: int) -> Part:
         with self._lock:
             if self._rest is None:
                 try:
-                    part = self._arriving.read(position, count)
+                    return self._arriving.read(position, count)
                 except NoRoom:
-                    if position != len(self._first):
+                    if position:
                         raise
-                    self._rest = self._unstored(self._first)
-                else:
-                    if position < RESERVE_BYTES:
-                        self._first += part[:RESERVE_BYTES]
-                    return part
+                    self._rest = self._unstored()
             return self._rest.read(position, count)
 
     def leave(self, complete: bool) -> None:

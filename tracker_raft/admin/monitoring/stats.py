@@ -129,6 +129,7 @@ class Stats:
             "budgets": [budget._asdict() for budget in source.server.budgets()],
             "counts": {**machine.counts(), "clients": len(source.server.connections)},
             "unseeded": {"count": self._unseeded.count, "names": self._unseeded.names},
+            "mirrors": source.server.requests.mirror_use.shown(),
             "copies": _copies(machine),
             "events": [asdict(event) for event in source.events.kept],
             "changes": _changes(machine),

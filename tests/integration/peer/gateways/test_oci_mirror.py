@@ -208,14 +208,13 @@ def test_a_corrupt_layer_ends_for_all_hosts_that_pull_it(world):
 def test_a_layer_that_does_not_fit_passes_through(world, monkeypatch, is_late):
     host, begun = world.host(), threading.Event()
     host.store.limit_bytes, room_for = len(LAYER) // 2, host.store.room_for
-    if is_late:  # the store refuses after the first byte was sent
+    if is_late:  # the store refuses after the response has begun
         monkeypatch.setattr(bodies, "FIRST_S", 0)
-        monkeypatch.setattr(bodies, "DRIP_S", 0.01)
+        monkeypatch.setattr(bodies.FileFetch, "is_repository_moving", lambda *_: True)
         monkeypatch.setattr(host.store, "room_for", lambda *of: begun.wait(60) and room_for(*of))
     reply = host.get(BLOB, stream=True)
-    first = reply.read(1)
     begun.set()
-    assert first + reply.read() == LAYER
+    assert reply.read() == LAYER
     assert not host.store.contents()
 
 

@@ -10,7 +10,8 @@ import pytest
 from origin_world import NAME, quick_world
 from registries import LAYER, Registry, basic
 
-from peer.pushing.artifacts import publish_pinned
+from peer.pushing.request import PushRequest
+from peer.pushing.urls import UrlPublication
 from peer.transfer.origin import opening, others
 from peer.transfer.origin.files import OriginError
 from peer.transfer.origin.oci.artifacts import FILEPATH, TITLE
@@ -40,9 +41,9 @@ def at(registry, reference):
     return f"oci://{registry.host}/{REPO}{reference}"
 
 
-def publish(world, registry, url=None, push=None, allowed=None):
+def publish(world, registry, url=None, allowed=None):
     allowed = [registry.entry] if allowed is None else allowed
-    return publish_pinned(world.client, NAME, url or registry.tag, allowed, push)
+    return UrlPublication(world.peer(*allowed), PushRequest("", NAME), url or registry.tag).run()
 
 
 def files_in(top):
@@ -118,7 +119,7 @@ def test_a_corrupt_layer_is_never_published(world, registry, tmp_path, monkeypat
     world.fetch(world.peer(registry.entry))
     registry.corrupt.add(registry.add_artifact(REPO, "v1", {"a": b"456"}).layers[0])
     with pytest.raises(OriginError, match="differs from the digest"):
-        publish(world, registry, push=pytest.fail)
+        publish(world, registry)
 
 
 @pytest.mark.parametrize(
@@ -207,7 +208,7 @@ def test_an_artifact_whose_tag_moves_during_the_download_is_not_pushed(world, re
 
     registry.answer_first = move_the_tag
     with pytest.raises(Conflict, match="moved during the download"):
-        publish(world, registry, push=pytest.fail)
+        publish(world, registry)
 
 
 @pytest.mark.parametrize("scheme", ["oras", "docker"])

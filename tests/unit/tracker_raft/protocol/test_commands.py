@@ -75,6 +75,7 @@ from tracker_raft.protocol.commands import (
     Renew,
     RenewCertificate,
     ReportAgent,
+    ReportMirror,
     ReportPart,
     RequestRole,
     Retention,
@@ -141,6 +142,7 @@ EXAMPLES: list[Operation] = [
     Leave("p1", CONTENT),
     Renew("p1"),
     Invite(("p1", "p2"), "10.0.0.7:4711", bytes(16)),
+    ReportMirror("a", (("peers", 1),), (("quota", 2),)),
     QueueWrite("models/a", 7, True),
     Invitations("p1"),
     Invitations("p1", 20_000),
@@ -468,7 +470,7 @@ def test_writes_reads_and_the_rest_are_told_apart() -> None:
     operators = {Status, ReadStats, Ping, TransferLeadership, TakeSnapshot, SnapshotPart, ReadLog}
     access = {ReadAuthority, Enroll, RenewCertificate, RotateAuthorities}
     access |= {SetIdentity, ObtainIdentity}
-    clients = {Renew, WatchChanges, Invite, Invitations, AwaitAssignments, QueueWrite}
+    clients = {Renew, WatchChanges, Invite, Invitations, AwaitAssignments, QueueWrite, ReportMirror}
     assert others == clients | {AddNode, RemoveNode} | operators | access
 
 

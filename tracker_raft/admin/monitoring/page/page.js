@@ -150,7 +150,19 @@ function drawPlacement(row, placement) {
   });
 }
 
-function drawFiles({ swarms, counts, unseeded }) {
+function drawMirrors({ agents, bytes, refusals }) {
+  const words = new Map([["store", "the hosts' own stores"], ["hub", "the Hugging Face Hub"]]);
+  const lines = [
+    ...Object.entries(bytes).map(([from, n]) => `${size(n)} from ${words.get(from) ?? from}`),
+    ...Object.entries(refusals).map(([why, n]) => `${count(n, "refusal")}: ${why.replace("_", " ")}`),
+  ];
+  part(body, "mirrors-part").hidden = !agents;
+  fill(body, { "mirrors-note": `Counted by ${count(agents, "agent")}, each since its start.` });
+  repeat(part(body, "mirrors"), "line", lines, (one) => one, (line, text) => fill(line, { text }));
+}
+
+function drawFiles({ swarms, counts, unseeded, mirrors }) {
+  if (mirrors) drawMirrors(mirrors);
   const names = count(counts.files, "name");
   fill(body, {
     "files-note": counts.files

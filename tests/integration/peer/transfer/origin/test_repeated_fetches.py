@@ -93,7 +93,7 @@ def test_a_second_fetch_waits_for_the_first(world, tmp_path):
     assert (moments[0].phase, (tmp_path / "copy").read_bytes()) == ("waiting", DATA)
 
 
-def test_the_path_of_a_bound_name_says_how_it_gets_a_version(world):
+def test_the_path_of_a_bound_name_says_that_it_needs_an_agent(world):
     world.client.bind_origin(NAME, world.server.url)
-    with pytest.raises(NotFound, match=f"p2p-cluster place {NAME}"):
+    with pytest.raises(NotFound, match="p2p-cluster agent --detach"):
         world.peer().path(NAME)

@@ -247,7 +247,7 @@ def test_a_body_that_a_mirror_passes_on_is_continued_while_it_makes_progress():
         closing(HttpOrigin(relay.url, session.Session(guarded=False))) as origin,
     ):
         upstream = SimpleNamespace(origin=lambda _: origin, address=lambda _: KeptAddress())
-        blob = SimpleNamespace(size=len(DATA), upstream=upstream)
+        blob = SimpleNamespace(size=len(DATA), upstream=upstream, repository="hf://a/b")
         relay.drip(after=1000, times=math.inf)
         with pytest.raises(Interrupted, match=SLOW):
             list(read_upstream(blob, 0, len(DATA)))

@@ -1,0 +1,87 @@
+"""A name from a URL has versions, and its origin stands in for lost copies."""
+
+import random
+from dataclasses import replace
+
+import pytest
+from origin_world import NAME, quick_world
+
+from peer import NoSource
+from peer.pushing.request import PushRequest
+from peer.pushing.urls import UrlPublication
+from peer.transfer.download import last_resort
+from peer.transfer.origin import rereading
+
+DATA = random.Random(3).randbytes(1_200_000)
+
+
+@pytest.fixture
+def world(tmp_path, monkeypatch):
+    monkeypatch.setattr(last_resort, "QUIET_S", 0)
+    with quick_world(tmp_path, b"", monkeypatch) as world:
+        world.top = tmp_path / "origin"
+        world.top.mkdir()
+        (world.top / "a").write_bytes(DATA)
+        (world.top / "empty").touch()
+        world.new = lambda: world.peer(world.top.as_uri())
+        yield world
+
+
+def publish(world, **terms):
+    return UrlPublication(world.new(), PushRequest("", NAME, **terms), world.top.as_uri()).run()
+
+
+def test_only_changed_files_make_the_next_version(world):
+    first = publish(world, tag="stable", meta={"day": 1}).pushed.record
+    assert (first.meta, first.origin) == ({"day": "1"}, world.top.as_uri())
+    assert not publish(world).created
+    (world.top / "a").write_bytes(DATA)
+    assert not publish(world).created
+    (world.top / "a").write_bytes(b"new")
+    assert publish(world, tag="stable").created
+    assert world.client.lookup(f"{NAME}@stable").version == 2
+
+
+def test_the_publisher_signs_where_an_agent_is_a_reader(world, monkeypatch):
+    assert publish(world).pushed is None
+    world.client.report_agent("a", host="a", run=1)
+    readers = [replace(one, is_reader=True, draining=True) for one in world.client.agents()]
+    monkeypatch.setattr(world.client, "agents", lambda: readers)
+    assert publish(world).pushed.version == 1
+
+
+@pytest.mark.parametrize("room", [1, 10**12], ids=["room", "no-room"])
+def test_a_host_reads_the_origin_when_every_copy_is_gone(world, monkeypatch, room):
+    monkeypatch.setattr(rereading, "SPOOL_FACTOR", room)
+    publish(world)
+    with world.new() as first:
+        world.fetch(first, "first")
+    assert (world.fetch(world.new()).path / "a").read_bytes() == DATA
+
+
+@pytest.mark.parametrize("knows_the_manifest", [False, True])
+def test_other_bytes_at_the_origin_are_refused(world, knows_the_manifest):
+    publish(world, tag="stable")
+    peer = world.new()
+    if knows_the_manifest:
+        peer.list_files(NAME)
+    (world.top / "a").write_bytes(DATA[::-1])
+    with pytest.raises(NoSource, match="no longer has the files of"):
+        world.fetch(peer, stall_timeout_s=2)
+
+
+@pytest.mark.parametrize("tag", [None, "stable"], ids=["bound", "published"])
+def test_a_program_without_an_agent_lists_and_opens_it(world, tag):
+    publish(world, tag=tag)
+    peer = world.new()
+    assert [one.path for one in peer.list_files(NAME)] == ["a", "empty"]
+    with peer.open(NAME, "a") as file:
+        assert file.read() == DATA
+
+
+def test_all_transfers_of_a_peer_pass_one_limit(world, monkeypatch):
+    publish(world)
+    peer, counted = world.new(), []
+    monkeypatch.setattr(peer.sources.pool.down, "wait", lambda size, _: counted.append(size))
+    world.fetch(peer, on_start=lambda one: counted.append(one.down is not peer.sources.pool.down))
+    assert sum(counted) == len(DATA)
