@@ -414,7 +414,7 @@ class Peer(
 
     def push(
         self,
-        path: str | os.PathLike[str],
+        path: str | os.PathLike[str] | None,
         name: Reference | None = None,
         *,
         tag: str | Sequence[str] | None = None,
@@ -431,6 +431,9 @@ class Peer(
         wait: bool = False,
         undo_on_failure: bool = False,
         keep: int | None = None,
+        base: Reference | None = None,
+        remove: str | Sequence[str] = (),
+        expect: int | None = None,
         progress: Callable[[VersionCopies], object] | None = None,
         deadline_s: Duration | None = None,
         cancel: threading.Event | None = None,
@@ -464,6 +467,13 @@ class Peer(
                 good version, wait for the hosts, and then raise :class:`NotRolledOut`.
             keep: From now on, keep this many of the name's newest versions, besides tagged ones
                 and those that an undo needs. 0 returns to the retention of the cluster.
+            base: A directory's version to build on, as ``NAME@TAG``. The files of ``path`` are
+            added
+                to it, or replace its files. ``path`` may be None, and ``name`` defaults to its
+                name.
+            remove: With ``base``: drop its matching files. One pattern or a list.
+            expect: Raise :class:`Conflict` unless the first tag, or else the name, is at this
+                version. 0 expects none.
             progress: Receives the state of the copies.
             deadline_s: Fail after this time in total, including ``wait``. None sets no limit.
             cancel: Set this event from another thread to stop the call.
@@ -487,10 +497,12 @@ class Peer(
             ...     one.push("model.bin", "models/c", tag="stable", meta={"step": 120})
         """
         from peer.pushing import Push, PushRequest  # most programs push nothing
+        from peer.pushing.request import default_name, path_of
 
+        base = None if base is None else reference_of(base)
         request = PushRequest(
-            path,
-            scan.share_name(path) if name is None else reference_of(name),
+            path_of(path, base),
+            default_name(path, base) if name is None else reference_of(name),
             tag,
             copies,
             None if on is None else as_text(on),
@@ -504,6 +516,9 @@ class Peer(
             meta=meta,
             undo_on_failure=undo_on_failure,
             keep=keep,
+            base=base,
+            remove=remove,
+            expect=expect,
         )
         job = Push(self, request, self.settings.agent, in_seconds(deadline_s), cancel)
         with closing(job):

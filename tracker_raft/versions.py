@@ -99,6 +99,9 @@ OWN_RETENTION_SINCE: Final = 8
 """The first cluster version in which a name can have its own retention and 1,000 tags, and a
 changed retention applies at once."""
 
+BASES_SINCE: Final = 8
+"""The cluster version from which a push can name a base, and the version that it expects."""
+
 SERVICE_SINCE: Final = 8
 """The first cluster version in which the limit of a rollout counts only hosts that have served."""
 

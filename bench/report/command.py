@@ -16,6 +16,7 @@ from bench.harness import measure
 from bench.report import (
     busy,
     costs,
+    data_sets,
     delegated,
     first_push,
     fleet,
@@ -59,6 +60,7 @@ CASES: dict[str, Case] = {
         delegated.hanging_disk,
         delegated.writes,
         delegated.deltas,
+        data_sets.data_set,
         delegated.mirror,
         images.image_fleet,
         images.image_requests,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 import time
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any
@@ -17,11 +17,10 @@ from peer.cli.display import JSON_INTERVAL_S, LINE_INTERVAL_S, Update, progress
 from peer.cli.dropped_versions import announcing_dropped
 from peer.cli.options import make_peer, peer_options
 from peer.cli.publishing import meta_option, print_dry_run, selection_options
-from peer.files.scan import share_name
 from peer.files.selection import Selection
 from peer.pushing import NotRolledOut, Push, Pushed, PushRequest
 from peer.pushing.decisions import described
-from peer.pushing.request import COPIES, COPIES_MAX
+from peer.pushing.request import COPIES, COPIES_MAX, default_name, path_of
 from tracker_raft.cli.common import emit_json, given_path, json_option
 from tracker_raft.cli.placements import on_option
 from tracker_raft.cli.rollout import headline, interrupted, rollout_json, warn_of_uncounted
@@ -63,10 +62,11 @@ from tracker_raft.support.system.stopping import stopped_by_signals
       p2p-cluster push ./weights --name models/a --tag stable --copies 3 --on disk=big
       p2p-cluster push ./weights --name models/a --tag stable --wait --undo-on-failure
       p2p-cluster push ./checkpoint --name models/a --meta step=120 --meta loss=0.31
+      p2p-cluster push ./today --base data/events@latest --tag latest
       p2p-cluster push old.bin --name models/a@v1
     """,
 )
-@click.argument("path", type=given_path)
+@click.argument("path", type=given_path, required=False)
 @click.option(
     "--name",
     metavar="NAME",
@@ -83,6 +83,21 @@ from tracker_raft.support.system.stopping import stopped_by_signals
     help="Move this tag once the copies exist. Repeatable.",
 )
 @meta_option
+@click.option(
+    "--base", metavar="NAME@TAG", help="Add PATH's files to this version, without fetching it."
+)
+@click.option(
+    "--remove",
+    multiple=True,
+    metavar="PATTERN",
+    help="With --base: drop its matching files; PATH may then be left out. Repeatable.",
+)
+@click.option(
+    "--expect",
+    type=click.IntRange(0),
+    metavar="N",
+    help="Fail unless the first tag, or else the name, is at version N; 0: at none.",
+)
 @click.option(
     "--copies",
     type=click.IntRange(1, COPIES_MAX),
@@ -124,7 +139,10 @@ from tracker_raft.support.system.stopping import stopped_by_signals
 @trackers_option
 @json_option
 def push(
-    path: Path,
+    path: Path | None,
+    base: str | None,
+    remove: tuple[str, ...],
+    expect: int | None,
     name: str | None,
     tags: tuple[str, ...],
     meta: Metadata,
@@ -146,23 +164,40 @@ def push(
     as_json: bool,
     **settings: Any,
 ) -> None:
-    check_path_names_it(path, name)
+    if path is not None:
+        check_path_names_it(path, name or base)
+    elif not remove or dry_run:
+        raise click.UsageError("Missing argument 'PATH'.")
     try:
-        name = name or share_name(path)
+        name = name or default_name(path, base)
         how = follow_links, rehash, Selection(include, exclude), allow_empty, anew, ask_hosts
         ending = waits, meta, undo_on_failure, keep
-        request = PushRequest(path, name, tags, copies, on or None, *how, *ending)
+        request = PushRequest(
+            path_of(path, base),
+            name,
+            tags,
+            copies,
+            on or None,
+            *how,
+            *ending,
+            base=base,
+            remove=remove,
+            expect=expect,
+        )
     except BadRequest as error:
         raise click.UsageError(str(error)) from None
-    if dry_run:
+    if dry_run and path is not None:
         print_dry_run(path, follow_links, request.selection, as_json)
         return
     agent = cluster_meant(trackers).agent
-    with stopped_by_signals(), make_peer(trackers, **settings) as peer:
-        job = Push(peer, request, agent, timeout_s)
+    with (
+        stopped_by_signals(),
+        make_peer(trackers, **settings) as peer,
+        closing(Push(peer, request, agent, timeout_s)) as job,
+    ):
         try:
             with announcing_dropped(peer.client, name), ExitStack() as ends:
-                display = _Display(ends, path, as_json)
+                display = _Display(ends, path or Path(name), as_json)
                 pushed = job.run(display.hashed, display.copies)
         except KeyboardInterrupt:
             echo("interrupted; repeat the push to continue", err=True)

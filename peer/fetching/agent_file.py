@@ -6,7 +6,7 @@ import logging
 from collections.abc import Callable
 from contextlib import ExitStack
 from typing import TYPE_CHECKING, Final
-from urllib.parse import quote
+from urllib.parse import quote, urlencode
 
 from peer.fetching.stored_file import StoredFileReader
 from peer.reading.file_object import SeekableFile, VersionFile, buffered
@@ -91,8 +91,11 @@ class AgentFile(SeekableFile):
         self._place = f"/content/{content.hex()}"
         if path:
             self._place += f"/{quote(path)}"
-        if path or on_demand:  # if the agent has nothing of it, this process fetches what it needs
-            self._place += "?here=1"
+        if path or on_demand:  # 'here' keeps an older agent from fetching all of the content
+            takes = "ranges" if on_demand else "file"
+            self._place += f"?{urlencode({'here': 1, 'takes': takes, 'trackers': agent.trackers})}"
+        self._on_demand, self._run_bytes = on_demand, 0
+        """On demand, a request covers one read, and more after many reads in a row."""
         self._tag = f'"{content.hex()}"'
         self._direct = direct
         self._own: SeekableFile | None = None
@@ -138,9 +141,11 @@ class AgentFile(SeekableFile):
         """Read from the agent's response into ``view``, and return the count. Raises
         :class:`AgentFailed` or a connection error if the agent has failed."""
         ahead = self._position - self._next
-        if self._response is None or not 0 <= ahead <= SKIP_BYTES_MAX:
+        left = 0 if self._response is None else self._response.length or 0
+        if not 0 <= ahead < min(SKIP_BYTES_MAX + 1, left):
             self._request.close()
-            self._ask(self._position)
+            self._run_bytes = 0 if ahead else self._run_bytes
+            self._ask(self._position, count=max(len(view), self._run_bytes // 4))
             ahead = 0
         assert self._response is not None
         if ahead and len(self._response.read(ahead)) < ahead:
@@ -149,17 +154,23 @@ class AgentFile(SeekableFile):
         if not count:
             raise AgentFailed(ENDED)
         self._next = self._position + count
+        self._run_bytes += count
         return count
 
-    def _ask(self, position: int, cancel: Cancel | None = None) -> None:
-        ranges = {"Range": f"bytes={position}-"} if position else {}
+    def _ask(self, position: int, cancel: Cancel | None = None, count: int = 0) -> None:
+        """Request the bytes from ``position`` on. The first request has no ``count``."""
+        last = position + count - 1 if self._on_demand else ""
+        ranges = {"Range": f"bytes={position}-{last}"} if count else {}
+        method = "HEAD" if self._on_demand and not count else "GET"
         self._end_request: Cancel = Cancel(*filter(None, [cancel, interrupting()]))
         with ExitStack() as ends:
-            response = ends.enter_context(self._agent.get(self._place, ranges, self._end_request))
-            length = response.length
+            response = ends.enter_context(
+                self._agent.get(self._place, ranges, self._end_request, method=method)
+            )
+            length = response.headers["Content-Length"]
             if length is None or response.headers["ETag"] != self._tag:
                 raise AgentFailed("the agent sends another file")
-            self.size = position + length
+            self.size = self.size if count else int(length)
             self._response, self._next = response, position
             self._request = ends.pop_all()
 

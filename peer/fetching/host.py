@@ -136,6 +136,16 @@ class Host:
                 return next(iter(holders_of(store, self._disk)), "")
         return ""
 
+    def switching_to(self, reference: str) -> FileRecord | None:
+        """Return the version of this cluster that the host's switch command is loading now."""
+        from peer.store.local.journal import running_switch  # few programs ask
+
+        with suppress(OSError, LocalError):
+            directory = self._directory()
+            found = running_switch(directory, reference, self._disk) if directory else None
+            return found if found and self.record_of(found.content) else None
+        return None
+
     def last_linked(self, reference: str) -> FileRecord | None:
         """Return the version that the link of ``reference`` leads to, if its hosts took turns when
         the agent last knew. This asks no tracker."""

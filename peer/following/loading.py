@@ -19,6 +19,7 @@ from peer.following.orders import Orders, Standing
 from peer.following.shelf import Shelf
 from peer.progress import Fetched
 from peer.support.agent_socket.location import sockets_of
+from peer.support.loads import loading
 from peer.tasks import Cancel
 from peer.transfer.download.latest_version import RETRY_S
 from tracker_raft.client.transport.outages import NO_ANSWER, Trouble
@@ -120,7 +121,10 @@ class Loader:
         loaded = self._loaded
         if loaded is None or not _is_same(loaded.record, fetched.record):
             try:
-                with self._shelf.attempt(fetched) if counts_deaths else nullcontext():
+                with (
+                    self._shelf.attempt(fetched) if counts_deaths else nullcontext(),
+                    loading(self._options.name, fetched.record),
+                ):
                     call_load(self._load, fetched, self._handover.loop, self._stop, self._trouble)
             except BaseException as error:  # noqa: BLE001 even sys.exit() rejects only this version
                 why = f"{type(error).__name__}: {error}".removesuffix(": ")

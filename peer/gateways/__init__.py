@@ -7,6 +7,7 @@
 * :mod:`hub`: a mirror of the Hugging Face Hub.
 * :mod:`oci`: a mirror of container registries.
 * :mod:`s3`: a read-only S3 bucket.
+* :mod:`holds` keeps a reader on one version, for S3 and fsspec.
 * :mod:`fsspec`: ``p2p://`` for fsspec.
 
 Gateways stand on :mod:`peer.agent`, which imports none of them.

@@ -14,6 +14,7 @@ Each step is idempotent, so an interrupted push is repeated from its start.
 * :mod:`undoing`: how it takes them back
 * :mod:`staged`: its version at the trackers, as a transaction
 * :mod:`unstaged`: the same for older trackers, and for a version that exists
+* :mod:`based`: a push that adds to a version which this machine lacks
 * :mod:`urls`: the files at a URL, which are bound or pushed; :mod:`artifacts`: its Python calls
 """
 
@@ -25,9 +26,8 @@ from collections.abc import Callable, Sequence
 from typing import Unpack
 
 from peer.api import PeerSettings, with_peer_settings
-from peer.files.scan import share_name
 from peer.node import Peer
-from peer.pushing.request import NotPushed, NotRolledOut, Pushed, PushRequest
+from peer.pushing.request import NotPushed, NotRolledOut, Pushed, PushRequest, default_name, path_of
 from peer.pushing.run import Push
 from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.references import Reference, reference_of
@@ -39,7 +39,7 @@ __all__ = ["NotPushed", "NotRolledOut", "Push", "PushRequest", "Pushed", "push"]
 
 @with_peer_settings
 def push(
-    path: str | os.PathLike[str],
+    path: str | os.PathLike[str] | None,
     name: Reference | None = None,
     *,
     tag: str | Sequence[str] | None = None,
@@ -56,6 +56,9 @@ def push(
     wait: bool = False,
     undo_on_failure: bool = False,
     keep: int | None = None,
+    base: Reference | None = None,
+    remove: str | Sequence[str] = (),
+    expect: int | None = None,
     progress: Callable[[VersionCopies], object] | None = None,
     deadline_s: Duration | None = None,
     cancel: threading.Event | None = None,
@@ -89,6 +92,11 @@ def push(
             good version, wait for the hosts, and then raise :class:`NotRolledOut`.
         keep: From now on, keep this many of the name's newest versions, besides tagged ones
             and those that an undo needs. 0 returns to the retention of the cluster.
+        base: A directory's version to build on, as ``NAME@TAG``. The files of ``path`` are added
+            to it, or replace its files. ``path`` may be None, and ``name`` defaults to its name.
+        remove: With ``base``: drop its matching files. One pattern or a list.
+        expect: Raise :class:`Conflict` unless the first tag, or else the name, is at this
+            version. 0 expects none.
         progress: Receives the state of the copies.
         deadline_s: Fail after this time in total, including ``wait``. None sets no limit.
         cancel: Set this event from another thread to stop the call.
@@ -114,11 +122,12 @@ def push(
         >>> pushed = peer.push("model.bin", "models/c", tag="stable", deadline_s="10m")
         >>> print(pushed.record.versioned)
     """
-    name = share_name(path) if name is None else reference_of(name)
+    base = None if base is None else reference_of(base)
+    name = default_name(path, base) if name is None else reference_of(name)
     # A wrong argument is reported even where no tracker is known.
     labels = None if on is None else as_text(on)
     PushRequest(
-        path,
+        path_of(path, base),
         name,
         tag,
         copies,
@@ -127,6 +136,9 @@ def push(
         meta=meta,
         undo_on_failure=undo_on_failure,
         keep=keep,
+        base=base,
+        remove=remove,
+        expect=expect,
     )
     with Peer(**own) as peer:
         return peer.push(
@@ -146,6 +158,9 @@ def push(
             wait=wait,
             undo_on_failure=undo_on_failure,
             keep=keep,
+            base=base,
+            remove=remove,
+            expect=expect,
             progress=progress,
             deadline_s=deadline_s,
             cancel=cancel,

@@ -7,6 +7,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import field
 from typing import Final
 
+from peer.content.file_filter import compile_patterns
+from peer.files.scan import share_name
 from peer.files.selection import Selection
 from tracker_raft.client import Rollout, RolloutHost, Undone
 from tracker_raft.client.rollout_wait import RolloutFailed, WaitFailure
@@ -19,6 +21,7 @@ from tracker_raft.protocol.commands import (
     check_tag,
     split_reference,
 )
+from tracker_raft.protocol.fields import VERSION_MAX
 from tracker_raft.protocol.meta import Meta, checked_meta
 from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass
@@ -27,6 +30,8 @@ from tracker_raft.support.values import labels_of
 COPIES: Final = 2
 """The default number of copies of a push. They go to other hosts, or to as many as there are."""
 COPIES_MAX: Final = 100
+NOTHING: Final = "(no files)\0"
+"""The path of a push that adds nothing to its base. No file has it."""
 
 
 class NotPushed(P2PError):
@@ -124,8 +129,12 @@ class PushRequest:
     its dict meanwhile."""
     undo_on_failure: bool = False
     keep: int | None = None
+    base: str | None = None
+    remove: Sequence[str] = ()
+    expect: int | None = None
 
     def __post_init__(self) -> None:
+        self._check_base()
         if self.keep is not None:
             check_int("keep", self.keep, 0, OWN_KEPT_MAX)
         if self.undo_on_failure and not self.wait:
@@ -154,6 +163,26 @@ class PushRequest:
         if self.on is not None and not labels_of(self.on):
             raise BadRequest("on is empty, expected labels such as zone=a, or None for all hosts")
 
+    def _check_base(self) -> None:
+        if isinstance(self.remove, str):
+            object.__setattr__(self, "remove", (self.remove,))
+        compile_patterns(self.remove)
+        if self.base is not None:
+            split_reference(self.base)
+        elif self.remove:
+            raise BadRequest("--remove needs --base; to leave out files of PATH, use --exclude")
+        if self.expect is not None:
+            check_int("expect", self.expect, 0, VERSION_MAX)
+        if "@" in self.name and (self.base or self.expect is not None):
+            raise BadRequest(f"with --base or --expect, push the bare name {self.bare_name!r}")
+
+    @property
+    def expected(self) -> tuple[str, int]:
+        """The reference that ``expect`` is about, or empty text, and the version."""
+        if self.expect is None:
+            return "", 0
+        return "@".join([self.name, *self.tags[:1]]), self.expect
+
     @property
     def tags(self) -> tuple[str, ...]:
         """The tags to move, without duplicates and in the order given."""
@@ -163,3 +192,14 @@ class PushRequest:
     @property
     def bare_name(self) -> str:
         return self.name.partition("@")[0]
+
+
+def default_name(path: str | os.PathLike[str] | None, base: str | None) -> str:
+    return base.partition("@")[0] if base else share_name(path_of(path, base))
+
+
+def path_of(path: str | os.PathLike[str] | None, base: str | None) -> str | os.PathLike[str]:
+    """Return the path for a request. Only a push with a base may add nothing."""
+    if path is None and base is None:
+        raise BadRequest("give the PATH to push; only a push with --base needs none")
+    return NOTHING if path is None else path

@@ -21,6 +21,7 @@ from peer.files.listing import Listing, list_path
 from peer.files.scan import HashProgress, Scanned, hashed
 from peer.node import Peer
 from peer.pushing import checks, ownership, rollouts
+from peer.pushing.based import BasedRelease
 from peer.pushing.decisions import (
     ADMIT,
     MORE_TIME,
@@ -35,13 +36,14 @@ from peer.pushing.decisions import (
 )
 from peer.pushing.keeping import misfit, set_own_retention
 from peer.pushing.left_base import BYTES_MIN, LeftBase
-from peer.pushing.request import NotPushed, NotRolledOut, Pushed, PushRequest
+from peer.pushing.request import NOTHING, NotPushed, NotRolledOut, Pushed, PushRequest
 from peer.pushing.restarts import Remedy, Shortage, expected, is_worth_waiting, takers
 from peer.pushing.staged import Transaction
 from peer.pushing.undoing import Undoing, check_cluster
 from peer.pushing.unstaged import Unstaged
 from peer.support.agent_socket.connection import AgentFailed, LocalAgent
 from peer.support.agent_socket.location import sockets_of
+from peer.support.scratch import scratch_directory
 from peer.tasks import Cancel, interrupted_by
 from peer.tasks.foreign import cancelled_after
 from peer.trackers import is_outage
@@ -153,6 +155,7 @@ class Push:
         none answers."""
         self._base: LeftBase | None = None
         self._served: bytes | None = None
+        self._based: BasedRelease | None = None
         self._misfit = ""
         self._signer_refusal = ""
         """Why hosts are expected to refuse the signer, with the cure."""
@@ -170,6 +173,10 @@ class Push:
         """Hash and serve the files, wait for their copies, and commit the version. Raises the
         errors of :func:`peer.push`."""
         request = self._request
+        if request.path == NOTHING:
+            with scratch_directory() as empty:
+                self._request = replace(request, path=empty)
+                return self.run(on_hashed, on_copies)
         if not os.path.lexists(request.path):
             raise LocalError(
                 f"{os.fspath(request.path)} does not exist; nothing was published. Check the path"
@@ -189,7 +196,8 @@ class Push:
             # A version that exists keeps its signature.
             doubt = self._patiently(self._check_signer) if version is None else ""
             listing = list_path(request.path, request.follow_links, request.selection)
-            self._patiently(lambda: checks.check_empty(self._peer, request, listing))
+            if request.base is None:
+                self._patiently(lambda: checks.check_empty(self._peer, request, listing))
             checks.check_room(expected(self._agents, request.on), request, listing)
         self._about_local = _local_agent(self._agent, time_limits.for_agent(self._limit_s))
         served = self._peer.bytes_served
@@ -254,6 +262,8 @@ class Push:
                     self._keep()
             except P2PError as error:
                 return f"--keep may not be set; give it to the next push too ({error})"
+            if self._based is not None:  # its versions share most of their files
+                return ""
             agents = [one.peer for one in takers(self._agents, self._request.on)]
             self._misfit = misfit(self._client, record, agents, copies)
             return self._misfit
@@ -265,6 +275,8 @@ class Push:
 
     def close(self) -> None:
         """Stop serving the files, for a peer that outlives this push."""
+        if self._based is not None:
+            self._based.close()
         if self._served is not None:
             self._peer.sources.service.release(self._served, self)
 
@@ -461,12 +473,20 @@ class Push:
 
     def _release(self, version: FileRecord | None) -> Release:
         request = self._request
-        if not self._can_stage():
+        if request.base is not None:
+            self._based = BasedRelease(self._peer, request, self._pause)
+            return self._based
+        if request.expect is None and not self._can_stage():
             for tag in request.tags:  # that version is too old for wide tags as well
                 check_tags_allowed(Tag(request.bare_name, tag, 1), WIDE_TAGS_SINCE - 1)
         elif version is None:
             return Transaction(self._client, request)
         return Unstaged(self._client, request, version)
+
+    def _pause(self, seconds: float) -> None:
+        self._cancel.wait(max(min(seconds, self._began_s + self._limit_s - time.monotonic()), 0))
+        if self._is_late():
+            raise NotPushed(f"the time limit has passed; nothing was published. {MORE_TIME}")
 
     def _can_stage(self) -> bool:
         try:
@@ -553,7 +573,7 @@ class Push:
                 on_hashed(done, total)
 
         self._peer.listen()  # fail before hashing, which takes long
-        piece_bytes = version.piece_bytes if version else None
+        piece_bytes = given.piece_bytes if (given := version or self._based) else None
         try:
             scanned = hashed(listing, self._request.rehash, progress, piece_bytes)
         except LocalError as error:
@@ -565,12 +585,14 @@ class Push:
             check_holds(version, scanned)
         encoded = scanned.encoded or manifest.encode()
         content = content_id(encoded)
-        self._served = content
-        service = self._peer.sources.service
-        self._patiently(lambda: service.serve(scanned, self._withdrawn.append, holder=self))
-        pushed_files.remember(content, scanned)
-        if version is None and manifest.size >= BYTES_MIN:  # an old version is no base
-            self._base = self._base_of(scanned, content)
+        if self._based is not None:
+            self._based.add(scanned)
+        else:
+            self._served, service = content, self._peer.sources.service
+            self._patiently(lambda: service.serve(scanned, self._withdrawn.append, holder=self))
+            pushed_files.remember(content, scanned)
+            if version is None and manifest.size >= BYTES_MIN:  # an old version is no base
+                self._base = self._base_of(scanned, content)
         numbers = manifest.size, len(encoded), manifest.piece_bytes
         file = NewFile(self._request.bare_name, content, *numbers)
         return file, lambda: change_since(listing, manifest)

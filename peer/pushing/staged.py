@@ -13,6 +13,8 @@ from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.calls.staging import Staged
 from tracker_raft.errors import NotFound, OutcomeUnknown, P2PError, Unavailable
 from tracker_raft.protocol.commands import FileRecord, NewFile
+from tracker_raft.protocol.staging import bases_unsupported, unexpected
+from tracker_raft.versions import BASES_SINCE
 
 ASK_S: Final = 5.0
 ABORT_S: Final = 2.0
@@ -26,7 +28,14 @@ class Transaction:
 
     left = "nothing was published"
 
-    def __init__(self, client: TrackerClient, request: PushRequest) -> None:
+    def __init__(
+        self,
+        client: TrackerClient,
+        request: PushRequest,
+        base: FileRecord | None = None,
+        expected: tuple[str, int] | None = None,
+    ) -> None:
+        self._base, (self._expects, self._expected) = base, expected or request.expected
         self._client, self._request, self.what = client, request, request.name
         self._wish: dict[str, Any] = {
             "tags": request.tags,
@@ -41,7 +50,12 @@ class Transaction:
         self.is_created = False
 
     def check(self) -> None:
-        self._wish["began"] = self._client.check_push(self._request.name, **self._wish)
+        if (self._base or self._expects) and self._client.status().get(
+            "cluster_version", 0
+        ) < BASES_SINCE:
+            raise bases_unsupported()  # such trackers would ignore the condition
+        if self._base is None:
+            self._wish["began"] = self._client.check_push(self._request.name, **self._wish)
 
     def begin(self, file: NewFile, apart: str, now_s: float) -> VersionCopies:
         self._wish |= {
@@ -51,10 +65,22 @@ class Transaction:
             "piece_bytes": file.piece_bytes,
             "apart": apart,
             "meta": self._request.meta,
+            **({"base": self._base.content} if self._base else {}),
         }
+        if self._expects:
+            self._check_expected(file)
         if self._staged is None:  # else only the poll has failed
             self._stage(now_s, anew=self._request.anew)
         return self.poll(now_s)
+
+    def _check_expected(self, file: NewFile) -> None:
+        """Fail before anything is sent, unless this repeats a push that has succeeded."""
+        version, content = 0, b""
+        with suppress(NotFound):
+            found = self._client.lookup(self._expects)
+            version, content = found.version, found.content
+        if version != self._expected and content != file.content:
+            raise unexpected(self._expects, version, self._expected)
 
     def choose_again(self, apart: str, now_s: float) -> None:
         """Stage the version again, so that the trackers choose hosts anew. The new lease begins
@@ -86,7 +112,8 @@ class Transaction:
     def commit(self) -> tuple[FileRecord, dict[str, int], str] | None:
         assert self._staged is not None
         try:
-            done = self._client.commit_stage(self._staged)
+            condition: dict[str, Any] = {"expects": self._expects, "expected": self._expected}
+            done = self._client.commit_stage(self._staged, **(condition if self._expects else {}))
         except NotFound:  # its lease has ended, or it needs another number
             self._is_void = True
             return None

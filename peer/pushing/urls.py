@@ -46,6 +46,7 @@ from tracker_raft.protocol.image_names import names_a_registry
 from tracker_raft.protocol.meta import ORIGIN_KEY, Meta, origin_note, with_origin
 from tracker_raft.protocol.origins import READERS, check_new_url
 from tracker_raft.support.as_json import AsJson
+from tracker_raft.support.output.units import size
 
 if TYPE_CHECKING:
     from peer.node import Peer
@@ -122,7 +123,7 @@ class UrlPublication:
         if self.limit is not None and self.limit.left_s() <= seconds:
             raise NotPushed(
                 f"{self.url} was not read within {self.limit.seconds:g} s; nothing was published. "
-                f"Raise --timeout (deadline_s)"
+                f"Check that it answers, or raise --timeout (deadline_s)"
             )
         time.sleep(seconds)
 
@@ -153,7 +154,10 @@ class UrlPublication:
                     f"{origin.image.url} moved during the download; nothing was published. Run "
                     f"'publish' again to take the new artifact"
                 )
-            if newest and newest.content == content_id(manifest.encode()):
+            has_moved = (
+                newest and newest.origin not in ("", self.url) and not names_a_registry(self.url)
+            )
+            if newest and newest.content == content_id(manifest.encode()) and not has_moved:
                 return self._tagged(newest)
             try:
                 if hands_over:
@@ -162,7 +166,9 @@ class UrlPublication:
                 if not is_new or ORIGIN_KEY not in meta or (self.limit and self.limit.over):
                     raise
                 _log.warning("no agent took the files, so hosts read the origin (%s)", error)
-        return self._without_copies(manifest, meta)
+        cure = "" if has_room else f". For copies at once, give TMPDIR room for {size(draft.size)}"
+        warning = f"only the origin has this version, so keep its files until a host has fetched them{cure}"
+        return replace(self._without_copies(manifest, meta), warning=warning)
 
     def _newest(self) -> FileRecord | None:
         """Return the newest version, if it may stand for this publication."""
@@ -230,9 +236,12 @@ class UrlPublication:
         return PublishedArtifact(url, bind())
 
     def _replaces_binding(self, url: str) -> bool:
-        """Return whether the name is bound to other bytes at the same URL or repository."""
+        """Return whether the name is bound to an origin that has failed, or to other bytes at the
+        same URL or repository."""
         with suppress(NotFound, OriginError):
             bound = self.peer.client.origin(self.request.name).origin
+            if bound.reason:
+                return True
             if bound.url == url:
                 return self.sha256 not in (b"", bound.sha256)
             return Image.parse(bound.url).repository == Image.parse(url).repository

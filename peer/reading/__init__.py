@@ -21,5 +21,6 @@ Modules, in reading order
 * :mod:`file` is an open file, which replaces its source when that fails.
 * :mod:`pieces` compares each piece with its hash, in limited memory.
 * :mod:`sources` has the two sources of the store, and :mod:`on_demand` has the third.
+* :mod:`keeping` stores the files that an agent has read on demand.
 * :mod:`file_object` gives an open file a position, which makes it a Python file object.
 """

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import itertools
 import logging
-import tempfile
+import shutil
 import threading
 from collections import Counter
 from collections.abc import Callable, Hashable
@@ -19,16 +19,18 @@ from pathlib import Path
 from typing import Final
 
 from peer.files.partial import PartialChanged
-from peer.files.removal import remove
 from peer.reading.file import Source, linger_s
 from peer.reading.pieces import Pieces
+from peer.support.scratch import remove_abandoned, scratch_directory
 from peer.tasks import Cancel, Job, Jobs, Scope, result_of, wait_for
 from peer.transfer.download.arriving import ArrivingFile, Demand
 from peer.transfer.download.downloader import Download
-from tracker_raft.errors import LocalError, P2PError, Unavailable
+from tracker_raft.errors import P2PError, Unavailable
 
 KEPT_BYTES_MAX: Final = 256 * 1024 * 1024
 DOWNLOADS_MAX: Final = 2048
+AGENT_PATIENCE: Final = 30
+"""An agent with room keeps an idle download this many times as long, for its other programs."""
 UNUSED_MAX: Final = 16
 """The most idle downloads that are kept for a later reader. Each has a temporary directory and
 threads."""
@@ -43,8 +45,9 @@ class SharedDownload(Job[None]):
     """A download on demand into a temporary directory, which the readers of one content share. Its
     data stays until no reader wants it."""
 
-    def __init__(self, key: tuple[Hashable, int], start: Start) -> None:
+    def __init__(self, key: tuple[Hashable, int], start: Start, parent: Path | None) -> None:
         super().__init__()
+        self._parent = parent
         self.key, self._start = key, start
         self.demand = Demand()
         self.began: Future[Download] = Future()
@@ -56,18 +59,12 @@ class SharedDownload(Job[None]):
         may join."""
 
     def run(self) -> None:
-        try:
-            directory = Path(tempfile.mkdtemp(prefix="p2p-open-"))
-        except OSError as error:
-            raise LocalError(f"cannot create a temporary directory: {error}; set TMPDIR") from error
-        try:
+        with scratch_directory(self._parent) as directory:
             download = self._start(directory / "content", self.demand)
             self.began.set_result(download)
             with self.cancel.waking(download.cancel), suppress(P2PError):  # its readers get it
                 download.run()
             self.cancel.wait()
-        finally:
-            remove(directory)
 
     def takes(self, path: str) -> bool:
         """Return whether a reader of the file ``path`` should join this download instead of
@@ -104,7 +101,10 @@ class Downloads:
     """The pool of on-demand downloads that readers share. Any thread may use it until ``scope``
     closes."""
 
-    def __init__(self, scope: Scope) -> None:
+    def __init__(self, scope: Scope, parent: Path | None = None) -> None:
+        self._parent = parent
+        if parent is not None:
+            remove_abandoned(parent)
         self._jobs: Jobs[tuple[Hashable, int], SharedDownload] = Jobs(
             scope, "peer-open", limit=DOWNLOADS_MAX, what="downloads", unused_max=UNUSED_MAX
         )
@@ -117,14 +117,25 @@ class Downloads:
             fit = [one for one in self._jobs.running() if one.key[0] == kind and one.takes(path)]
             best = max(fit, key=lambda one: path in one.paths, default=None)
             key = (kind, next(self._serials)) if best is None else best.key
-            shared = self._jobs.join(key, lambda: SharedDownload(key, start))
+            shared = self._jobs.join(key, lambda: SharedDownload(key, start, self._parent))
             shared.paths.add(path)
             return shared
+
+    def _patience(self) -> int:
+        with suppress(OSError):
+            if (
+                self._parent
+                and shutil.disk_usage(self._parent).free > 2 * UNUSED_MAX * KEPT_BYTES_MAX
+            ):
+                return AGENT_PATIENCE
+        return 1
 
     def leave(self, shared: SharedDownload, *, linger: bool) -> None:
         """Record that a reader no longer needs ``shared``. Without ``linger``, the last reader
         waits until the data is removed."""
-        self._jobs.leave(shared, linger_s=linger_s(linger and not shared.is_spoiled))
+        self._jobs.leave(
+            shared, linger_s=linger_s(linger and not shared.is_spoiled) * self._patience()
+        )
         if not linger and shared.cancel.is_set():
             wait([shared.done])
 

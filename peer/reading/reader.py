@@ -29,6 +29,7 @@ from peer.files.scan import SourceFile
 from peer.reading.file import Source, VerifiedFile, linger_s
 from peer.reading.index import Index
 from peer.reading.interfaces import Backend, StoreFetch, StoreFetches
+from peer.reading.keeping import BYTES_MIN, keep_file
 from peer.reading.lookups import Lookups
 from peer.reading.on_demand import DemandSource, Downloads
 from peer.reading.references import meanings
@@ -84,7 +85,9 @@ class Reader:
     def __init__(self, backend: Backend, scope: Scope, fetches: StoreFetches | None = None) -> None:
         self._backend, self._fetches, self._cancel = backend, fetches, scope.cancel
         self._now_s = scope.now_s
-        self._lookups, self._downloads = Lookups(backend, scope), Downloads(scope)
+        self._scope, self._keeping, store = scope, set[bytes](), backend.own_store
+        self._lookups = Lookups(backend, scope)
+        self._downloads = Downloads(scope, store.directory if store and fetches else None)
         self._lock = threading.Lock()
         self._known: dict[bytes, _Known] = {}
         """The cached index of each content, the most recently used last."""
@@ -270,7 +273,48 @@ class Reader:
             if (known := self._recall(wanted.content)) is not None:
                 known.refused_until_s = self._now_s() + REFUSED_S
             return source
-        return self._from_peers(wanted, cancel)
+        return self._equal_file(wanted) or self._from_peers(wanted, cancel)
+
+    def _equal_file(self, wanted: _Wanted) -> Source | None:
+        """Return the wanted file if the agent's store has it under another content."""
+        if (store := self._backend.own_store) is None or not (
+            known := self._recall(wanted.content)
+        ):
+            return None
+        file = PublishedFile(known.index.file(wanted.path), known.index.manifest.piece_bytes)
+        found = store.pieces.find_file(file.entry, file.piece_bytes)
+        if found is None or (fd := open_stored(found)) is None:
+            return None
+
+        def instead(_damage: P2PError, cancel: Cancel) -> Source:
+            store.check([file])
+            return self._from_peers(_lasting(wanted), cancel)
+
+        return StoredSource(fd, file, instead)
+
+    def _keep_and_leave(
+        self, file: ArrivingFile, reopen: Callable[[], Source], leave: Callable[[], object]
+    ) -> None:
+        """Leave a download. An agent first stores the file, if all of it has arrived."""
+        store, key = self._backend.own_store, file.entry.hashes
+        with self._lock:
+            keeps = (
+                store and file.size >= BYTES_MIN and file.is_complete and key not in self._keeping
+            )
+            self._keeping.update([key] if keeps else ())
+
+        def keep(store: ContentStore) -> None:
+            try:
+                with VerifiedFile(reopen(), self._cancel) as opened:
+                    keep_file(store, PublishedFile(file.entry, file.piece_bytes), opened)
+            finally:
+                self._keeping.discard(key)
+
+        with suppress(P2PError):  # the agent is closing
+            if store and keeps:
+                self._scope.spawn("agent-keep", partial(keep, store))
+                return
+        leave()
 
     def _from_store(self, wanted: _Wanted) -> Source | None:
         for _ in range(2):  # after a failure, the store has a closer look
@@ -361,7 +405,9 @@ class Reader:
             entry = self._remember(content, store.manifest).index.file(wanted.path)
             file = ArrivingFile(download, entry.path, demand=shared.demand)
             again = partial(self._source, _lasting(wanted))
-            source = DemandSource(shared, file, again, leave, eager=wanted.eager)
+            reopen = partial(DemandSource, shared, file, again, leave, eager=False)
+            on_close = partial(self._keep_and_leave, file, reopen, leave)
+            source = DemandSource(shared, file, again, on_close, eager=wanted.eager)
             ends.pop_all()
         return source
 

@@ -4,13 +4,15 @@ ones."""
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Container
+from collections.abc import Callable, Collection, Container
 from pathlib import Path
+from typing import Final
 
 from peer.content.manifest import Kind, Manifest, content_id
 from peer.files import failpoints
 from peer.files.destination import part_path
 from peer.files.partial import current_umask
+from peer.store.catalog import Catalog
 from peer.store.changes import Changes
 from peer.store.checked_file import PublishedFile
 from peer.store.files import ContentFiles, files_of
@@ -20,6 +22,9 @@ from peer.store.layout import ContentDirectory, StoreLayout
 from peer.store.room import Room
 from peer.store.verification import stored_mode
 from tracker_raft.errors import LocalError
+
+REHASHED_BYTES_MAX: Final = 256 << 20
+"""Up to this size, all files that a new version shares with stored ones are hashed again."""
 
 
 class Arrivals:
@@ -36,9 +41,12 @@ class Arrivals:
         changes: Changes,
         integrity: Integrity,
         room: Room,
+        catalog: Catalog,
     ) -> None:
+        self._catalog = catalog
         self._layout, self._inventory, self._changes = layout, inventory, changes
         self._integrity, self._room, self._disk = integrity, room, layout.disk
+        self._inherited_s: dict[bytes, float] = {}
         self._fetches: dict[bytes, int] = {}
         """The descriptor of the lock on each content that this process fetches."""
 
@@ -122,6 +130,22 @@ class Arrivals:
         with self._changes.of(content):
             self._take_arrived(self._layout.incoming(content))
 
+    def _verified_lately(self, content: bytes, new: ContentFiles) -> Collection[bytes]:
+        """Return the unmodified files that a large version takes over from a verified one. It takes
+        over the date too, so that the upkeep hashes them on time."""
+        others = self._catalog.having(new.by_key) if new.size > REHASHED_BYTES_MAX else ()
+        donor = max(
+            (o for o in others if o.durable),
+            key=lambda o: len(o.files.by_key.keys() & new.by_key.keys()),
+            default=None,
+        )
+        if donor is None or (verified_s := donor.entry.verified_s()) <= 0:
+            return ()
+        self._inherited_s[content] = verified_s
+        return self._inventory.present(
+            {k: n for k, n in donor.files.by_key.items() if k in new.by_key}
+        )
+
     def _check_present(
         self,
         entry: ContentDirectory,
@@ -135,7 +159,8 @@ class Arrivals:
             self._take_arrived(entry)
         if absent := self._layout.absent(new.by_key):  # other contents may have lost them
             self._changes.take_out(dict.fromkeys(absent))
-        files = (file for file, key in zip(manifest.files, keys, strict=True) if key not in absent)
+        skipped = {*absent, *self._verified_lately(entry.content, new)}
+        files = (one for one, key in zip(manifest.files, keys, strict=True) if key not in skipped)
         self._integrity.check((PublishedFile(one, manifest.piece_bytes) for one in files), progress)
 
     def _open(self, entry: ContentDirectory, encoded: bytes) -> int:
@@ -175,6 +200,7 @@ class Arrivals:
 
     def give_up(self, content: bytes) -> None:
         self.unlock(content)
+        self._inherited_s.pop(content, None)
         entry = self._layout.incoming(content)
         if self._is_empty(entry):  # nothing has arrived, not even the manifest
             with self._changes.of():
@@ -207,6 +233,8 @@ class Arrivals:
             )
         if entry.is_trusted():  # else it is verified when it is used
             entry.set_verified(synced=False)
+            if verified_s := self._inherited_s.pop(entry.content, 0):
+                self._disk.set_time(entry.path / "verified", int(verified_s * 10**9))
         failpoints.reach("store.complete")
         self._layout.move_to_stored(entry)
         failpoints.reach("store.stored")

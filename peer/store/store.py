@@ -76,7 +76,9 @@ class ContentStore:
             layout, inventory, catalog, changes, free or disk.free_bytes, self.reserve
         )
         self._integrity = Integrity(layout, inventory, changes)
-        self._arrivals = Arrivals(layout, inventory, changes, self._integrity, self._room)
+        self._arrivals = Arrivals(
+            layout, inventory, changes, self._integrity, self._room, self._catalog
+        )
         self.bases = Bases(
             layout,
             inventory,

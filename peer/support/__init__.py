@@ -9,5 +9,6 @@
 * :mod:`.collector` closes what the garbage collector finds, and :mod:`.at_exit` closes what a
   program leaves open when it ends.
 * :mod:`.lifetime` closes a dropped peer, and builds an inherited one again in a forked child.
+* :mod:`.loads` says which versions the followers of this process are loading.
 * :mod:`.former_limits` keeps the deprecated fields of :class:`~peer.limits.PeerLimits` working.
 """

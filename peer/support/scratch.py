@@ -1,6 +1,8 @@
-"""Makes temporary directories that do not outlive a killed process for long.
+"""Makes temporary directories that do not outlive their process, however it ends.
 
-Each is locked while it is in use. A process that makes one first removes those without a lock.
+A small shell waits for the end of the process, and removes the directory. In case that shell is
+killed too, each directory is locked while it is in use, and the next process removes those without
+a lock.
 """
 
 from __future__ import annotations
@@ -20,22 +22,47 @@ PREFIX: Final = "p2p-scratch-"
 
 
 @contextmanager
-def scratch_directory() -> Iterator[Path]:
-    """Yield an empty directory, and remove it afterwards. Raises :class:`LocalError`."""
-    remove_abandoned()
+def scratch_directory(parent: Path | None = None) -> Iterator[Path]:
+    """Yield an empty directory, and remove it afterwards. An agent gives a ``parent`` of its own,
+    which it clears at its start, and so needs no shell. Raises :class:`LocalError`."""
+    remove_abandoned(parent)
     with ExitStack() as ends:
         try:
-            while not _lock(made := Path(tempfile.mkdtemp(prefix=PREFIX)), ends):
+            while not _lock(made := Path(tempfile.mkdtemp(prefix=PREFIX, dir=parent)), ends):
                 pass  # another process took it for abandoned
         except OSError as error:
             raise LocalError(f"cannot create a temporary directory: {error}; set TMPDIR") from error
+        if parent is None:
+            _remove_after_death(made, ends)
         ends.callback(shutil.rmtree, made, ignore_errors=True)
         yield made
 
 
-def remove_abandoned() -> None:
+def _remove_after_death(directory: Path, ends: ExitStack) -> None:
+    import subprocess  # most programs make no such directory
+
+    with suppress(OSError):  # an image may have no shell
+        command = [
+            "/bin/sh",
+            "-c",
+            'trap "" TERM; read _; rm -rf -- "$0"',
+            str(directory.absolute()),
+        ]
+        quiet = subprocess.DEVNULL
+        shell = subprocess.Popen(
+            command,
+            stdin=subprocess.PIPE,
+            stdout=quiet,
+            stderr=quiet,
+            cwd="/",
+            start_new_session=True,
+        )
+        ends.callback(ends.enter_context(shell).kill)
+
+
+def remove_abandoned(parent: Path | None = None) -> None:
     with suppress(OSError):
-        for found in Path(tempfile.gettempdir()).glob(f"{PREFIX}*"):
+        for found in Path(parent or tempfile.gettempdir()).glob(f"{PREFIX}*"):
             with suppress(OSError), ExitStack() as ends:
                 if found.lstat().st_uid == os.geteuid() and _lock(found, ends, without_locks=False):
                     shutil.rmtree(found)

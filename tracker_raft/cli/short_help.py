@@ -38,7 +38,8 @@ RARE_OPTIONS: Final = {
     "node": "--cluster --secure --trust --http-open --http-cert --http-key --election-timeout "
     "--log-level --log-format",
     "path": f"--signed-by --deadline {_CLUSTER}",
-    "push": f"--follow-links --rehash --allow-empty --anew --ask-hosts {_SERVING} {_CLUSTER}",
+    "push": f"--follow-links --rehash --allow-empty --anew --ask-hosts --remove --expect "
+    f"{_SERVING} {_CLUSTER}",
     "share": f"--advertise --follow-links --rehash {_TUNING} {_CLUSTER}",
     "up": "--authorities --secure --election-timeout --log-format",
 }

@@ -31,6 +31,7 @@ from tracker_raft.machine.placement.copies.table import CopyTable
 from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.access import Actor
+from tracker_raft.protocol.failure_phrases import PUSHES_RUN
 from tracker_raft.protocol.signatures import time_of
 
 RUNNING_MAX: Final = 1_000
@@ -138,7 +139,7 @@ class PushTable(TimedPart):
             if count >= limit:
                 raise LimitReached(
                     f"{count} pushes {whose} are running, limit {limit}; nothing was published. "
-                    f"Repeat this one when others have ended"
+                    f"{PUSHES_RUN}"
                 )
 
     def stage(self, wanted: ops.Stage, actor: Actor | None, now_ms: int) -> dict[str, Any]:
@@ -188,7 +189,7 @@ class PushTable(TimedPart):
         is_needed = not wanted.or_fewer and sum(one != wanted.apart for one in able) < wanted.copies
         apart = "" if is_needed else wanted.apart
         keep = ops.KeepVersion(versioned, wanted.copies, wanted.on, apart, wanted.or_fewer)
-        self._copies.demand(keep, able)
+        self._copies.demand(keep, able, wanted.base)
         file = self._registry.by_name_or_staged(versioned).to_wire()
         return {"file": file, "retry": earlier is not None, "created": not history.has(version)}
 
@@ -220,6 +221,13 @@ class PushTable(TimedPart):
         number, is_new = version.version, not history.has(version.version)
         if registry.by_name_or_staged(attempt.versioned).content != attempt.content:
             raise NotFound(f"{attempt.versioned!r} was removed meanwhile; nothing was changed")
+        if wanted.expects:
+            tag, newest = (
+                wanted.expects.partition("@")[2],
+                history.kept[-1].version if history.kept else 0,
+            )
+            if (now := history.tagged(tag) if tag else newest) not in (wanted.expected, number):
+                raise ops.unexpected(wanted.expects, now, wanted.expected)
         if self._is_outnumbered(attempt, history):
             raise NotFound(
                 f"an earlier push of {name!r} has got a higher number than v{number}; nothing was "

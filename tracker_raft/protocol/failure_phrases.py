@@ -18,3 +18,4 @@ NO_PEER: Final = "no peer"
 
 LAPSED: Final = "has lapsed"
 """Marks the refusal to renew a key that is not revoked, so that a join keeps that key."""
+PUSHES_RUN: Final = "Repeat this one when others have ended"

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from tracker_raft.errors import BadRequest
+from tracker_raft.errors import BadRequest, Conflict, Unsupported
 from tracker_raft.protocol.copies import KEPT_COPIES_MAX, KeepVersion
 from tracker_raft.protocol.fields import (
     INTEGER_MAX,
@@ -20,6 +20,7 @@ from tracker_raft.protocol.fields import (
     check_name,
     check_new_name,
     check_tag,
+    split_reference,
 )
 from tracker_raft.protocol.files import Publish
 from tracker_raft.protocol.meta import check_meta_text
@@ -76,8 +77,12 @@ class CheckPush(Operation):
     anew: bool = False
     began: int = 0
     meta: str = ""
+    base: bytes = b""
+    """The content on which the version builds. The agents that hold it get the copies."""
 
     def __post_init__(self) -> None:
+        if self.base != b"":
+            check_content("base", self.base)
         check_meta_text(self.meta)
         _check_wish(self.name, self.tags, self.copies, self.on, "", self.or_fewer)
         if self.content != b"":
@@ -124,8 +129,12 @@ class Stage(Operation):
     reply is ``outdated`` if it is for another version."""
     meta: str = ""
     """The metadata of the version as ``KEY=VALUE`` lines, as in ``publish``."""
+    base: bytes = b""
+    """The content on which the version builds. The agents that hold it get the copies."""
 
     def __post_init__(self) -> None:
+        if self.base != b"":
+            check_content("base", self.base)
         _check_push(self.name, self.content, self.push)
         _check_wish(self.name, self.tags, self.copies, self.on, self.apart, self.or_fewer)
         check_bool("anew", self.anew)
@@ -142,7 +151,7 @@ class Stage(Operation):
     @property
     def question(self) -> CheckPush:
         wish = self.tags, self.copies, self.on, self.or_fewer, self.anew, self.began
-        return CheckPush(self.name, self.content, self.size, *wish, self.meta)
+        return CheckPush(self.name, self.content, self.size, *wish, self.meta, self.base)
 
     def check_request(self) -> None:
         check_new_name(self.name)
@@ -191,8 +200,15 @@ class CommitStage(Operation):
     meta: str = ""
     """The metadata that this push gave to ``stage``. Pushes that share a lease may have different
     metadata."""
+    expects: str = ""
+    """The name, or one of its tags, that must be at the version ``expected``, or at this one."""
+    expected: int = 0
+    """0 expects that there is no such reference."""
 
     def __post_init__(self) -> None:
+        check_int("expected", self.expected, 0, INTEGER_MAX)
+        if self.expects != "" and split_reference(self.expects)[0] != self.name:
+            raise BadRequest(f"expects is {brief(self.expects)}, expected the name or a tag of it")
         check_meta_text(self.meta)
         _check_push(self.name, self.content, self.push)
         _check_tags(self.tags)
@@ -241,3 +257,17 @@ class EndStage(Operation):
     def audit(self, ok: Reply) -> AuditRows:
         if ok["aborted"]:
             yield 0, self.name, f"v{ok['aborted']}"
+
+
+def bases_unsupported() -> Unsupported:
+    return Unsupported(
+        "--base and --expect need release 0.7.0 on all trackers; nothing was published"
+    )
+
+
+def unexpected(reference: str, version: int, expected: int) -> Conflict:
+    now, wanted = (f"v{one}" if one else "no version" for one in (version, expected))
+    return Conflict(
+        f"{reference} names {now}, expected {wanted}; nothing was published. To replace that, "
+        f"push with --expect {version}"
+    )

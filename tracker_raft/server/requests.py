@@ -72,6 +72,7 @@ from tracker_raft.server.write_queues import WriteQueues
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.net.budgets import Budget, RequestRates, SessionShares, SwarmShares
 from tracker_raft.versions import (
+    BASES_SINCE,
     META_SINCE,
     NEWEST,
     PLACED_AHEAD_SINCE,
@@ -112,6 +113,8 @@ def _check_fields_allowed(operation: Operation, version: int) -> None:
     check_tags_allowed(operation, version)
     if version < META_SINCE and any(getattr(operation, key, None) for key in META_FIELDS):
         raise meta_unsupported()
+    if version < BASES_SINCE and any(getattr(operation, key, None) for key in ("base", "expects")):
+        raise commands.bases_unsupported()
     if version < RELEASES_SINCE and any(getattr(operation, key, None) for key in UNDO_FIELDS):
         raise Unsupported(
             f"the cluster is at version {version}, the conditions of an undo need "

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import threading
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, BinaryIO
 
 from fsspec.spec import AbstractBufferedFile
@@ -37,9 +38,11 @@ class P2PFile(AbstractBufferedFile):  # type: ignore[misc]  # fsspec has no type
     def __init__(
         self, fs: P2PFileSystem, path: str, place: Place, *, whole: bool = False, **options: Any
     ) -> None:
+        self._endings: list[Callable[[], object]] = []
         self._place, self._whole = place, whole
         self._process, self._lock = os.getpid(), threading.Lock()
         super().__init__(fs, path, size=place.size, **options)
+        self._endings.append(fs.names.reading(path))
         self.details = place.info(path)
 
     def _fetch_range(self, start: int, end: int) -> bytes:
@@ -75,6 +78,8 @@ class P2PFile(AbstractBufferedFile):  # type: ignore[misc]  # fsspec has no type
         super().close()
         if self.closed and self._process == os.getpid():
             self._close_file()
+            while self._endings:
+                self._endings.pop()()
 
     def _close_file(self) -> None:
         file, self._file = self._file, None

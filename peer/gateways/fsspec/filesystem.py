@@ -24,11 +24,12 @@ from peer.api import PeerSettings
 from peer.gateways.fsspec.errors import as_os_errors, os_error
 from peer.gateways.fsspec.file import P2PFile
 from peer.gateways.fsspec.names import Info, Names, Place
+from peer.gateways.fsspec.scans import Scans
 from peer.node import Peer
 from tracker_raft.support.arguments import Duration, checked, in_seconds
 
 EXPIRY_S: Final = 10.0
-"""A name keeps its version for this long, unless ``listings_expiry_time`` says otherwise."""
+"""The time after which a name is looked up again. A scan keeps its version all the same."""
 BATCH_FILES: Final = 128
 BATCH_BYTES: Final = 16 * 1024 * 1024
 """The most bytes that ``get`` requests at once, in up to ``BATCH_FILES`` files. In a batch, a small
@@ -39,6 +40,7 @@ class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no 
     """Published names as a read-only file system: ``p2p://NAME[@TAG]/PATH``.
 
     The options are those of :func:`peer.open`; ``trackers`` may also be one string with commas.
+    By default a name keeps its version while it is read (:mod:`.scans`). Otherwise
     ``listings_expiry_time`` is the number of seconds for which a name keeps the version that was
     looked up. None keeps it until :meth:`invalidate_cache`. Each process connects at its first use.
     """
@@ -66,6 +68,7 @@ class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no 
         self._stall_timeout_s = in_seconds(stall_timeout_s)
         expiry_s = math.inf if listings_expiry_time is None else in_seconds(listings_expiry_time)
         self._expiry_s = expiry_s if use_listings_cache else 0.0
+        self._holds = use_listings_cache and listings_expiry_time is EXPIRY_S  # none was given
         self._by_process: dict[int, Names] = {}
 
     @property
@@ -75,7 +78,9 @@ class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no 
         if (names := self._by_process.get(os.getpid())) is None:
             peer = Peer(**self._settings)
             weakref.finalize(self, peer.close)
-            names = Names(peer, self._expiry_s, self._stall_timeout_s)
+            parent = next((one.scans for one in reversed(self._by_process.copy().values())), None)
+            scans = Scans(peer.host, parent) if self._holds else None
+            names = Names(peer, self._expiry_s, self._stall_timeout_s, scans)
             names = self._by_process.setdefault(os.getpid(), names)
         return names
 
@@ -291,7 +296,8 @@ class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no 
     def _refuse(self, *args: Any, **kwargs: Any) -> NoReturn:
         raise OSError(
             errno.EROFS,
-            "p2p:// is read-only; publish with 'p2p-cluster push' or 'p2p-cluster share'",
+            "p2p:// is read-only; write to a directory, and add its files with 'p2p-cluster push "
+            "--base NAME@TAG --tag TAG DIRECTORY'",
         )
 
     mkdir = makedirs = rmdir = rm = rm_file = mv = cp_file = put_file = pipe_file = touch = _refuse

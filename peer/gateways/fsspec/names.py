@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import math
 import threading
+from collections.abc import Callable
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from typing import Any, Final
 
 from peer.content.tree import FileTree, is_one_file
 from peer.fetching.resolver import Resolved
+from peer.gateways.fsspec.scans import Scans
 from peer.node import Peer, opener_of
 from peer.reading.references import meanings
 from tracker_raft.errors import BadRequest, NotFound, P2PError
@@ -61,7 +64,10 @@ class Names:
     """Resolves ``p2p://`` paths, and caches each name's look-up for ``expiry_s`` seconds. Any
     thread of one process may use it. Its methods pass on the errors of trackers and fetches."""
 
-    def __init__(self, peer: Peer, expiry_s: float, stall_timeout_s: float | None) -> None:
+    def __init__(
+        self, peer: Peer, expiry_s: float, stall_timeout_s: float | None, scans: Scans | None = None
+    ) -> None:
+        self.scans = scans
         self.peer, self.stall_timeout_s = peer, stall_timeout_s
         self._expiry_s = expiry_s
         self._lock = threading.Lock()
@@ -72,6 +78,8 @@ class Names:
         stored with the look-up for which it holds."""
 
     def forget(self) -> None:
+        if self.scans is not None:
+            self.scans.forget()
         with self._lock:
             self._lookups.clear()
             self._alone.clear()
@@ -84,10 +92,22 @@ class Names:
                 return self._inside(content, inside)
         if (place := self._in_known(insides)) is not None:
             return place
-        if (found := self._first(list(insides))) is None or found.record is None:
+        found = self._first(list(insides))
+        return None if found is None else self._in_version(found, insides[found.asked])
+
+    def _in_version(self, found: Resolved, inside: str) -> Place | None:
+        found = found if self.scans is None else self.scans.version(found)
+        if found.record is None:
             return None
-        inside = insides[found.asked]
         return self._inside(found.content, inside) if inside else self._top(found.record)
+
+    def reading(self, path: str) -> Callable[[], object]:
+        """Keep the version of ``path`` until the returned function is called."""
+        for name in meanings(path):
+            if self.scans is not None and (hold := self.scans.hold_of(name)) is not None:
+                self.scans.holds.reading(hold, 1)
+                return partial(self.scans.holds.reading, hold, -1)
+        return lambda: None
 
     def _in_known(self, insides: dict[str, str]) -> Place | None:
         """Resolve a path from a cached look-up, or return None if that is not possible.
@@ -99,7 +119,7 @@ class Names:
             until_s, found = self._lookups.get(name, _OLD)
             if found is not None and until_s > time.monotonic():
                 is_sure = inside and "@" not in name and self._is_alone(found)
-                return self._inside(found.content, inside) if is_sure else None
+                return self._in_version(found, inside) if is_sure else None
         return None
 
     def _is_alone(self, found: Resolved) -> bool:

@@ -294,7 +294,10 @@ class Interface:
                 reader.index(content).file(path)  # 404 comes first
             return response
         is_here = reader.is_here(content)
-        if not is_here and "here" in request.query:  # the caller would rather fetch a part itself
+        takes = request.query.get("takes", [""])[0]  # "file" or "ranges": nothing else is fetched
+        if not is_here and takes:
+            self._check_cluster(request.query.get("trackers", [""])[0].split(","))
+        elif not is_here and "here" in request.query:  # the caller would rather fetch a part itself
             raise NotFound("this version is not on this host")
         index = reader.index(content)
         if not path and not index.is_file:
@@ -302,8 +305,19 @@ class Interface:
                 self._store_now(content)
             return _listed(index.manifest, tag)
         size = index.file(path).size
+        if (
+            takes
+            and not is_here
+            and size
+            > self._store.disk.free_bytes(self._store.directory) - self._store.reserve_bytes()
+        ):
+            raise NotFound("the store's disk has no room for this file")  # the caller fetches it
         is_head = request.method == "HEAD"
-        file = Unread(size) if is_head else reader.open(content, path, keep=index.is_file)
+        file = (
+            Unread(size)
+            if is_head
+            else reader.open(content, path, keep=index.is_file and not takes, eager=takes == "file")
+        )
         return self.responder.file(request, file, tag=tag, kind=_kind_of(path))
 
     def _store_now(self, content: bytes) -> None:

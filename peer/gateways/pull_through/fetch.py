@@ -319,7 +319,9 @@ class FileFetch(Job[None]):
         )
         if (read := fetcher.read_origin(request, lambda _: place, given)) is None:
             raise Conflict("the trackers have forgotten it")
-        self.meter.counters.mirrored.add("peers", sum(n for _, n in read.fetched.bytes_by_peer))
+        self.meter.counters.mirrored.add(
+            "peers", max(blob.size - self.bytes_read - read.fetched.bytes_resumed, 0)
+        )
         return read.manifest
 
     def _alone(self, place: Path, kept: Ranges) -> Manifest:

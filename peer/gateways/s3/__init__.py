@@ -6,5 +6,4 @@
 * :mod:`overrides` applies the ``response-*`` parameters of a request.
 * :mod:`bucket`: the cluster's names as keys. :mod:`listing` makes pages of them.
 * :mod:`manifests`: gets the manifests for a listing of several names.
-* :mod:`holds`: keeps a load on one version while its tag moves.
 """

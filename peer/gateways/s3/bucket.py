@@ -16,8 +16,8 @@ from typing import Final, NamedTuple
 from peer.content.tree import is_one_file
 from peer.fetching.resolver import Resolved
 from peer.gateways.access import Access
+from peer.gateways.holds import Hold, Holds
 from peer.gateways.s3.calls import KEYS_MAX, ListObjects
-from peer.gateways.s3.holds import Hold, Holds
 from peer.gateways.s3.listing import Entry, Object, Prefix, common_prefix, in_key_order
 from peer.gateways.s3.manifests import Manifests
 from peer.reading.index import Index

@@ -10,11 +10,11 @@ from email.utils import formatdate
 from typing import Final
 
 from peer.gateways.access import Access, local_address
+from peer.gateways.holds import Holds
 from peer.gateways.http.responses import Responder, Unread, held_back
 from peer.gateways.s3 import calls, documents
 from peer.gateways.s3.bucket import Bucket
 from peer.gateways.s3.calls import Call, GetObject, ListObjects, S3Error
-from peer.gateways.s3.holds import Holds
 from peer.gateways.s3.listing import page
 from peer.gateways.s3.manifests import Manifests
 from peer.gateways.s3.options import S3Options

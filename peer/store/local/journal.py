@@ -136,6 +136,14 @@ class Journal:
         return entry
 
 
+def running_switch(store: Path, reference: str, disk: Disk) -> FileRecord | None:
+    """Return the version that a switch command is loading now. Any process may ask."""
+    data = disk.read(store / SWITCHES / _key(reference))
+    if not data or (entry := _decode(data)) is None:
+        return None
+    return {Phase.SWITCHING: entry.target, Phase.RETURNING: entry.good}.get(entry.phase)
+
+
 def _key(reference: str) -> str:
     return hashlib.sha256(reference.encode()).hexdigest()
 

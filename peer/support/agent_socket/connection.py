@@ -70,7 +70,7 @@ class LocalAgent:
     ) -> None:
         self.place = place
         self._answer_s = answer_s
-        self._trackers = ",".join(map(str, trackers))
+        self.trackers = ",".join(map(str, trackers))
 
     def about(self) -> dict[str, Any]:
         """Return the agent's release, peer id, process and store."""
@@ -99,7 +99,7 @@ class LocalAgent:
         """Have the agent fetch a content into its store unless it is there, and yield the events up
         to ``done``. ``name`` is the name that the caller asked for. ``cancel`` ends any wait for
         the agent. An empty ``content`` stands for the files at the origin of ``name``."""
-        query = urlencode({"name": name, "trackers": self._trackers})
+        query = urlencode({"name": name, "trackers": self.trackers})
         with self.get(f"/fetch/{content.hex() or quote(name)}?{query}", cancel=cancel) as response:
             yield _events(response)
 
@@ -131,6 +131,7 @@ class LocalAgent:
         *,
         body: str | None = None,
         is_endless: bool = False,
+        method: str = "GET",
     ) -> Iterator[HTTPResponse]:
         """Send a request to the agent, and yield the response if it succeeds. A ``body`` is posted.
         An endless response may pause for any time."""
@@ -143,7 +144,7 @@ class LocalAgent:
                     waking.enter_context(
                         shut_down_by(cancel, waking.enter_context(forks.uninherited(sock.dup)))
                     )
-                connection.request("POST" if body else "GET", path, body, dict(headers or {}))
+                connection.request("POST" if body else method, path, body, dict(headers or {}))
                 response = connection.getresponse()
                 if response.status not in (200, 206):
                     text = response.read(LINE_BYTES_MAX).decode("utf-8", "replace").strip()

@@ -9,5 +9,6 @@
 * :mod:`file_monitor`: withdraws shared files that have changed.
 * :mod:`tracker_location`: where the trackers are, and how this machine reaches them.
 * :mod:`other_seeders`: counts complete copies at other peers.
+* :mod:`.some_files` serves the files that a push adds to a base.
 * :mod:`invited`: connects to peers that cannot connect to this one.
 """

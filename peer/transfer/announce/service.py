@@ -10,10 +10,11 @@ import errno
 import logging
 import os
 import threading
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Iterator
 from dataclasses import field, replace
 from functools import partial
 
+from peer.content.manifest import Manifest
 from peer.files.open_files import OpenFiles
 from peer.files.scan import Scanned
 from peer.files.shared_files import Content, MovingFiles, SharedFiles
@@ -26,6 +27,7 @@ from peer.transfer.announce.file_monitor import FileMonitor
 from peer.transfer.announce.invited import InvitationListener
 from peer.transfer.announce.lease import PeerLease
 from peer.transfer.announce.place import Place, local_address
+from peer.transfer.announce.some_files import SomeFiles
 from peer.transfer.announce.tracker_location import LOOPBACK, TrackerLocation
 from peer.transfer.announce.trackers import may_read
 from peer.transfer.delta.host_store import HostStore
@@ -312,6 +314,19 @@ class SharingService:
             if before is None:
                 self.release(content.id, holder)
             raise
+
+    @contextlib.contextmanager
+    def serving_some(self, manifest: Manifest, own: Scanned) -> Iterator[SomeFiles]:
+        """Serve the files ``own`` as a part of ``manifest`` during the block."""
+        running, files = self.start(), SharedFiles(own, self._open_files)
+        content = SomeFiles(manifest, files)
+        with contextlib.ExitStack() as ends:
+            ends.callback(files.release)
+            if content.id not in self.contents and running.lease is not None:
+                ends.callback(self._leave, content.id)
+                running.seeder.add(content, content.here)
+                running.lease.join(content.id, complete=False)
+            yield content
 
     def release(self, content: bytes, holder: Hashable) -> None:
         """End the hold of ``holder``, and stop serving the content if that was the last one. It is

@@ -173,6 +173,10 @@ class ArrivingFile:
         if first < end and not self._store.has(first, end - first):
             self._download.request(first, end - first)
 
+    @property
+    def is_complete(self) -> bool:
+        return self._store.has(self._pieces.first, self._pieces.count)
+
     def take_back(self) -> None:
         """Make an on-demand download stop fetching this file."""
         with self._download.changed:

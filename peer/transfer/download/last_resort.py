@@ -6,16 +6,14 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from peer.tasks.scope import Scope
 from peer.trackers import Trackers
+from peer.transfer.download.downloader import Download, NoSource
 from peer.transfer.download.interfaces import FindPeers
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import FileRecord, PeerRecord
-
-if TYPE_CHECKING:
-    from peer.transfer.download.downloader import Download
 
 QUIET_S: Final = 1.0
 """The origin is first read after this time without a byte from a peer."""
@@ -81,6 +79,7 @@ class LastResort:
             self._is_spent = not self._record.origin
 
     def _read(self, download: Download) -> None:
+        from peer.transfer.origin.files import OriginChanged
         from peer.transfer.origin.rereading import Rereading  # it loads HTTP libraries
 
         assert self._record is not None
@@ -90,5 +89,8 @@ class LastResort:
             self._has_read, self._is_spent = True, False
         except (P2PError, OSError) as error:
             self.trouble = f"its origin: {error}"
+            is_gone = isinstance(error, OriginChanged) or getattr(error, "status", 0) in (404, 410)
+            if is_gone and not self._has_seeder:
+                download.fail(NoSource(f"no host has all of {self._record.versioned}, and {error}"))
         finally:
             self.works = False

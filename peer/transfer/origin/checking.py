@@ -10,7 +10,6 @@ from peer.support.file_buffer import file_buffer
 from peer.transfer.origin.draft import digest_bytes, matches_digest
 from peer.transfer.origin.files import OriginError
 from tracker_raft.client import OriginState
-from tracker_raft.support.output.hints import command_line
 
 
 def check_expected(store: Store, state: OriginState) -> None:
@@ -19,8 +18,8 @@ def check_expected(store: Store, state: OriginState) -> None:
     if found != state.sha256:
         raise OriginError(
             f"{state.url} has SHA-256 {found.hex()}, expected {state.sha256.hex()}; "
-            f"nothing was published{store.what_is_kept()}. To correct the hash, remove the "
-            f"name ({command_line('rm', state.name)}) and publish it again"
+            f"nothing was published{store.what_is_kept()}. Publish the name again with the right "
+            f"hash"
         )
 
 

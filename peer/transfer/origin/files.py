@@ -36,7 +36,7 @@ PAUSE_MIN_S, PAUSE_MAX_S = 0.25, 30.0
 WAIT_MAX_S = 3600.0
 """The longest pause that an origin may ask for."""
 
-CORRECT_URL = "To correct the URL, remove the name ('p2p-cluster rm') and publish it again"
+CORRECT_URL = "Publish the name again with the right URL"
 PUSH_INSTEAD = "Download the files and push them instead"
 """The advice in the error for an origin that cannot be read as it is."""
 WITH_ACCESS = "A machine with access can read it for the others (docs/origins.md)"

@@ -25,6 +25,7 @@ from peer.transfer.origin.opening import open_origin
 from peer.transfer.origin.whole import LoneReader
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.meta import origin_note
 from tracker_raft.support.system.cancel import interrupted_by
 
 TURN_S: Final = 1.0
@@ -70,7 +71,9 @@ class Rereading:
                 state, wait_s = trackers.origin(trackers.bind_hash(key, 1)).origin, 0.0
                 while is_needed and not self._holder:
                     with interrupted_by(None):
-                        claim = trackers.claim_part(state.name, peer, draft=state.draft, lost=1)
+                        claim = trackers.claim_part(
+                            state.name, peer, draft=state.draft, lost=state.known
+                        )
                     if claim:
                         self._holder.append(one := ClaimHolder(trackers, peer, state, self._pause))
                         ends.callback(one.release, claim)
@@ -84,6 +87,9 @@ class Rereading:
         state = content_id(draft.encode()) + self._record.content
         if draft.size != self._record.size or state in self._known.changed:
             raise self._changed()
+        note = origin_note(self._record.origin, content_id(draft.encode()))
+        if note != self._record.origin_note and self._is_superseded():
+            raise self._changed()
         try:
             if download.store is None:
                 self._describe(reader, files)
@@ -92,6 +98,13 @@ class Rereading:
             if all(one.is_pinned for one in files):
                 self._known.changed.append(state)
             raise
+
+    def _is_superseded(self) -> bool:
+        """Return whether a later version has found other files at the same URL."""
+        with suppress(P2PError):
+            own, newest = self._record, self._known.trackers.lookup(self._record.name)
+            return newest.origin == own.origin and newest.content != own.content
+        return False
 
     def _describe(self, reader: LoneReader, files: Sequence[OriginFile]) -> None:
         download = self._download
@@ -138,6 +151,6 @@ class Rereading:
 
     def _changed(self) -> OriginChanged:
         return OriginChanged(
-            f"{self._record.origin} no longer has the files of {self._record.versioned}. Publish "
-            f"the URL again to make its present files the next version"
+            f"{self._record.origin} no longer has the files of {self._record.versioned}. Use a "
+            f"later version; 'publish' makes one of the present files"
         )

@@ -131,6 +131,7 @@ class StagingCalls(Shown, shows=""):
         anew: bool = False,
         began: int = 0,
         meta: Meta | None = None,
+        base: bytes = b"",
         lease_s: Duration = STAGE_LEASE_MS / 1000,
         deadline_s: Duration | None = None,
     ) -> Staged:
@@ -153,7 +154,7 @@ class StagingCalls(Shown, shows=""):
         wish = _tags(tags), copies, _selector(on), apart, or_fewer, anew, began
         fields = (name, content_bytes(content), push, *numbers, *wish, lease_ms)
         given = checked_meta(meta)
-        plain = commands.Stage(*fields, meta=meta_text(given))
+        plain = commands.Stage(*fields, meta=meta_text(given), base=bytes(base))
         if given:
             self.require_meta(given, deadline_s=deadline.rest())
 
@@ -181,7 +182,12 @@ class StagingCalls(Shown, shows=""):
         self.call(commands.RenewStage(*_lease(staged)), deadline_s=deadline_s)
 
     def commit_stage(
-        self, staged: Staged, *, deadline_s: Duration | None = None
+        self,
+        staged: Staged,
+        *,
+        expects: str = "",
+        expected: int = 0,
+        deadline_s: Duration | None = None,
     ) -> Committed | None:
         """Publish the staged version and move its tags, in one step. Return None if copies are
         still missing.
@@ -191,7 +197,13 @@ class StagingCalls(Shown, shows=""):
         :class:`LimitReached`. Nothing has changed then.
         """
         file, deadline = staged.file, self._deadline(deadline_s)
-        plain = commands.CommitStage(*_lease(staged), staged.tags, meta=meta_text(staged.meta))
+        plain = commands.CommitStage(
+            *_lease(staged),
+            staged.tags,
+            meta=meta_text(staged.meta),
+            expects=expects,
+            expected=expected,
+        )
 
         def signed(signer: PushSigner) -> Operation:
             renew = commands.RenewStage(*_lease(staged))

@@ -409,12 +409,12 @@ def test_the_collector_closes_a_file_under_a_lock_of_its_download(
     else:
         file = fs.names.peer.open(tree, "a/b/data", on_demand=True)
     assert file.read(10) == DATA[:10]
-    assert list(tmp_path.glob("p2p-open-*"))
+    assert list(tmp_path.glob("p2p-scratch-*"))
     could_lock.clear()
     cycle = [io.TextIOWrapper(file) if kind.endswith("text") else file]
     cycle.append(cycle)
     with lock:
         del file, cycle
         gc.collect()
-    wait_until(lambda: not list(tmp_path.glob("p2p-open-*")), "its data is removed")
+    wait_until(lambda: not list(tmp_path.glob("p2p-scratch-*")), "its data is removed")
     assert set(could_lock) == {True}

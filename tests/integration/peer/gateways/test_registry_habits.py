@@ -127,7 +127,8 @@ def test_a_caller_gets_the_first_challenge(world, status):
     assert world.registry.realm in reply.headers["WWW-Authenticate"]
 
 
-def test_a_fault_of_the_storage_is_no_denial(world):
+def test_a_fault_of_the_storage_is_no_denial(world, monkeypatch):
+    monkeypatch.setattr(bodies, "FIRST_S", 0)
     habit(world.registry, lambda one: one.site == "storage", 403)
     assert world.host().get(BLOB).status == 503
 

@@ -14,7 +14,8 @@ from gateways import ANY_PORT, Fsspec, site_in
 from peer_world import Gate, send_only_for_readers
 from waiting import LIMIT_S, wait_until
 
-from peer.gateways.s3 import bucket, holds, manifests
+from peer.gateways import holds
+from peer.gateways.s3 import bucket, manifests
 from peer.gateways.s3.options import S3Options
 from peer.transfer.download.downloader import NoSource
 

@@ -11,6 +11,7 @@ from peer.pushing.request import PushRequest
 from peer.pushing.urls import UrlPublication
 from peer.transfer.download import last_resort
 from peer.transfer.origin import rereading
+from tracker_raft import LocalError
 
 DATA = random.Random(3).randbytes(1_200_000)
 
@@ -67,7 +68,7 @@ def test_other_bytes_at_the_origin_are_refused(world, knows_the_manifest):
         peer.list_files(NAME)
     (world.top / "a").write_bytes(DATA[::-1])
     with pytest.raises(NoSource, match="no longer has the files of"):
-        world.fetch(peer, stall_timeout_s=2)
+        world.fetch(peer)
 
 
 @pytest.mark.parametrize("tag", [None, "stable"], ids=["bound", "published"])
@@ -85,3 +86,28 @@ def test_all_transfers_of_a_peer_pass_one_limit(world, monkeypatch):
     monkeypatch.setattr(peer.sources.pool.down, "wait", lambda size, _: counted.append(size))
     world.fetch(peer, on_start=lambda one: counted.append(one.down is not peer.sources.pool.down))
     assert sum(counted) == len(DATA)
+
+
+def test_files_that_have_moved_get_a_version_with_the_new_origin(world):
+    assert "only the origin has" in publish(world, tag="stable").pushed.warning
+    world.top = world.top.rename(world.top.with_name("moved"))
+    assert publish(world).pushed.record.origin == world.top.as_uri()
+
+
+def test_a_superseded_version_is_not_hashed_at_the_origin(world, monkeypatch):
+    publish(world, tag="stable")
+    (world.top / "a").write_bytes(DATA[::-1])
+    publish(world)
+    monkeypatch.delattr(rereading.LoneReader, "manifest")
+    with pytest.raises(NoSource, match="Use a later version"):
+        world.new().list_files(f"{NAME}@v1")
+
+
+def test_the_right_url_replaces_one_that_has_failed(world):
+    right, world.top = world.top, world.top / "typo"
+    publish(world)
+    with pytest.raises(LocalError, match="Publish the name again with the right URL"):
+        world.fetch(world.new())
+    world.top = right
+    publish(world)
+    assert (world.fetch(world.new()).path / "a").read_bytes() == DATA

@@ -1,7 +1,7 @@
 """How long a load keeps its version, on a virtual clock."""
 
-from peer.gateways.s3 import holds
-from peer.gateways.s3.holds import PAUSE_S, UNREAD_S, Holds
+from peer.gateways import holds
+from peer.gateways.holds import PAUSE_S, UNREAD_S, Holds
 
 
 class Loads:

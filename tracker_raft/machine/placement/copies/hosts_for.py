@@ -67,7 +67,10 @@ class HostsFor:
                 "upgrade it",
             ),
             (
-                lambda one: self._lacks_room(one, wanted),
+                # A holder of the base needs room only for the new files, and checks that itself.
+                lambda one: (
+                    one.peer not in self._holders.of(wanted.base) and self._lacks_room(one, wanted)
+                ),
                 f"no room for {wanted.size:,} bytes",
                 "raise the agent's --limit, or free its disk",
             ),

@@ -270,12 +270,20 @@ class CopyTable:
                 f"old versions first"
             )
 
-    def demand(self, wanted: ops.KeepVersion, able: Collection[str] | None = None) -> None:
+    def demand(
+        self, wanted: ops.KeepVersion, able: Collection[str] | None = None, base: bytes = b""
+    ) -> None:
         """Store a request for copies of ``NAME@vN``, and choose its agents. If ``able`` is given,
-        only those agents count for ``or_fewer``."""
+        only those agents count for ``or_fewer``. Those that hold the content ``base`` come
+        first."""
         key = wanted.name, KEPT
         on, copies, apart = wanted.on, wanted.copies, wanted.apart
         demand = self.demands.put(Demand(key, on, copies, copies, apart))
+        if base and not demand.chosen:
+            holders = sorted({*self.holders.of(base)}.intersection(able or ()))
+            self.demands.choose(
+                demand, [one for one in holders if one != apart][:copies] or holders
+            )
         self.repair(demand)
         chosen = (peer for peer in demand.chosen if able is None or peer in able)
         others = sum(peer != apart and bool(self._agents.live(peer)) for peer in chosen)

@@ -1,7 +1,7 @@
-"""Keeps an S3 client on one version while it loads files, even if the tag moves.
+"""Keeps a client on one version while it loads files, even if the tag moves.
 
-S3 has no sessions. So the requests of one access key for one reference count as one load, until
-they pause. They all get the content that the first one got.
+S3 and fsspec have no sessions. So the requests of one access key or process for one reference count
+as one load, until they pause. They all get the content that the first one got.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class Hold:
 
 
 class Holds:
-    """Remembers which version each S3 client is loading for each reference. ``now_s`` is a
+    """Remembers which version each client is loading for each reference. ``now_s`` is a
     monotonic clock, and ``date_s`` gives Unix time. Any thread may use it."""
 
     def __init__(self, now_s: Callable[[], float], date_s: Callable[[], float]) -> None:
