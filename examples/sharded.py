@@ -55,9 +55,10 @@ def train(steps: int) -> None:
     weights = distribute_tensor(torch.arange(600.0), mesh, [Shard(0)])
     with peer.Peer() as host:
         done = resume(host, weights)
-        for step in range(done + 1, done + steps + 1):
-            weights.add_(1)  # your training step
-            checkpoint(host, weights, step)
+        for step in range(done, done + steps + 1):
+            if step > done:
+                weights.add_(1)  # your training step
+                checkpoint(host, weights, step)
             mean = weights.full_tensor().mean()
             if dist.get_rank() == 0:
                 print(f"step {step}: mean {mean}", flush=True)

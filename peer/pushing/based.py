@@ -16,12 +16,16 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from peer.content.edits import Edits, matching
 from peer.content.manifest import Kind, Manifest
+from peer.files.destination import explained
+from peer.files.listing import SourceFile
 from peer.files.scan import Scanned, share_name
 from peer.pushing.decisions import POLL_S
 from peer.pushing.request import NotPushed, PushRequest
 from peer.pushing.restarts import takers
 from peer.pushing.staged import Transaction
 from peer.pushing.unstaged import Unstaged
+from peer.support.scratch import scratch_directory
+from peer.transfer.announce.some_files import SomeFiles
 from tracker_raft.client import VersionCopies
 from tracker_raft.client.calls.omitted import OMITTED
 from tracker_raft.errors import BadRequest, Conflict, LimitReached, NotFound
@@ -120,14 +124,34 @@ class BasedRelease:
             attempt = Unstaged(self._client, replace(request, tag=others), base)
         else:
             attempt = Transaction(self._client, replace(request, anew=True), base, self._expected)
-        served = self._serving.enter_context(
-            self._peer.sources.service.serving_some(manifest, self._own)
-        )
+        served = self._serve(manifest)
         file = NewFile(
             request.name, served.id, manifest.size, len(served.encoded), self.piece_bytes
         )
         found, self._try = attempt.begin(file, self._apart, now_s), attempt
         return found
+
+    def _serve(self, manifest: Manifest) -> SomeFiles:
+        """Serve the new files. Hosts ask no peer without a piece for the manifest, so a push that
+        adds no bytes fetches one piece of the base."""
+        own, enter = self._own, self._serving.enter_context
+        filled = [one for one in manifest.files if one.size]
+        only_ends = bool(filled) and {*own.manifest.files}.isdisjoint(filled)
+        if only_ends:
+            entry, place = min(filled, key=lambda one: one.size), enter(scratch_directory()) / "end"
+            start = (entry.size - 1) // self.piece_bytes * self.piece_bytes
+            with (
+                self._peer.open(self._base.record.content, entry.path, on_demand=True) as file,
+                explained(f"write {place}"),
+                place.open("wb") as sparse,
+            ):
+                sparse.seek(file.seek(start))
+                sparse.write(file.read())
+            own = Scanned(
+                Manifest(Kind.TREE, self.piece_bytes, (entry,)),
+                (SourceFile(str(place), entry.size, None),),
+            )
+        return enter(self._peer.sources.service.serving_some(manifest, own, only_ends=only_ends))
 
     def _merged(self) -> Manifest:
         if self._followed:

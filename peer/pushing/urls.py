@@ -167,7 +167,7 @@ class UrlPublication:
                     raise
                 _log.warning("no agent took the files, so hosts read the origin (%s)", error)
         cure = "" if has_room else f". For copies at once, give TMPDIR room for {size(draft.size)}"
-        warning = f"only the origin has this version, so keep its files until a host has fetched them{cure}"
+        warning = f"only the origin has this version, so keep its files until hosts do{cure}"
         return replace(self._without_copies(manifest, meta), warning=warning)
 
     def _newest(self) -> FileRecord | None:

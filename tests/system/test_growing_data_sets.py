@@ -60,6 +60,7 @@ def test_only_new_files_go_to_the_holders_of_the_base(host, folder):
     assert host.push(folder(new=b"2"), **terms).version == second.version
     assert len(host.push(None, base="a@t", tag="t", remove="new", copies=3).holders) == 3
     assert paths(host, "a@t") == {"large"}
+    assert host.push(None, base="a@t", remove="*").record.size == 0
 
 
 def test_sixteen_jobs_succeed_while_the_leader_is_killed(host, folder, fleet):
@@ -166,7 +167,7 @@ def test_fewer_ranks_resume_after_a_machine_is_lost(host, fleet, monkeypatch, tm
         first.communicate()
     saved = host.client.lookup("checkpoints/sharded@latest")
     fleet.agents.kill(lost := fleet.agents.holders(saved.content)[0])
-    said = subprocess.check_output([*run, "2", example, "1"], text=True)
+    said = subprocess.check_output([*run, "2", example, "0"], text=True)
     fleet.agents.start(lost)
-    step = int(saved.meta["step"]) + 1
+    step = int(saved.meta["step"])
     assert f"step {step}: mean {299.5 + step}" in said

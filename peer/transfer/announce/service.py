@@ -316,15 +316,17 @@ class SharingService:
             raise
 
     @contextlib.contextmanager
-    def serving_some(self, manifest: Manifest, own: Scanned) -> Iterator[SomeFiles]:
+    def serving_some(
+        self, manifest: Manifest, own: Scanned, *, only_ends: bool = False
+    ) -> Iterator[SomeFiles]:
         """Serve the files ``own`` as a part of ``manifest`` during the block."""
         running, files = self.start(), SharedFiles(own, self._open_files)
-        content = SomeFiles(manifest, files)
+        content = SomeFiles(manifest, files, only_ends=only_ends)
         with contextlib.ExitStack() as ends:
             ends.callback(files.release)
             if content.id not in self.contents and running.lease is not None:
                 ends.callback(self._leave, content.id)
-                running.seeder.add(content, content.here)
+                running.seeder.add(content, content.here if manifest.size else None)
                 running.lease.join(content.id, complete=False)
             yield content
 

@@ -12,11 +12,11 @@ from peer.files.shared_files import SharedFiles
 
 class SomeFiles:
     """The :class:`~peer.files.shared_files.Content` of ``manifest``, with only the files of
-    ``own``."""
+    ``own``. With ``only_ends``, it has only the last piece of each."""
 
     complete = False
 
-    def __init__(self, manifest: Manifest, own: SharedFiles) -> None:
+    def __init__(self, manifest: Manifest, own: SharedFiles, *, only_ends: bool = False) -> None:
         self.manifest, self.encoded, self._own = manifest, manifest.encode(), own
         self.id, self.here = content_id(self.encoded), Ranges()
         self._numbers: dict[int, int] = {}
@@ -24,7 +24,7 @@ class SomeFiles:
             number = manifest.number_of(entry.path)
             if number is not None and entry.size and manifest.files[number] == entry:
                 self._numbers[number], run = own_number, manifest.pieces.pieces_of(number)
-                self.here.add(run.first, run.end)
+                self.here.add(run.end - 1 if only_ends else run.first, run.end)
 
     def has(self, first: int, count: int) -> bool:
         return not self.here.gaps(first, first + count)
