@@ -51,6 +51,10 @@ if TYPE_CHECKING:
     from peer.api import open as open
     from peer.api import path as path
     from peer.api import share as share
+    from peer.api.publishing import PublishedArtifact as PublishedArtifact
+    from peer.api.publishing import publish_artifact as publish_artifact
+    from peer.api.publishing import publish_url as publish_url
+    from peer.api.pushing import push as push
     from peer.async_peer import AsyncFile as AsyncFile
     from peer.async_peer import AsyncPeer as AsyncPeer
     from peer.content.manifest import FileEntry as FileEntry
@@ -68,10 +72,6 @@ if TYPE_CHECKING:
     from peer.pushing import NotPushed as NotPushed
     from peer.pushing import NotRolledOut as NotRolledOut
     from peer.pushing import Pushed as Pushed
-    from peer.pushing import push as push
-    from peer.pushing.artifacts import PublishedArtifact as PublishedArtifact
-    from peer.pushing.artifacts import publish_artifact as publish_artifact
-    from peer.pushing.artifacts import publish_url as publish_url
     from peer.transfer.announce.publishing import Shared as Shared
     from peer.transfer.download.downloader import Cancelled as Cancelled
     from peer.transfer.download.downloader import Download as Download
@@ -93,8 +93,9 @@ else:
             "limits": "PeerLimits",
             "node": "Peer Settings",
             "progress": "Fetched Progress",
-            "pushing": "NotPushed NotRolledOut Pushed push",
-            "pushing.artifacts": "PublishedArtifact publish_artifact publish_url",
+            "pushing": "NotPushed NotRolledOut Pushed",
+            "api.pushing": "push",
+            "api.publishing": "PublishedArtifact publish_artifact publish_url",
             "files.partial": "BeingFetched",
         },
         renamed={"Link": "Symlink"},

@@ -90,7 +90,6 @@ from tracker_raft.support.arguments import (
     in_seconds,
 )
 from tracker_raft.support.awaiting import Polls, run_polls
-from tracker_raft.support.shown import Shown
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.cancel import interrupting
 from tracker_raft.support.system.this_machine import host_name
@@ -109,12 +108,18 @@ if TYPE_CHECKING:
 
 @checked_methods
 @managed
-class Peer(
-    Shown,
-    shows="push share share_each fetch follow open path list_files resolve wait_for_copies close "
-    "client id address http bytes_served",
-):
+class Peer:
     """A peer that shares and fetches any number of versions.
+
+    Applications use these calls::
+
+        push(path, name)        publish files that agents keep
+        share(path, name)       publish files, and serve them from here
+        fetch(reference, dest)  copy a version to a path
+        follow(reference)       get each new version
+        open(reference, path)   read one file while it arrives
+        path(reference)         find a version in the agent's store
+        list_files(reference)   list a version's files
 
     Use it in a ``with`` statement, or call :meth:`close`. Any thread may use it. An argument that
     is missing or None comes from ``settings``. With an identity, the peer serves other machines,

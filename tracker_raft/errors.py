@@ -1,4 +1,4 @@
-"""All errors of this project, divided by whether the operation happened.
+"""The errors that trackers and peers share, divided by whether the operation happened.
 
 ::
 

@@ -174,7 +174,7 @@ def machine() -> dict[str, Any]:
         "cpu": _cpu_model(),
         "cores": os.cpu_count(),
         "memory_mib": psutil.virtual_memory().total // MIB,
-        "kernel": platform.release(),
+        "kernel": platform.release().partition("-")[0],
         "python": platform.python_version(),
         "python_build": sys.version,  # by whom: one without profile guidance is slower
         "load_1min": os.getloadavg()[0],

@@ -127,7 +127,7 @@ def publish(
     trackers: str | None,
     as_json: bool,
 ) -> None:
-    from peer.pushing.artifacts import publish_url
+    from peer.api.publishing import publish_url
 
     is_artifact = names_a_registry(url)
     if is_artifact and sha256 is not None:

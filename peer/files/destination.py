@@ -272,8 +272,8 @@ def _check_replaceable(destination: Path) -> None:
 
 
 def check_at_the_end(destination: Path, *, tree: bool) -> None:
-    """Refuse to replace what appeared at the destination during the fetch, if it would have been
-    refused before. Raises :class:`LocalError`."""
+    """Refuse to replace what appeared at the destination during the fetch, if its type does not
+    suit. Nothing else is checked again. Raises :class:`LocalError`."""
     if not exists(destination):
         return
     mode = destination.lstat().st_mode

@@ -12,7 +12,7 @@ import random
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from peer.content.edits import Edits, matching
 from peer.content.manifest import Kind, Manifest
@@ -20,6 +20,7 @@ from peer.files.destination import explained
 from peer.files.listing import SourceFile
 from peer.files.scan import Scanned, share_name
 from peer.pushing.decisions import POLL_S
+from peer.pushing.interfaces import PushingPeer
 from peer.pushing.request import NotPushed, PushRequest
 from peer.pushing.restarts import takers
 from peer.pushing.staged import Transaction
@@ -32,9 +33,6 @@ from tracker_raft.errors import BadRequest, Conflict, LimitReached, NotFound
 from tracker_raft.protocol.batches import NewFile
 from tracker_raft.protocol.commands import FileRecord, split_reference
 from tracker_raft.protocol.failure_phrases import PUSHES_RUN
-
-if TYPE_CHECKING:
-    from peer.node import Peer
 
 PAUSE_S: Final = 0.5
 """Each loss to another push adds this to the longest random pause before the next try."""
@@ -54,7 +52,9 @@ class BasedRelease:
 
     left = Transaction.left
 
-    def __init__(self, peer: Peer, request: PushRequest, pause: Callable[[float], object]) -> None:
+    def __init__(
+        self, peer: PushingPeer, request: PushRequest, pause: Callable[[float], object]
+    ) -> None:
         self._peer, self._client, self._request, self._pause = peer, peer.client, request, pause
         self.what, self.is_newest, self.is_created = request.name, True, False
         self._base = self._read(request.base or "")

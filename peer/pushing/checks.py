@@ -10,13 +10,13 @@ from typing import Final, NamedTuple
 
 from peer.files.listing import Listing
 from peer.files.mistakes import IGNORE_FILE
-from peer.node import Peer
 from peer.pushing.decisions import (
     NAMED_MAX,
     all_refuse_strangers,
     some_refuse_strangers,
     too_small,
 )
+from peer.pushing.interfaces import PushingPeer
 from peer.pushing.request import NotPushed, PushRequest
 from peer.pushing.restarts import expected
 from tracker_raft.client import AgentRecord, TrackerClient
@@ -30,7 +30,7 @@ MANIFEST_S: Final = 5.0
 _log = logging.getLogger(__name__)
 
 
-def check_empty(peer: Peer, request: PushRequest, listing: Listing) -> None:
+def check_empty(peer: PushingPeer, request: PushRequest, listing: Listing) -> None:
     """Refuse to replace a placed version by a directory without files, unless the request allows
     it. A volume that is not mounted looks like such a directory."""
     if any(path.rpartition("/")[2] != IGNORE_FILE for path in listing.files):
@@ -61,7 +61,7 @@ def _placed(client: TrackerClient, request: PushRequest) -> list[str]:
     return sorted(moved & {one.name for one in client.placements(request.bare_name)})
 
 
-def _has_files(peer: Peer, record: FileRecord) -> bool:
+def _has_files(peer: PushingPeer, record: FileRecord) -> bool:
     """Return whether the version has any files. If that cannot be found out, return True."""
     try:
         return bool(record.size or peer.list_files(record.content, deadline_s=MANIFEST_S).files)

@@ -19,7 +19,6 @@ from peer.fetching.cancelling import cancellable, reading_until
 from peer.files.changes import change_since, was_written_to
 from peer.files.listing import Listing, list_path
 from peer.files.scan import HashProgress, Scanned, hashed
-from peer.node import Peer
 from peer.pushing import checks, ownership, rollouts
 from peer.pushing.based import BasedRelease
 from peer.pushing.decisions import (
@@ -34,6 +33,7 @@ from peer.pushing.decisions import (
     poll_s,
     too_few,
 )
+from peer.pushing.interfaces import PushingPeer
 from peer.pushing.keeping import misfit, set_own_retention
 from peer.pushing.left_base import BYTES_MIN, LeftBase
 from peer.pushing.request import NOTHING, NotPushed, NotRolledOut, Pushed, PushRequest
@@ -132,7 +132,7 @@ class Push:
 
     def __init__(
         self,
-        peer: Peer,
+        peer: PushingPeer,
         request: PushRequest,
         agent: str | None,
         deadline_s: float | None = None,

@@ -15,10 +15,11 @@ from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from peer.content.manifest import Kind, Manifest, content_id
 from peer.pushing import rollouts
+from peer.pushing.interfaces import PushingPeer
 from peer.pushing.request import NotPushed, Pushed, PushRequest
 from peer.pushing.restarts import takers
 from peer.pushing.run import Push
@@ -48,9 +49,6 @@ from tracker_raft.protocol.origins import READERS, check_new_url
 from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.output.units import size
 
-if TYPE_CHECKING:
-    from peer.node import Peer
-
 ROOM_FACTOR: Final = 1.25
 """The files are downloaded if the temporary directory has this many times their size free."""
 
@@ -74,7 +72,7 @@ class PublishedArtifact(AsJson):
 class UrlPublication:
     """One publication of ``url`` as ``request`` says, whose path is not used."""
 
-    peer: Peer
+    peer: PushingPeer
     request: PushRequest
     url: str
     sha256: bytes = b""

@@ -37,7 +37,7 @@ def parameters(name, function):
 
 def members(name, cls):
     fields = dataclasses.fields(cls) if dataclasses.is_dataclass(cls) else ()
-    # dir() would leave out the names that a class hides from help() and completion.
+    # dir() would leave out the names that a class of 0.6.0 hides from help() and completion.
     for member in {*type.__dir__(cls), *(field.name for field in fields)}:
         if not member.startswith("_"):
             yield f"{name}.{member}"

@@ -16,7 +16,7 @@ from tracker_raft.protocol.placements import RolloutState
 
 RETRIED_S: Final = 65.0
 """The time within which an agent has retried a failed fetch and reported again, even if its report
-reads the same."""
+reads the same. A read at an origin may be retried only after 300 s."""
 ADMITTED_S: Final = 5.0
 """The time within which an agent withdraws its refusal of a signer that its user has just
 admitted."""

@@ -153,9 +153,6 @@ class TrackerClient(
     StagingCalls,
     SteeringCalls,
     ReleaseCalls,
-    shows="lookup versions files list remove tag untag watch peers place unplace placements agents "
-    "rollout wait_for_rollout retry_rollout skip_host undo_rollout releases keep copies status "
-    "close",
 ):
     """A client of a tracker cluster. It fails over to any live tracker.
 
@@ -174,8 +171,8 @@ class TrackerClient(
         status()                     read the state of a tracker
 
     A reference is ``NAME``, ``NAME@TAG``, ``NAME@vN``, a :class:`FileRecord`, or a result that has
-    a ``record``. ``docs/library.md`` is the guide. ``help()`` and ``dir()`` leave out the methods
-    for operators, agents and peers, which ``docs/python.md`` lists.
+    a ``record``. ``docs/library.md`` is the guide. ``docs/python.md`` also lists the methods for
+    operators, agents and peers.
 
     A pickled client holds the addresses and the directory of its credentials, and no key.
 

@@ -16,8 +16,7 @@ These modules keep the public API strict and compatible:
   :mod:`.address` parses addresses, :mod:`.labels` parses labels, and :mod:`.checks` checks text.
 * :mod:`.exports` imports a public name at its first use.
 * :mod:`.deprecated` keeps former names working, and :mod:`.former_modules` former module paths.
-* :mod:`.shown` chooses the names that ``help()`` shows, and :mod:`.as_json` turns results into
-  JSON.
+* :mod:`.as_json` turns results into JSON.
 * :mod:`.awaiting` lets asyncio await the blocking calls, and :mod:`.async_wrappers` builds the
   asynchronous classes from the blocking ones.
 

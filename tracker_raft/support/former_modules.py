@@ -20,6 +20,9 @@ def _moved(names: str, *, out_of: str, into: str) -> dict[str, str]:
 
 
 SUCCESSORS: Final = {
+    # The paths of 0.6.0.
+    "peer.gateways.s3.holds": "peer.gateways.holds",
+    "peer.pushing.artifacts": "peer.api.publishing",
     # The paths of 0.3.0.
     **_moved(
         "announce delta download fetcher origin protocol swarm upload",

@@ -37,11 +37,9 @@ def tree(tmp_path):
     return tmp_path / "tree"
 
 
-def test_completion_shows_the_verbs_and_the_other_names_still_work(one):
-    shown = {name for name in dir(one) if not name.startswith("_")}
-    assert shown == {name for name in dir(Peer) if not name.startswith("_")} | {"id"}
-    assert {"push", "follow", "share", "fetch"} <= shown and len(shown) <= 16
-    assert one.has("nothing") is False
+def test_the_docstring_names_the_everyday_calls():
+    for name in ("push", "share", "fetch", "follow", "open", "path", "list_files"):
+        assert f" {name}(" in Peer.__doc__ and name in dir(Peer)
 
 
 def test_every_call_takes_a_tag_a_version_and_a_record(one, name, tree, tmp_path):

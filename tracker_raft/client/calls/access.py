@@ -23,14 +23,13 @@ from tracker_raft.protocol.commands import AccessRole
 from tracker_raft.support.arguments import (
     Duration,
 )
-from tracker_raft.support.shown import Shown
 
 KEYS_PAGE = 500
 JOIN_LINE_S = 900.0
 """How long a join line is valid by default."""
 
 
-class AccessCalls(Shown, shows=""):
+class AccessCalls:
     """The methods of :class:`~tracker_raft.client.TrackerClient` for operators of a cluster with
     identity."""
 

@@ -16,7 +16,6 @@ from tracker_raft.protocol.rollover import RotateMode
 from tracker_raft.support.arguments import (
     Duration,
 )
-from tracker_raft.support.shown import Shown
 
 ROTATE_S = 60.0
 ASK_S = 2.0
@@ -28,7 +27,7 @@ late."""
 Progress = Callable[[str], None]
 
 
-class AuthorityCalls(Shown, shows=""):
+class AuthorityCalls:
     """The methods of :class:`~tracker_raft.client.TrackerClient` that read and replace the
     cluster's certificate authorities."""
 

@@ -24,7 +24,6 @@ from tracker_raft.support.arguments import (
     in_bytes,
 )
 from tracker_raft.support.as_json import AsJson
-from tracker_raft.support.shown import Shown
 from tracker_raft.support.structs import dataclass
 
 PAGE = 500
@@ -106,7 +105,7 @@ class Draining(AsJson):
         return bool(self.agents) and not self.needed and not self.unknown
 
 
-class CopyCalls(Shown, shows=""):
+class CopyCalls:
     """The methods of :class:`~tracker_raft.client.TrackerClient` for copies. They need cluster
     version 4: until all trackers run release 0.3.0, writes are refused."""
 

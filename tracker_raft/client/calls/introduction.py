@@ -27,7 +27,6 @@ from tracker_raft.protocol.commands import AccessRole, IdentityMode, Operation
 from tracker_raft.support.arguments import (
     Duration,
 )
-from tracker_raft.support.shown import Shown
 from tracker_raft.support.structs import dataclass
 
 INTRODUCTION_S = 60.0
@@ -56,7 +55,7 @@ class _Tracker:
         return self.said is not None and self.said.get("certificate_ends") is not None
 
 
-class IntroductionCalls(Shown, shows=""):
+class IntroductionCalls:
     """The methods of :class:`~tracker_raft.client.TrackerClient` for a cluster that gets an
     identity."""
 

@@ -15,7 +15,6 @@ from tracker_raft.protocol import commands
 from tracker_raft.support.arguments import (
     Duration,
 )
-from tracker_raft.support.shown import Shown
 
 ASK_S = 1.0
 """Time for one tracker to accept an invitation."""
@@ -69,7 +68,7 @@ class InvitationStream:
         return f"<InvitationStream of {self.peer}>"
 
 
-class InvitingCalls(Shown, shows=""):
+class InvitingCalls:
     """The methods of :class:`~tracker_raft.client.TrackerClient` for unreachable peers."""
 
     config: ClientConfig

@@ -23,7 +23,6 @@ from tracker_raft.support.arguments import (
     Duration,
 )
 from tracker_raft.support.as_json import AsJson
-from tracker_raft.support.shown import Shown
 from tracker_raft.support.structs import dataclass
 
 CHANGE_S = 60.0
@@ -48,7 +47,7 @@ class MemberState(AsJson):
     """The number of log entries that the member has not acknowledged."""
 
 
-class MemberCalls(Shown, shows=""):
+class MemberCalls:
     """The methods of :class:`~tracker_raft.client.TrackerClient` for members."""
 
     _requester: Requester

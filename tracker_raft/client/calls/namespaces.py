@@ -15,12 +15,11 @@ from tracker_raft.protocol.commands import NamespaceRole, RequestState
 from tracker_raft.support.arguments import (
     Duration,
 )
-from tracker_raft.support.shown import Shown
 
 PAGE = 500
 
 
-class NamespaceCalls(Shown, shows=""):
+class NamespaceCalls:
     """The methods of :class:`~tracker_raft.client.TrackerClient` for namespaces. The namespace of a
     name is its first segment.
 

@@ -24,13 +24,12 @@ from tracker_raft.support.arguments import (
     in_bytes,
     in_bytes_s,
 )
-from tracker_raft.support.shown import Shown
 from tracker_raft.support.values import digest_of
 
 PAGE = 500
 
 
-class OriginCalls(Shown, shows=""):
+class OriginCalls:
     """The methods of :class:`~tracker_raft.client.TrackerClient` for origins."""
 
     call: Callable[..., Reply]

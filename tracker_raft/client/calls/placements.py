@@ -49,7 +49,6 @@ from tracker_raft.support.arguments import (
     in_bytes,
     in_seconds,
 )
-from tracker_raft.support.shown import Shown
 from tracker_raft.support.values import labels_of
 from tracker_raft.versions import IMAGES_SINCE, ROLLOUTS_SINCE, SOFTWARE_SINCE
 
@@ -59,7 +58,7 @@ SILENCE_S = 5.0
 the time."""
 
 
-class PlacementCalls(Shown, shows=""):
+class PlacementCalls:
     """The methods of :class:`~tracker_raft.client.TrackerClient` for placements and agents.
 
     They raise :class:`~tracker_raft.errors.Unsupported` while a tracker of the cluster runs a

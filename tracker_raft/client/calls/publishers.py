@@ -34,7 +34,6 @@ from tracker_raft.protocol.signatures import Signature
 from tracker_raft.support.arguments import (
     Duration,
 )
-from tracker_raft.support.shown import Shown
 from tracker_raft.support.system.user_dirs import user_state
 
 NAMES_CHECKED: Final = 500
@@ -44,7 +43,7 @@ TAGS_CHECKED: Final = 100
 Keys = str | Sequence[str]
 
 
-class PublisherCalls(Shown, shows=""):
+class PublisherCalls:
     """The methods of :class:`~tracker_raft.client.TrackerClient` for lists of publishers. Roles
     decide what the trackers accept; the list decides what hosts do."""
 

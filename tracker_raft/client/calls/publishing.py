@@ -23,10 +23,9 @@ from tracker_raft.support.arguments import (
     Size,
     in_bytes,
 )
-from tracker_raft.support.shown import Shown
 
 
-class PublishingCalls(Shown, shows=""):
+class PublishingCalls:
     """The methods of :class:`~tracker_raft.client.TrackerClient` that publish."""
 
     call: Callable[..., Reply]

@@ -16,10 +16,9 @@ from tracker_raft.errors import UnknownOperation
 from tracker_raft.protocol.commands import Level, Operation, split_reference
 from tracker_raft.protocol.releases import ReadReleases
 from tracker_raft.support.arguments import Duration
-from tracker_raft.support.shown import Shown
 
 
-class ReleaseCalls(Shown, shows=""):
+class ReleaseCalls:
     """The methods of :class:`~tracker_raft.client.TrackerClient` that list releases."""
 
     call: Callable[..., Reply]

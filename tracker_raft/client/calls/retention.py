@@ -28,10 +28,9 @@ from tracker_raft.support.arguments import (
     Duration,
     in_seconds,
 )
-from tracker_raft.support.shown import Shown
 
 
-class RetentionCalls(Shown, shows=""):
+class RetentionCalls:
     """The methods of :class:`~tracker_raft.client.TrackerClient` for versions, tags and retention.
 
     They raise :class:`~tracker_raft.errors.Unsupported` while a tracker of the cluster runs a

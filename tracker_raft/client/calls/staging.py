@@ -35,7 +35,6 @@ from tracker_raft.support.arguments import (
     in_seconds,
 )
 from tracker_raft.support.as_json import AsJson
-from tracker_raft.support.shown import Shown
 from tracker_raft.support.structs import dataclass
 
 FINISH_S: Final = 5.0
@@ -90,7 +89,7 @@ class PushSigner(SignedWrites):
         return replace(plain, signature=signature, pointers=pointers)
 
 
-class StagingCalls(Shown, shows=""):
+class StagingCalls:
     """The methods of :class:`~tracker_raft.client.TrackerClient` for a push. Before cluster version
     5 they raise :class:`Unsupported` or :class:`UnknownOperation`."""
 

@@ -19,7 +19,6 @@ from tracker_raft.protocol.fields import VERSION_MAX, check_int
 from tracker_raft.protocol.meta import meta_text
 from tracker_raft.support.arguments import Duration
 from tracker_raft.support.output.hints import quoted_command
-from tracker_raft.support.shown import Shown
 from tracker_raft.versions import OLDEST, ROLLOUTS_SINCE, SOFTWARE_SINCE
 
 COPIES: Final = 2
@@ -27,7 +26,7 @@ COPIES: Final = 2
 number."""
 
 
-class SteeringCalls(Shown, shows=""):
+class SteeringCalls:
     """The methods of :class:`~tracker_raft.client.TrackerClient` that skip a host and undo a
     rollout. They need cluster version 6."""
 

@@ -20,10 +20,9 @@ from tracker_raft.protocol.turns import SwitchState, TurnStep, turns_too_early
 from tracker_raft.support.arguments import (
     Duration,
 )
-from tracker_raft.support.shown import Shown
 
 
-class TurnCalls(Shown, shows=""):
+class TurnCalls:
     """The methods of :class:`~tracker_raft.client.TrackerClient` for turns. They need cluster
     version 5."""
 

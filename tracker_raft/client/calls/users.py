@@ -27,7 +27,7 @@ from tracker_raft.support.arguments import (
 )
 
 
-class UserCalls(AccessCalls, NamespaceCalls, PublisherCalls, shows=""):
+class UserCalls(AccessCalls, NamespaceCalls, PublisherCalls):
     """The methods of :class:`~tracker_raft.client.TrackerClient` for users."""
 
     def users(self, *, deadline_s: Duration | None = None) -> tuple[UserState, ...]:

@@ -39,7 +39,7 @@ OUTAGE_S: Final = 300.0
 """How long the trackers may be silent before a wait without a time limit gives up."""
 
 
-class WaitingCalls(PlacementCalls, shows=""):
+class WaitingCalls(PlacementCalls):
     """The method of :class:`~tracker_raft.client.TrackerClient` that waits for a rollout."""
 
     _clock: Clock

@@ -30,7 +30,7 @@ from tracker_raft.support.output.rare_log import RareLog
 log = logging.getLogger(__name__)
 
 HELLO_BYTES_MAX = 4096
-"""The largest first frame of a connection. A node that has not sent its hello gets no more room."""
+"""The largest first frame of an accepted connection. A node that was dialled gets 64 KiB."""
 ROUTINE = frozenset({"append_entries", "next_node_idx", "ping"})
 """The types of messages that need no immediate TCP acknowledgement, because they are answered at
 once or are not urgent."""

@@ -95,8 +95,7 @@ def test_a_pickled_client_connects_again_and_holds_no_key(client):
         assert (copy.lookup("k").version, copy.config.deadline_s) == (1, 60)
 
 
-def test_completion_shows_the_calls_of_applications(client):
+def test_completion_shows_every_call(client):
     words = rlcompleter.Completer({"c": client}).attr_matches("c.re")
     assert {"c.remove(", "c.retry_rollout("} <= set(words)
-    assert "c.report_agent(" not in words
-    assert len([name for name in dir(client) if name[0] != "_"]) < 26
+    assert "publish" in dir(client)

@@ -2,6 +2,8 @@
 :class:`~peer.node.Peer`.
 
 All of them also take the settings of that peer: :class:`PeerSettings`.
+
+:mod:`.pushing` and :mod:`.publishing` have the calls that most programs never load.
 """
 
 from __future__ import annotations
