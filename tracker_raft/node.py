@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 from tracker_raft.admin.monitoring.monitor import Monitor
-from tracker_raft.admin.monitoring.source import DiskFacts, Source
+from tracker_raft.admin.monitoring.source import DiskFacts, TrackerParts
 from tracker_raft.config import Member, NodeConfig
 from tracker_raft.errors import LocalError, Removed
 from tracker_raft.identity.credentials import DIRECTORY, Credentials
@@ -248,7 +248,7 @@ class Tracker:
         links.owner = replica
         own, control, server = self._make_server(replica, links, protection)
         parts = config, replica, links, server, own
-        monitoring = Monitor(Source(*parts, lambda: self._disk, writer.syncs))
+        monitoring = Monitor(TrackerParts(*parts, lambda: self._disk, writer.syncs))
         try:
             recovered.journal.sync()  # durable before others learn the identity of this directory
             control.http = await monitoring.listen()

@@ -205,7 +205,7 @@ class Observed:
 
 
 @dataclass(slots=True)
-class Plan:
+class PassPlan:
     """Holds everything that the reconciler does and reports in one pass."""
 
     needed: dict[Task, str] = field(default_factory=dict)
@@ -282,11 +282,11 @@ def _task_for(
     return None if content in seen.durable else Task(Action.SYNC, content)
 
 
-def plan(seen: Observed) -> Plan:
+def plan(seen: Observed) -> PassPlan:
     """Decide which tasks begin and end, what the agent reports, and what it remembers."""
     memory = _remember(seen)
     switched = set(memory.switched.values())
-    result, failed = Plan(), dict[bytes, AgentReport]()
+    result, failed = PassPlan(), dict[bytes, AgentReport]()
     for duty in seen.duties:
         content = duty.record.content
         if duty.refusal:
@@ -315,7 +315,7 @@ def plan(seen: Observed) -> Plan:
     return result
 
 
-def _schedule(seen: Observed, into: Plan) -> None:
+def _schedule(seen: Observed, into: PassPlan) -> None:
     """Choose the tasks that begin. New ones come first, then those that have waited longest."""
     waiting = [task for task in into.needed if task not in seen.running]
     again = [t for t in waiting if t in seen.failures and seen.failures[t].retry_at_s <= seen.now_s]
@@ -392,3 +392,6 @@ def giving_way(
         if successor is not None and not others and content not in needed:
             found.setdefault(successor, set()).add(content)
     return found
+
+
+Plan = PassPlan  # its name up to release 0.6.0

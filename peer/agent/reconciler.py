@@ -34,7 +34,7 @@ from peer.agent.plan import (
     Failure,
     Memory,
     Observed,
-    Plan,
+    PassPlan,
     Running,
     Task,
     delay_after,
@@ -160,7 +160,9 @@ class Reconciler:
             self._warn("read the store", error)
             parts.switches.step(assigned, Versions(), now_s)  # other hosts may wait behind this one
             failed = {one.record.content: str(error) for one in duties}
-            self._report(assigned, Plan(reports=[*map(failure_report, failed, failed.values())]))
+            self._report(
+                assigned, PassPlan(reports=[*map(failure_report, failed, failed.values())])
+            )
             return RETRY_S
         self._problems.pop("read the store", None)
         self._look_at_room(now_s)
@@ -349,7 +351,7 @@ class Reconciler:
             self._protected = keep
             self._parts.store.place(keep)
 
-    def _act(self, decided: Plan, duties: Mapping[bytes, Duty], now_s: float) -> None:
+    def _act(self, decided: PassPlan, duties: Mapping[bytes, Duty], now_s: float) -> None:
         self._failures = {t: one for t, one in self._failures.items() if t in decided.needed}
         for task in [t for t, one in self._begun.items() if one.fetch and t not in decided.needed]:
             self._drop(task)
@@ -407,7 +409,7 @@ class Reconciler:
 
     # -- report -----------------------------------------------------------------------------------
 
-    def _report(self, assigned: Assigned | None, decided: Plan) -> None:
+    def _report(self, assigned: Assigned | None, decided: PassPlan) -> None:
         parts, reports, complete = self._parts, list[AgentReport](), list[str]()
         with self._trying("ask for the names at their origins"):
             for origins in self._origins():

@@ -10,8 +10,8 @@ Rules
   Everything else in the partial is removed.
 * Nothing is written outside the partial: its directories are created here, and links are not
   followed.
-* Only :meth:`Store.finish` creates empty files, links and the final name. It first hashes again
-  the files that something else may have touched (:mod:`peer.files.touches`).
+* Only :meth:`PieceFiles.finish` creates empty files, links and the final name. It first hashes
+  again the files that something else may have touched (:mod:`peer.files.touches`).
 
 By default nothing is synced, as with ``cp``. With ``durable`` every file and directory is synced
 before the final rename, and the parent directory after it, so the content survives a power cut.
@@ -76,11 +76,11 @@ from tracker_raft.support.system.syscalls import release, reserve
 _log = logging.getLogger(__name__)
 
 FEW_FILES = 1000
-"""The most files whose status :meth:`Store.scanned` checks right at the end of a fetch."""
+"""The most files whose status :meth:`PieceFiles.scanned` checks right at the end of a fetch."""
 _NO_SPACE = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 
 
-class Store:
+class PieceFiles:
     """Verifies, writes and serves the pieces of one download. Any thread may use it.
 
     Use :meth:`finish` and then :meth:`close` at the end. Without :meth:`finish`, :meth:`close`
@@ -579,4 +579,7 @@ class Store:
                 self.reserving = False
 
     def __repr__(self) -> str:
-        return f"<Store {self.destination} {self.manifest}, {self._have.count} verified>"
+        return f"<PieceFiles {self.destination} {self.manifest}, {self._have.count} verified>"
+
+
+Store = PieceFiles  # its name up to release 0.6.0

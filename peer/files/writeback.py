@@ -10,7 +10,7 @@ from tracker_raft.errors import P2PError
 from tracker_raft.support.system.syscalls import start_writeback
 
 if TYPE_CHECKING:
-    from peer.files.store import Store
+    from peer.files.store import PieceFiles
     from peer.tasks import Cancel
 
 INTERVAL_S = 0.1
@@ -19,7 +19,7 @@ STEP_BYTES = 8 * 1024 * 1024
 is full."""
 
 
-def write_back(store: Store, cancel: Cancel) -> None:
+def write_back(store: PieceFiles, cancel: Cancel) -> None:
     """Start flushing verified pieces to disk as they arrive, until ``cancel`` is set.
 
     Run it in a thread of its own, so that a slow disk does not hold up the connections. Files of

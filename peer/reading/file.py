@@ -26,7 +26,7 @@ def linger_s(is_likely: bool) -> float:
     return GRACE_S if is_likely else 0.0
 
 
-class Source(Protocol):
+class FileSource(Protocol):
     """A source of the pieces of one open file, such as the store or a download. Subclasses inherit
     methods that do nothing."""
 
@@ -39,7 +39,7 @@ class Source(Protocol):
         """Wait for the piece at ``position``. The ``wanted`` bytes from there on are read soon."""
         ...
 
-    def replacement(self, error: P2PError, cancel: Cancel) -> Source:
+    def replacement(self, error: P2PError, cancel: Cancel) -> FileSource:
         """Return the source in which to go on after a read has failed with ``error``, or raise if
         there is none. This source is closed afterwards."""
         raise error
@@ -66,7 +66,7 @@ class VerifiedFile:
     file stays usable.
     """
 
-    def __init__(self, source: Source, cancel: Cancel | None = None) -> None:
+    def __init__(self, source: FileSource, cancel: Cancel | None = None) -> None:
         self.size = source.size
         self._source = source
         self._pieces, self._ahead = PieceReader(source.size, source.piece_bytes), ReadAhead()
@@ -130,3 +130,6 @@ class VerifiedFile:
 
     def __exit__(self, *exc_info: object) -> None:
         self.close()
+
+
+Source = FileSource  # its name up to release 0.6.0

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Final
 
 from peer.files.partial import PartialChanged
-from peer.reading.file import Source, linger_s
+from peer.reading.file import FileSource, linger_s
 from peer.reading.pieces import Pieces
 from peer.support.scratch import remove_abandoned, scratch_directory
 from peer.tasks import Cancel, Job, Jobs, Scope, result_of, wait_for
@@ -140,7 +140,7 @@ class Downloads:
             wait([shared.done])
 
 
-class DemandSource(Source):
+class DemandSource(FileSource):
     """A source that reads one file from a shared on-demand download. ``again`` opens the file in
     another download. With ``eager``, all of it is requested at once. ``on_close`` leaves the
     download."""
@@ -149,7 +149,7 @@ class DemandSource(Source):
         self,
         shared: SharedDownload,
         file: ArrivingFile,
-        again: Callable[[Cancel], Source],
+        again: Callable[[Cancel], FileSource],
         on_close: Callable[[], object],
         *,
         eager: bool,
@@ -165,7 +165,7 @@ class DemandSource(Source):
         self._file.wait_for(position, wanted, cancel)
         return self._file
 
-    def replacement(self, error: P2PError, cancel: Cancel) -> Source:
+    def replacement(self, error: P2PError, cancel: Cancel) -> FileSource:
         # One read reports that the download has ended in an outage, and the next starts another.
         has_failed, self._has_failed = self._has_failed, isinstance(error, Unavailable)
         if not (isinstance(error, PartialChanged) or (has_failed and self._has_failed)):

@@ -26,7 +26,7 @@ from typing import Final
 from peer.content.file_filter import select_files
 from peer.content.manifest import Manifest
 from peer.files.scan import SourceFile
-from peer.reading.file import Source, VerifiedFile, linger_s
+from peer.reading.file import FileSource, VerifiedFile, linger_s
 from peer.reading.index import Index
 from peer.reading.interfaces import Backend, StoreFetch, StoreFetches
 from peer.reading.keeping import BYTES_MIN, keep_file
@@ -250,12 +250,12 @@ class Reader:
                 select_files(known.index.manifest, request.options.include)  # names what it has
             raise
 
-    def source(self, content: bytes, path: str, cancel: Cancel) -> Source:
+    def source(self, content: bytes, path: str, cancel: Cancel) -> FileSource:
         """Return the source of a file's pieces that :meth:`open` would use with ``keep``."""
         request = self._request(content)
         return self._source(_Wanted(content, path, True, "", False, True, request), cancel)
 
-    def _source(self, wanted: _Wanted, cancel: Cancel) -> Source:
+    def _source(self, wanted: _Wanted, cancel: Cancel) -> FileSource:
         if (stored := self._from_store(wanted)) is not None:
             return stored
         if (known := self._recall(wanted.content)) is not None:
@@ -275,7 +275,7 @@ class Reader:
             return source
         return self._equal_file(wanted) or self._from_peers(wanted, cancel)
 
-    def _equal_file(self, wanted: _Wanted) -> Source | None:
+    def _equal_file(self, wanted: _Wanted) -> FileSource | None:
         """Return the wanted file if the agent's store has it under another content."""
         if (store := self._backend.own_store) is None or not (
             known := self._recall(wanted.content)
@@ -286,14 +286,14 @@ class Reader:
         if found is None or (fd := open_stored(found)) is None:
             return None
 
-        def instead(_damage: P2PError, cancel: Cancel) -> Source:
+        def instead(_damage: P2PError, cancel: Cancel) -> FileSource:
             store.check([file])
             return self._from_peers(_lasting(wanted), cancel)
 
         return StoredSource(fd, file, instead)
 
     def _keep_and_leave(
-        self, file: ArrivingFile, reopen: Callable[[], Source], leave: Callable[[], object]
+        self, file: ArrivingFile, reopen: Callable[[], FileSource], leave: Callable[[], object]
     ) -> None:
         """Leave a download. An agent first stores the file, if all of it has arrived."""
         store, key = self._backend.own_store, file.entry.hashes
@@ -316,7 +316,7 @@ class Reader:
                 return
         leave()
 
-    def _from_store(self, wanted: _Wanted) -> Source | None:
+    def _from_store(self, wanted: _Wanted) -> FileSource | None:
         for _ in range(2):  # after a failure, the store has a closer look
             if (found := self.stored(wanted.content, wanted.path)) is None:
                 break
@@ -332,7 +332,7 @@ class Reader:
         fetch: StoreFetch | None,
         damage: P2PError,
         cancel: Cancel,
-    ) -> Source:
+    ) -> FileSource:
         """Fetch a stored file again after it gave wrong bytes, and return the new source. The file
         leaves the store if a second check confirms the damage."""
         content = wanted.content
@@ -352,7 +352,7 @@ class Reader:
             failures=(P2PError,),
         )
 
-    def _from_fetch(self, fetches: StoreFetches, wanted: _Wanted, cancel: Cancel) -> Source:
+    def _from_fetch(self, fetches: StoreFetches, wanted: _Wanted, cancel: Cancel) -> FileSource:
         fetch = fetches.join(wanted.content, wanted.name)
 
         def leave(complete: bool) -> None:
@@ -369,7 +369,7 @@ class Reader:
 
     def _arriving(
         self, fetch: StoreFetch, wanted: _Wanted, leave: Callable[[bool], object], cancel: Cancel
-    ) -> Source | None:
+    ) -> FileSource | None:
         """Return a source that reads the wanted file while ``fetch`` runs. None means that the
         fetch has ended without a manifest."""
         if (download := fetch.download()) is None:
@@ -388,12 +388,12 @@ class Reader:
         arriving = ArrivingFile(download, entry.path)
         return ArrivingSource(arriving, fetch.done, partial(self._after_fetch, wanted), leave)
 
-    def _after_fetch(self, wanted: _Wanted, _cancel: Cancel) -> Source:
+    def _after_fetch(self, wanted: _Wanted, _cancel: Cancel) -> FileSource:
         if (stored := self._from_store(wanted)) is None:
             raise LocalError("the content was removed as soon as it was here")
         return stored
 
-    def _from_peers(self, wanted: _Wanted, cancel: Cancel) -> Source:
+    def _from_peers(self, wanted: _Wanted, cancel: Cancel) -> FileSource:
         content, request = wanted.content, wanted.request
         kind = content, request.stall_timeout_s, request.offline
         shared = self._downloads.join(kind, wanted.path, partial(self._download, content, request))

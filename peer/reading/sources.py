@@ -11,16 +11,16 @@ from typing import Any, NamedTuple
 from peer.content.pieces import HASH_BYTES
 from peer.files.open_files import fill
 from peer.files.scan import SourceFile
-from peer.reading.file import Source
+from peer.reading.file import FileSource
 from peer.reading.pieces import Pieces
 from peer.store.checked_file import DamagedFile, PublishedFile
 from peer.tasks import Cancel, result_of
 from peer.transfer.download.arriving import ArrivingFile
 from tracker_raft.errors import LocalError, P2PError
 
-Replace = Callable[[P2PError, Cancel], Source]
+Replace = Callable[[P2PError, Cancel], FileSource]
 """A callback that returns another source after a read has failed
-(:meth:`~peer.reading.file.Source.replacement`)."""
+(:meth:`~peer.reading.file.FileSource.replacement`)."""
 
 
 def open_stored(source: SourceFile) -> int | None:
@@ -61,7 +61,7 @@ class StoredPieces(NamedTuple):
         return DamagedFile(self.file)
 
 
-class StoredSource(Source):
+class StoredSource(FileSource):
     """A source that reads a complete file of the store. It owns ``fd``, which stays readable if the
     store removes the file. ``on_leave`` gets the argument of the first :meth:`leave`."""
 
@@ -82,7 +82,7 @@ class StoredSource(Source):
     def pieces(self, position: int, wanted: int, cancel: Cancel) -> Pieces:
         return self._pieces
 
-    def replacement(self, error: P2PError, cancel: Cancel) -> Source:
+    def replacement(self, error: P2PError, cancel: Cancel) -> FileSource:
         return self._replace(error, cancel)
 
     def leave(self, complete: bool) -> None:
@@ -95,7 +95,7 @@ class StoredSource(Source):
             self._on_close()
 
 
-class ArrivingSource(Source):
+class ArrivingSource(FileSource):
     """A source that reads a file while it is fetched into the store. Reads wait for their pieces,
     which are fetched first. ``done`` completes when the fetch ends, and ``stored`` then opens the
     stored file."""
@@ -104,7 +104,7 @@ class ArrivingSource(Source):
         self,
         file: ArrivingFile,
         done: Future[Any],
-        stored: Callable[[Cancel], Source],
+        stored: Callable[[Cancel], FileSource],
         on_leave: Callable[[bool], object],
     ) -> None:
         self.size, self.piece_bytes = file.size, file.piece_bytes
@@ -114,7 +114,7 @@ class ArrivingSource(Source):
         self._file.wait_for(position, cancel=cancel)
         return self._file
 
-    def replacement(self, error: P2PError, cancel: Cancel) -> Source:
+    def replacement(self, error: P2PError, cancel: Cancel) -> FileSource:
         result_of(self._done, cancel)  # raises the reason, unless the file has moved to the store
         return self._stored(cancel)
 

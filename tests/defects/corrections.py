@@ -46,7 +46,7 @@ from tracker_raft.server import time_slices
 from tracker_raft.server.time_slices import RoundBudget
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.net import sockets
-from tracker_raft.support.net.admission import Admission, Holder, Place
+from tracker_raft.support.net.admission import Admission, ConnectionSlot, Holder
 from tracker_raft.support.net.budgets import Budget
 from tracker_raft.support.system import tasks
 
@@ -338,11 +338,13 @@ FIRST_COME_FIRST_SERVED = wrapped(Budget, "yields", _first_come)
 
 def _closed_at_once(
     genuine: Any, admission: Admission, source: str, now_s: float, holder: Holder
-) -> tuple[Place, Place | None]:
+) -> tuple[ConnectionSlot, ConnectionSlot | None]:
     if admission.pending < admission.limits.pending_max:
-        admitted: tuple[Place, Place | None] = genuine(admission, source, now_s, holder)
+        admitted: tuple[ConnectionSlot, ConnectionSlot | None] = genuine(
+            admission, source, now_s, holder
+        )
         return admitted
-    newcomer = Place(source, now_s, holder, kept=False)
+    newcomer = ConnectionSlot(source, now_s, holder, kept=False)
     newcomer.left = True
     return newcomer, newcomer
 

@@ -13,7 +13,7 @@ import threading
 from collections.abc import Sequence
 
 from peer.content.pieces import Span
-from peer.files.store import Store
+from peer.files.store import PieceFiles
 
 ENVIRONMENT = "PIECE_KILL"
 NAMES = (
@@ -30,7 +30,7 @@ def arm() -> None:
         return
     assert name in NAMES, name
     left, putting = itertools.count(int(count or 1) - 1, -1), threading.local()
-    put, add, killing = Store.put, Store._add, threading.Lock()
+    put, add, killing = PieceFiles.put, PieceFiles._add, threading.Lock()
 
     def is_due(stage: str) -> bool:
         return stage == name and next(left) == 0
@@ -41,7 +41,7 @@ def arm() -> None:
                 os.kill(os.getpid(), signal.SIGKILL)
 
     def put_one_by_one(
-        store: Store, spans: Sequence[Span], data: memoryview, digest: bytes | None = None
+        store: PieceFiles, spans: Sequence[Span], data: memoryview, digest: bytes | None = None
     ) -> int:
         place = 0
         for number, span in enumerate(spans):
@@ -60,9 +60,9 @@ def arm() -> None:
             reach("piece.told")
         return len(spans)
 
-    def add_counted(store: Store, first: int, count: int = 1) -> None:
+    def add_counted(store: PieceFiles, first: int, count: int = 1) -> None:
         if getattr(putting, "now", False):
             reach("piece.written")
         add(store, first, count)
 
-    Store.put, Store._add = put_one_by_one, add_counted  # type: ignore[method-assign]
+    PieceFiles.put, PieceFiles._add = put_one_by_one, add_counted  # type: ignore[method-assign]

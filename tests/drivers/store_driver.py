@@ -7,7 +7,7 @@ from pathlib import Path
 
 from peer.content.manifest import Manifest, content_id
 from peer.files.scan import Scanned, scan
-from peer.files.store import Store
+from peer.files.store import PieceFiles
 
 PIECE = 16 * 1024
 
@@ -23,12 +23,12 @@ def make_tree(path: Path) -> Scanned:
     return scan(path, piece_bytes=PIECE)
 
 
-def store_for(scanned: Scanned, destination: Path, **options: object) -> Store:
+def store_for(scanned: Scanned, destination: Path, **options: object) -> PieceFiles:
     content = content_id(scanned.manifest.encode())
-    return Store(scanned.manifest, content, destination, **options)  # type: ignore[arg-type]
+    return PieceFiles(scanned.manifest, content, destination, **options)  # type: ignore[arg-type]
 
 
-def fill(store: Store, scanned: Scanned) -> None:
+def fill(store: PieceFiles, scanned: Scanned) -> None:
     manifest: Manifest = scanned.manifest
     for span in manifest.pieces.spans(0, manifest.pieces.count):
         if span.piece not in store.wanted or store.has(span.piece):

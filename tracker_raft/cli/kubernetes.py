@@ -140,12 +140,12 @@ def keeper(
 def restore(pod_ip: str, name: str, cluster: str, new_authorities: bool, directory: Path) -> None:
     """Tell the trackers about the backups in DIRECTORY, and offer one when they need it."""
     # Imported here: it loads the consensus code, which the other commands do not need.
-    from tracker_raft.admin.kubernetes.restoring.source import Source, Wish
+    from tracker_raft.admin.kubernetes.restoring.source import BackupOffer, Wish
 
     log_format.set_up("info", "text", host_name())
     wish = Wish(name, cluster, new_authorities) if name else None
     listen = Address(pod_ip, RESTORE_PORT)
-    with closing(Source(KubernetesApi.of_this_pod(), directory, listen, wish)) as source:
+    with closing(BackupOffer(KubernetesApi.of_this_pod(), directory, listen, wish)) as source:
         _keep_looking(source.look, RETRY_S)
 
 

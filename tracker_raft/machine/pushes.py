@@ -55,7 +55,7 @@ ENDED_MAX: Final = 64
 Leased = ops.RenewStage | ops.CommitStage
 
 
-class Plan(NamedTuple):
+class StagePlan(NamedTuple):
     """The version number, order and possible hosts that a push would get if it were staged now."""
 
     version: int
@@ -80,7 +80,7 @@ class PushTable(TimedPart):
         ``name``."""
         return max((1, now_ms, *(one.order + 1 for one in self._attempts.of_name(name))))
 
-    def check(self, wanted: ops.CheckPush, actor: Actor | None, now_ms: int) -> Plan:
+    def check(self, wanted: ops.CheckPush, actor: Actor | None, now_ms: int) -> StagePlan:
         """Check whether a push could be staged, and return its plan. Raises the refusals of
         :meth:`stage`."""
         name, history = wanted.name, self._registry.history(wanted.name)
@@ -105,7 +105,7 @@ class PushTable(TimedPart):
                 self._registry.require_room(name, version, wanted.size, actor)
             self._require_lease(name, wanted.content, _key_of(actor))
             self._copies.require_room(f"{name}@v{version}")
-        return Plan(version, order, lost, self._copies.hosts_for.require(wanted))
+        return StagePlan(version, order, lost, self._copies.hosts_for.require(wanted))
 
     def _is_outnumbered(self, attempt: Attempt, history: VersionHistory) -> bool:
         """Whether there are higher versions, but only of pushes that began before this one."""
@@ -361,3 +361,6 @@ def _require_turn(
             f"{reference} went to v{at} after the push of these files as v{version} had begun, and "
             f"stays there; nothing was changed. To replace it on purpose, push with --anew"
         )
+
+
+Plan = StagePlan  # its name up to release 0.6.0

@@ -33,7 +33,7 @@ from tracker_raft.raft.proposals.pending import NOWHERE, Position, Reply, ReplyC
 from tracker_raft.server.buffers import LINGER_S, UNREAD_BYTES, Buffers
 from tracker_raft.server.time_slices import RoundBudget, Share
 from tracker_raft.support.boundary import Boundary
-from tracker_raft.support.net.admission import Place
+from tracker_raft.support.net.admission import ConnectionSlot
 from tracker_raft.support.net.own_addresses import says_loopback
 from tracker_raft.support.output.rare_log import RareLog
 
@@ -163,7 +163,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         "used_s",
     )
 
-    def __init__(self, server: ServerInterface, place: Place | None = None) -> None:
+    def __init__(self, server: ServerInterface, place: ConnectionSlot | None = None) -> None:
         """Set up a connection. ``place`` is its slot in the port's admission control, or None if
         there is none."""
         self.server = server

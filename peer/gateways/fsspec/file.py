@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, BinaryIO
 from fsspec.spec import AbstractBufferedFile
 
 from peer.gateways.fsspec.errors import as_os_errors
-from peer.gateways.fsspec.names import Place
+from peer.gateways.fsspec.names import VersionEntry
 from peer.node import opener_of
 from tracker_raft.errors import P2PError
 
@@ -36,7 +36,13 @@ class P2PFile(AbstractBufferedFile):  # type: ignore[misc]  # fsspec has no type
     _file: BinaryIO | None = None
 
     def __init__(
-        self, fs: P2PFileSystem, path: str, place: Place, *, whole: bool = False, **options: Any
+        self,
+        fs: P2PFileSystem,
+        path: str,
+        place: VersionEntry,
+        *,
+        whole: bool = False,
+        **options: Any,
     ) -> None:
         self._endings: list[Callable[[], object]] = []
         self._place, self._whole = place, whole
@@ -91,7 +97,9 @@ class P2PFile(AbstractBufferedFile):  # type: ignore[misc]  # fsspec has no type
         return _reopen, (self.fs, self.path, self._place, self.blocksize, self.loc)
 
 
-def _reopen(fs: P2PFileSystem, path: str, place: Place, block_size: int, position: int) -> P2PFile:
+def _reopen(
+    fs: P2PFileSystem, path: str, place: VersionEntry, block_size: int, position: int
+) -> P2PFile:
     file = P2PFile(fs, path, place, block_size=block_size)
     file.seek(position)
     return file

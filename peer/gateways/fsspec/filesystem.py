@@ -23,7 +23,7 @@ from fsspec.spec import AbstractFileSystem
 from peer.api import PeerSettings
 from peer.gateways.fsspec.errors import as_os_errors, os_error
 from peer.gateways.fsspec.file import P2PFile
-from peer.gateways.fsspec.names import Info, Names, Place
+from peer.gateways.fsspec.names import Info, Names, VersionEntry
 from peer.gateways.fsspec.scans import Scans
 from peer.node import Peer
 from tracker_raft.support.arguments import Duration, checked, in_seconds
@@ -170,7 +170,7 @@ class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no 
 
     # -- reading ----------------------------------------------------------------------------------
 
-    def _file(self, path: str) -> Place:
+    def _file(self, path: str) -> VersionEntry:
         with as_os_errors(path):
             place = self.names.place(path)
             if place is not None and place.size is not None:

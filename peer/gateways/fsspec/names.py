@@ -33,7 +33,7 @@ Info = dict[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class VersionEntry:
     """A file or directory of one version."""
 
     content: bytes
@@ -84,7 +84,7 @@ class Names:
             self._lookups.clear()
             self._alone.clear()
 
-    def place(self, path: str) -> Place | None:
+    def place(self, path: str) -> VersionEntry | None:
         """Return the file or directory that ``path`` means, or None if no version contains it."""
         insides = meanings(path)
         for name, inside in insides.items():
@@ -95,7 +95,7 @@ class Names:
         found = self._first(list(insides))
         return None if found is None else self._in_version(found, insides[found.asked])
 
-    def _in_version(self, found: Resolved, inside: str) -> Place | None:
+    def _in_version(self, found: Resolved, inside: str) -> VersionEntry | None:
         found = found if self.scans is None else self.scans.version(found)
         if found.record is None:
             return None
@@ -109,7 +109,7 @@ class Names:
                 return partial(self.scans.holds.reading, hold, -1)
         return lambda: None
 
-    def _in_known(self, insides: dict[str, str]) -> Place | None:
+    def _in_known(self, insides: dict[str, str]) -> VersionEntry | None:
         """Resolve a path from a cached look-up, or return None if that is not possible.
 
         ``insides`` maps each candidate name to the rest of the path. Each file's path could be a
@@ -201,13 +201,13 @@ class Names:
                 found.setdefault(name, _prefix(name))
         return list(found.values())
 
-    def _top(self, record: FileRecord) -> Place:
-        return Place(record.content, "", record.size if is_one_file(record) else None)
+    def _top(self, record: FileRecord) -> VersionEntry:
+        return VersionEntry(record.content, "", record.size if is_one_file(record) else None)
 
-    def _inside(self, content: bytes, path: str) -> Place | None:
+    def _inside(self, content: bytes, path: str) -> VersionEntry | None:
         tree = self._tree(content)
         found = tree.find(path)
-        return None if found is None else Place(content, found, tree.sizes.get(found))
+        return None if found is None else VersionEntry(content, found, tree.sizes.get(found))
 
     def _tree(self, content: bytes) -> FileTree:
         if (last := self._last) is None or last[0] != content:
@@ -245,3 +245,6 @@ class Names:
 
 def _prefix(name: str) -> Info:
     return {"name": name, "size": 0, "type": "directory"}
+
+
+Place = VersionEntry  # its name up to release 0.6.0

@@ -12,7 +12,7 @@ from functools import partial
 
 from peer.agent.bound import BoundNames, BoundRead
 from peer.content.manifest import Kind, Manifest
-from peer.reading.file import Source, VerifiedFile, linger_s
+from peer.reading.file import FileSource, VerifiedFile, linger_s
 from peer.reading.reader import Reader
 from peer.reading.sources import ArrivingSource
 from peer.tasks import Cancel, result_of, wait_for
@@ -88,13 +88,13 @@ class _BoundSource(ArrivingSource):
         reader: Reader,
         on_leave: Callable[[bool], object],
     ) -> None:
-        def stored(cancel: Cancel) -> Source:
+        def stored(cancel: Cancel) -> FileSource:
             return reader.source(self._content(cancel), path, cancel)
 
         super().__init__(ArrivingFile(download, path), read.done, stored, on_leave)
         self._read, self._download = read, download
 
-    def replacement(self, error: P2PError, cancel: Cancel) -> Source:
+    def replacement(self, error: P2PError, cancel: Cancel) -> FileSource:
         """Return the stored file to continue from after a read of the download failed. By then the
         files have moved into the store, or will never be there."""
         return self._stored(cancel)

@@ -8,7 +8,7 @@ from typing import Final
 from peer.gateways.hub.listing import HubFile, HubRefusal, Repo
 from peer.gateways.hub.upstream import Hub
 from peer.gateways.pull_through.blob import Blob
-from peer.gateways.pull_through.preheat import Source
+from peer.gateways.pull_through.preheat import BlobLister
 from peer.node import Peer
 from peer.transfer.origin.credentials import hub_credentials
 from peer.transfer.origin.hub import HubPath
@@ -20,8 +20,8 @@ FOLLOW_S: Final = 600.0
 """The seconds between two checks of which commit a placed branch points to."""
 
 
-def placed_repositories(hub: Hub, peer: Peer) -> Source:
-    return Source(partial(_files, hub, peer), FOLLOW_S)
+def placed_repositories(hub: Hub, peer: Peer) -> BlobLister:
+    return BlobLister(partial(_files, hub, peer), FOLLOW_S)
 
 
 def _files(hub: Hub, peer: Peer, name: str) -> list[Blob]:

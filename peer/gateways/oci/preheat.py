@@ -11,7 +11,7 @@ from peer.gateways.oci.replies import Denied, QuotaSpent
 from peer.gateways.oci.routes import MANIFESTS, Route
 from peer.gateways.pull_through.answers import Answers
 from peer.gateways.pull_through.blob import Blob, Refusal
-from peer.gateways.pull_through.preheat import Source
+from peer.gateways.pull_through.preheat import BlobLister
 from peer.transfer.origin.oci.client import INDEX_DEPTH_MAX, Registries
 from peer.transfer.origin.oci.manifests import BadManifest, Manifest, own_platform
 from peer.transfer.origin.oci.names import Image, is_digest, listed_scheme
@@ -24,8 +24,8 @@ FOLLOW_S: Final = 60.0
 
 def placed_images(
     catalog: Catalog, registries: Registries, answers: Answers, origins: tuple[str, ...]
-) -> Source:
-    return Source(partial(_blobs, catalog, registries, answers, origins), FOLLOW_S)
+) -> BlobLister:
+    return BlobLister(partial(_blobs, catalog, registries, answers, origins), FOLLOW_S)
 
 
 def _blobs(

@@ -39,7 +39,7 @@ PROGRESS_S: Final = 0.5
 """The seconds between two progress reports while a repository is fetched."""
 
 
-class Source(NamedTuple):
+class BlobLister(NamedTuple):
     """The part of a mirror that lists the files of a placed repository or image."""
 
     blobs: Callable[[str], list[Blob]]
@@ -62,8 +62,8 @@ class Preheat:
         on_event: Callable[[str], object],
         *,
         wakeups: Wakeups,
-        hub: Source | None = None,
-        images: Source | None = None,
+        hub: BlobLister | None = None,
+        images: BlobLister | None = None,
     ) -> None:
         self._wakeups, self._files, self._on_event = wakeups, files, on_event
         self._lock = threading.Lock()
@@ -132,7 +132,9 @@ class Preheat:
                 if not wanted[name] <= here[store].keys():
                     self._jobs[is_image(name)].lost(name)
 
-    def _attempt(self, source: Source, name: str, cancel: Cancel, on_progress: OnProgress) -> None:
+    def _attempt(
+        self, source: BlobLister, name: str, cancel: Cancel, on_progress: OnProgress
+    ) -> None:
         try:
             blobs = source.blobs(name)
             contents = self._fetch(without_round(name), blobs, cancel, on_progress)
@@ -191,3 +193,6 @@ class Preheat:
                 return
             self._contents[name] |= contents
         self._wakeups.reconciler.set()
+
+
+Source = BlobLister  # its name up to release 0.6.0

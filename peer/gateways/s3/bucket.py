@@ -34,7 +34,7 @@ _LAST: Final = "\U0010ffff"
 _log = logging.getLogger(__name__)
 
 
-class Place(NamedTuple):
+class ResolvedKey(NamedTuple):
     reference: str
     path: str
     hold: Hold
@@ -88,7 +88,7 @@ class Bucket:
         """A reference of this request that resolved to the version that this host runs instead of
         the tag's version, if any."""
 
-    def find(self, key: str) -> tuple[Place, Object]:
+    def find(self, key: str) -> tuple[ResolvedKey, Object]:
         """Resolve an S3 key to its version and object. Raises :class:`NotFound` and
         :class:`Forbidden`."""
         place = self._place(key)
@@ -111,7 +111,7 @@ class Bucket:
             "only the agent's user may read this; 'agent --s3-names PREFIX' opens names"
         )
 
-    def _place(self, key: str) -> Place:
+    def _place(self, key: str) -> ResolvedKey:
         if not self._may_read(key):
             raise self._denied()
         if not {"", ".", ".."}.isdisjoint(key.split("/")):
@@ -127,9 +127,9 @@ class Bucket:
         record = found.record if found.content == hold.content else None
         if is_held_back:
             self.held_back = found
-        return Place(found.asked, path, hold, found.is_local or found.record is None, record)
+        return ResolvedKey(found.asked, path, hold, found.is_local or found.record is None, record)
 
-    def _index(self, place: Place) -> Index:
+    def _index(self, place: ResolvedKey) -> Index:
         try:
             return self._reader.index(place.hold.content)
         except NoSource as error:
@@ -139,7 +139,7 @@ class Bucket:
             f"that this host can reach its peers"
         )
 
-    def _listed_index(self, place: Place, call: ListObjects) -> Index | None:
+    def _listed_index(self, place: ResolvedKey, call: ListObjects) -> Index | None:
         """Return the file index of a version for a listing. Return None if no peer has it and
         ``call`` lists other names too."""
         if f"{call.prefix}/".startswith(f"{place.reference}/"):
@@ -150,7 +150,7 @@ class Bucket:
             _log.warning("the S3 listing of %r omits %r: %s", call.prefix, place.reference, error)
             return None
 
-    def _following(self, place: Place, call: ListObjects) -> Iterator[bytes]:
+    def _following(self, place: ResolvedKey, call: ListObjects) -> Iterator[bytes]:
         """Yield the content ids of the directories that ``call`` may list after ``place``, so that
         their manifests can be fetched early."""
         name, at, _ = call.prefix.partition("@")
@@ -179,7 +179,7 @@ class Bucket:
             named = in_key_order(self._names(prefix, call))
         return heapq.merge(self._entered(named, call), files, key=lambda one: one.key)
 
-    def _files(self, place: Place, prefix: str, call: ListObjects) -> Iterator[Entry]:
+    def _files(self, place: ResolvedKey, prefix: str, call: ListObjects) -> Iterator[Entry]:
         top = f"{place.reference}/"
         if call.after[: len(top)] > top:
             return
@@ -284,3 +284,6 @@ class Bucket:
             past = after[: after.find("/", len(prefix)) + 1] + _LAST
             if past != _LAST and len(past.encode()) <= NAME_BYTES_MAX and self._may_read(after):
                 after = max(after, past)
+
+
+Place = ResolvedKey  # its name up to release 0.6.0

@@ -30,7 +30,7 @@ _PORT: Final = re.compile(r":\d+$")
 _log = logging.getLogger(__name__)
 
 
-class Place:
+class ListenAddress:
     """Chooses the address on which a peer listens, and the one that it announces.
 
     Its methods may wait for a name server, and one thread at a time may call them. ``is_certified``
@@ -215,3 +215,6 @@ def advertised(advertise: str | None, listening: Address) -> Address:
 def local_address(listening: Address) -> Address:
     """Return the address at which other processes of this machine reach ``listening``."""
     return Address(LOOPBACK, listening.port) if is_wildcard(listening.host) else listening
+
+
+Place = ListenAddress  # its name up to release 0.6.0

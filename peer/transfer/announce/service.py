@@ -26,7 +26,7 @@ from peer.transfer.announce.equal_copies import combined
 from peer.transfer.announce.file_monitor import FileMonitor
 from peer.transfer.announce.invited import InvitationListener
 from peer.transfer.announce.lease import PeerLease
-from peer.transfer.announce.place import Place, local_address
+from peer.transfer.announce.place import ListenAddress, local_address
 from peer.transfer.announce.some_files import SomeFiles
 from peer.transfer.announce.tracker_location import LOOPBACK, TrackerLocation
 from peer.transfer.announce.trackers import may_read
@@ -93,7 +93,7 @@ class SharingService:
     ) -> None:
         """Set up the service without starting it. ``tls`` is the identity of this peer, with which
         it may serve other machines."""
-        self._place = Place(
+        self._place = ListenAddress(
             settings.bind,
             settings.advertise,
             location,

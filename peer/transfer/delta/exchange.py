@@ -7,7 +7,7 @@ from itertools import takewhile
 from typing import NamedTuple
 
 from peer.content.pieces import Run, Span
-from peer.transfer.delta.matching import Plan
+from peer.transfer.delta.matching import PiecePlan
 from peer.transfer.delta.outline import decode_outlines, outline_bytes_max
 from peer.transfer.delta.parts import NOWHERE, bytes_of, encode_parts
 from peer.transfer.delta.receiving import DeltaReceiver
@@ -21,7 +21,7 @@ class RunDelta(NamedTuple):
     """The plans for building the pieces of one run from the old version and from received parts."""
 
     spans: Sequence[Span]
-    plans: Sequence[Plan]
+    plans: Sequence[PiecePlan]
     outline_bytes: int = 0
     """The size of the outline that the plans were made from. 0 means that they are guessed."""
     base: bytes = b""
@@ -119,19 +119,19 @@ class DeltaExchange:
         for span, chunks in zip(spans, outlines, strict=True):
             plan = self.deltas.plan(span, chunks)
             fits = len(plan.lacking) <= PARTS_MAX // len(spans)
-            plans.append(plan if fits else Plan.whole(span.length))
+            plans.append(plan if fits else PiecePlan.whole(span.length))
         changes = {self._change(span, plan) for span, plan in zip(spans, plans, strict=True)}
         self._trend.outlined(changes.pop() if len(changes) == 1 else Change.UNKNOWN)
         if here := plans[-1].here:
             self._shift = here[-1].source - here[-1].offset - self.deltas.position(spans[-1])
         return RunDelta(spans, plans, size)
 
-    def _change(self, span: Span, plan: Plan) -> Change:
+    def _change(self, span: Span, plan: PiecePlan) -> Change:
         if not plan.lacking:
             return Change.MOVED
         if (in_place := self.deltas.in_place(span)) and plan.lacking == in_place.lacking:
             return Change.IN_PLACE
-        return Change.NEW if plan == Plan.whole(span.length) else Change.UNKNOWN
+        return Change.NEW if plan == PiecePlan.whole(span.length) else Change.UNKNOWN
 
     def to_request(self, delta: RunDelta) -> RunDelta | None:
         """Return ``delta`` ready to request, with its base named if a patch may help. Return None

@@ -77,7 +77,7 @@ def _check_of(anchor: int) -> int:
     return anchor >> (32 - _CHECK_BITS)
 
 
-class Plan(NamedTuple):
+class PiecePlan(NamedTuple):
     """A plan for building one piece: the parts to copy from the base, and the parts to request."""
 
     here: Sequence[Part]
@@ -88,7 +88,7 @@ class Plan(NamedTuple):
     there."""
 
     @classmethod
-    def whole(cls, length: int, source: int = NOWHERE) -> Plan:
+    def whole(cls, length: int, source: int = NOWHERE) -> PiecePlan:
         return cls([], [Part(0, length, source)])
 
     @property
@@ -101,7 +101,7 @@ class Plan(NamedTuple):
 
 def plan_piece(
     chunks: Sequence[Chunk], read: Read, index: AnchorIndex, guesses: Sequence[int]
-) -> Plan:
+) -> PiecePlan:
     """Find the chunks of a piece in the base, and return which parts to copy and which to request.
     ``guesses`` are offsets in the base at which the piece may begin."""
     base = _Blocks(read)
@@ -142,7 +142,7 @@ def _joined(
     shifts: Sequence[int | None],
     equal: Sequence[bool],
     anchored: Sequence[bool],
-) -> Plan:
+) -> PiecePlan:
     here, lacking, similar = list[Part](), list[Part](), 0
     # Among scattered changes a few tiny chunks are equal. Without them all ask for the same patch.
     equal_bytes = sum(chunk.end - chunk.start for chunk in compress(chunks, equal))
@@ -153,7 +153,7 @@ def _joined(
         is_here = is_equal and is_worth_it
         similar += length if is_anchored and not is_here else 0
         _append(here if is_here else lacking, chunk.start, length, max(source, 0))
-    return Plan(here, lacking, similar)
+    return PiecePlan(here, lacking, similar)
 
 
 def _append(parts: list[Part], offset: int, length: int, source: int) -> None:
@@ -193,3 +193,6 @@ class _Blocks:
 
 def _read_block(read: Read, number: int) -> memoryview:
     return memoryview(read(number * BLOCK_BYTES, BLOCK_BYTES))
+
+
+Plan = PiecePlan  # its name up to release 0.6.0

@@ -28,12 +28,12 @@ from peer.content.manifest import content_id
 from peer.content.pieces import Run, Span
 from peer.content.ranges import Ranges
 from peer.files.scan import Scanned, scan
-from peer.files.store import Store
+from peer.files.store import PieceFiles
 from peer.limits import DELTA_BYTES_MAX
 from peer.tasks import Cancel
 from peer.transfer.delta.base import Base
 from peer.transfer.delta.buffers import Buffers
-from peer.transfer.delta.matching import AnchorIndex, Plan, plan_piece
+from peer.transfer.delta.matching import AnchorIndex, PiecePlan, plan_piece
 from peer.transfer.delta.outline import Chunk, average_bytes
 from peer.transfer.delta.parts import apply_patch, bytes_of, reference_into, reference_of
 from peer.transfer.delta.sending import WORKERS, DeltaSender
@@ -79,7 +79,7 @@ class DeltaReceiver:
 
     def __init__(
         self,
-        store: Store,
+        store: PieceFiles,
         previous: Scanned | None,
         may_read: Callable[[bytes], bool],
         sender: DeltaSender | None,
@@ -222,7 +222,7 @@ class DeltaReceiver:
         while index.bytes_read < until and not self._cancel.is_set() and index.grow():
             pass
 
-    def plan(self, span: Span, chunks: Sequence[Chunk]) -> Plan:
+    def plan(self, span: Span, chunks: Sequence[Chunk]) -> PiecePlan:
         """Find the chunks of a piece in the base."""
         with self._reading:
             index, extents = self._index, self._extents
@@ -253,7 +253,7 @@ class DeltaReceiver:
             self._last_shift = plan.here[-1].source - plan.here[-1].offset - position
         return plan
 
-    def in_place(self, span: Span) -> Plan | None:
+    def in_place(self, span: Span) -> PiecePlan | None:
         """Return a plan that patches a piece against the same position in the old file of the same
         path.
 
@@ -263,7 +263,7 @@ class DeltaReceiver:
         entry = self._store.manifest.files[span.file]
         if (extent := self._extents.get(entry.path)) is None:
             return None
-        return Plan.whole(span.length, max(extent[1] - entry.size + span.offset, 0))
+        return PiecePlan.whole(span.length, max(extent[1] - entry.size + span.offset, 0))
 
     def base_id(self) -> bytes:
         """Return the content id of the base for use in requests, or empty bytes if they should name
@@ -332,7 +332,7 @@ class DeltaReceiver:
                 self._built.add(span.piece, span.piece + 1)
                 self._saved_bytes += saved_bytes
 
-    def put(self, peer: str, span: Span, plan: Plan, named: bytes, payload: bytes) -> bool:
+    def put(self, peer: str, span: Span, plan: PiecePlan, named: bytes, payload: bytes) -> bool:
         """Build a piece from the base and the ``payload`` for its lacking parts, and store it.
         Return False if the result is not the right piece. Raises :class:`LocalError`."""
         is_new = not self._store.has(span.piece)
@@ -351,7 +351,7 @@ class DeltaReceiver:
         return is_right
 
     def _build(
-        self, span: Span, plan: Plan, payload: bytes, buffer: memoryview
+        self, span: Span, plan: PiecePlan, payload: bytes, buffer: memoryview
     ) -> memoryview | None:
         read, size = self._base.read, bytes_of(plan.lacking)
         data: bytes | memoryview | None = payload

@@ -2,8 +2,8 @@
 
 This package adds the sockets, threads and files to those pure decisions. A *download* obtains the
 wanted pieces of one content. It borrows each *connection* from the *pool*, which *dials* the peer
-if none is idle. A thread receives the pieces and has :meth:`peer.files.store.Store.put` verify and
-write them. A *neighbour* is another fetch of the same content on this machine.
+if none is idle. A thread receives the pieces and has :meth:`peer.files.store.PieceFiles.put` verify
+and write them. A *neighbour* is another fetch of the same content on this machine.
 
 * :mod:`.request` describes what a caller asks for.
 * :mod:`.downloader` runs one download. Read it first.

@@ -15,7 +15,7 @@ from tracker_raft.errors import Damaged, LocalError, NotFound, Unavailable
 from tracker_raft.support.system import real_time as time
 
 if TYPE_CHECKING:
-    from peer.files.store import Store
+    from peer.files.store import PieceFiles
     from peer.transfer.download.downloader import Download
 
 AHEAD_PIECES = 8
@@ -58,7 +58,7 @@ class Demand:
     def unknown(self) -> Iterable[tuple[int, int]]:
         return [(0, self._pieces)] if self._pieces else []
 
-    def check(self, store: Store) -> None: ...
+    def check(self, store: PieceFiles) -> None: ...
 
 
 class ReadAhead:
@@ -104,7 +104,7 @@ def arrived_store(
     until_s: float | None = None,
     demand: Demand | None = None,
     cancel: Cancel | None = None,
-) -> Store:
+) -> PieceFiles:
     """Wait until ``download`` has its manifest, and return its store. The arguments and errors are
     those of :class:`ArrivingFile`."""
     if (store := download.store) is not None:

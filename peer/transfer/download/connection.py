@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING
 
 from peer.content.pieces import Run, Span, batches
 from peer.content.ranges import Ranges
-from peer.files.store import Store
+from peer.files.store import PieceFiles
 from peer.limits import DELTA_BYTES_MAX, RUN_BYTES_MAX
 from peer.support.file_buffer import file_buffer
 from peer.tasks import Cancel as CancelToken
@@ -239,7 +239,7 @@ class DownloadConnection:
             return Greeting(Ranges(*some), None, answer.exchanged)
         return Greeting(Ranges.from_bitmap(bytes(bitmap), len(bitmap) * 8), None, answer.exchanged)
 
-    def _take_early_bitmap(self, store: Store) -> None:
+    def _take_early_bitmap(self, store: PieceFiles) -> None:
         bitmap, self._early_bitmap = self._early_bitmap, b""
         count = store.manifest.pieces.count
         if len(bitmap) > messages.bitmap_bytes(count):
@@ -526,7 +526,7 @@ class DownloadConnection:
             self._task.swarm.turn(self.peer, turn.start)
         return True
 
-    def _receive_pieces(self, store: Store, spans: list[Span]) -> Iterator[tuple[int, int]]:
+    def _receive_pieces(self, store: PieceFiles, spans: list[Span]) -> Iterator[tuple[int, int]]:
         """Receive, verify and write pieces. Yield the number of pieces and of bytes in each
         batch."""
         if not self._buffer:  # only the part that is used takes memory

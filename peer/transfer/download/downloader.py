@@ -36,7 +36,7 @@ from peer.content.ranges import Ranges
 from peer.files.destination import FreeBytes, check_destination, exists, free_bytes
 from peer.files.resume import LocalPieces, RepairablePieces, manifest_to_repair
 from peer.files.scan import Scanned
-from peer.files.store import Store
+from peer.files.store import PieceFiles
 from peer.files.writeback import STEP_BYTES, write_back
 from peer.files.written import WrittenVersions
 from peer.limits import PeerLimits
@@ -211,7 +211,7 @@ class Download:
         self.arrived = threading.Condition(lock)
         """A condition that is notified when the manifest or a piece arrives, and when the download
         ends."""
-        self.store: Store | None = None
+        self.store: PieceFiles | None = None
         self.swarm = Swarm(chance, sequential=options.sequential, tuning=limits.tuning)
         self.down, self.waiting = self.pool.down, set[IdleConnection]()
         self._destination, self._options, self._limits = destination, options, limits
@@ -452,7 +452,7 @@ class Download:
             if self._options.needs_pieces is not None and not self._options.needs_pieces(manifest):
                 self._end_with(manifest)
                 return
-            store = Store(
+            store = PieceFiles(
                 manifest,
                 self.content,
                 self._destination,
@@ -505,7 +505,7 @@ class Download:
             self._scope.cancel.set()
             self.wake()
 
-    def _deltas_for(self, store: Store) -> DeltaReceiver | None:
+    def _deltas_for(self, store: PieceFiles) -> DeltaReceiver | None:
         previous = self._options.previous
         replaces = self._options.update and exists(self._destination)
         if self._source is not None or (previous is None and not replaces):

@@ -10,7 +10,7 @@ from tracker_raft.errors import P2PError
 
 if TYPE_CHECKING:
     from peer.content.ranges import Ranges
-    from peer.files.store import Store
+    from peer.files.store import PieceFiles
     from peer.tasks import Scope
     from peer.transfer.download.downloader import Download
 
@@ -19,7 +19,7 @@ class Copies:
     """Copies each downloaded piece to the places of the pieces that equal it, in a thread of
     ``scope``. The lock of the download guards its state."""
 
-    def __init__(self, download: Download, store: Store, scope: Scope) -> None:
+    def __init__(self, download: Download, store: PieceFiles, scope: Scope) -> None:
         self._download, self._store, self._scope = download, store, scope
         self._equal = EqualPieces(store.manifest, store.selected.files, store.verified)
         self._due = deque[tuple[int, list[int]]]()

@@ -8,7 +8,7 @@ from typing import Protocol
 from peer.content.manifest import Manifest
 from peer.content.ranges import Ranges
 from peer.files.shared_files import Content
-from peer.files.store import Store
+from peer.files.store import PieceFiles
 from peer.transfer.delta.sending import DeltaSender
 from peer.transfer.protocol.channel import Channel
 from tracker_raft.protocol.commands import PeerRecord
@@ -59,7 +59,7 @@ class PieceSource(Protocol):
     def unknown(self) -> Iterable[tuple[int, int]]:
         """Return the pieces whose hashes are not known yet, as (first, end)."""
 
-    def check(self, store: Store) -> None:
+    def check(self, store: PieceFiles) -> None:
         """Raise :class:`~tracker_raft.errors.P2PError` if the complete content must not get its
         final name."""
 

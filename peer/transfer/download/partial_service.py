@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable, Sequence
 
 from peer.content.ranges import Ranges
-from peer.files.store import Store
+from peer.files.store import PieceFiles
 from peer.tasks import Scope, interrupted_by
 from peer.transfer.delta.sending import DeltaSender
 from peer.transfer.download.interfaces import Announcer, PieceServer
@@ -33,7 +33,7 @@ class PartialService:
     others change nothing when they gain pieces or end.
     """
 
-    _store: Store | None = None
+    _store: PieceFiles | None = None
 
     def __init__(
         self,
@@ -88,7 +88,7 @@ class PartialService:
             if self._lease is not None:
                 self._inviter = Inviter(scope, pool, self._lease, self._seeder, take_in)
 
-    def add(self, store: Store, here: Ranges, knows: Callable[[str], Ranges]) -> None:
+    def add(self, store: PieceFiles, here: Ranges, knows: Callable[[str], Ranges]) -> None:
         """Serve the pieces ``here`` from ``store``. ``knows`` returns the pieces that a given peer
         has."""
         self._may_be_known |= self._is_replaced()  # it inherits the other one's announcement
@@ -126,7 +126,7 @@ class PartialService:
         if self._inviter is not None and self._inviter.is_free and (peers := unreached()):
             self._inviter.ask(peers)
 
-    def end(self, store: Store | None, *, failed: bool) -> None:
+    def end(self, store: PieceFiles | None, *, failed: bool) -> None:
         """Keep serving the completed content if ``seed`` was set, and otherwise leave the swarm."""
         self._has_ended = True
         if self._announcing.acquire(timeout=ANNOUNCING_S):

@@ -6,7 +6,7 @@ from __future__ import annotations
 import threading
 from typing import TYPE_CHECKING, Protocol
 
-from peer.files.store import Store
+from peer.files.store import PieceFiles
 from peer.support.throttle import Throttle
 from peer.transfer.download.pool import PeerPool
 from peer.transfer.protocol.tls import PeerTls
@@ -68,7 +68,7 @@ class Task(Protocol):
         """The number of pieces in the content, or an upper bound until the manifest has arrived."""
 
     @property
-    def store(self) -> Store | None:
+    def store(self) -> PieceFiles | None:
         """The store that pieces are written to. It is set before the swarm gets the manifest."""
 
     @property

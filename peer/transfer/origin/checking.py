@@ -5,14 +5,14 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterator
 
-from peer.files.store import Store
+from peer.files.store import PieceFiles
 from peer.support.file_buffer import file_buffer
 from peer.transfer.origin.draft import digest_bytes, matches_digest
 from peer.transfer.origin.files import OriginError
 from tracker_raft.client import OriginState
 
 
-def check_expected(store: Store, state: OriginState) -> None:
+def check_expected(store: PieceFiles, state: OriginState) -> None:
     """Raise :class:`OriginError` unless the content has the hash that its publisher gave."""
     found = next(digests_of(store, 0))
     if found != state.sha256:
@@ -23,7 +23,7 @@ def check_expected(store: Store, state: OriginState) -> None:
         )
 
 
-def damaged_file(store: Store) -> str | None:
+def damaged_file(store: PieceFiles) -> str | None:
     """Return the path of the first file that differs from the hash that the origin lists for it."""
     for number, entry in enumerate(store.manifest.files):
         run = store.manifest.pieces.pieces_of(number)
@@ -49,14 +49,14 @@ def new_hashes(length: int, size: int) -> list[hashlib._Hash]:
     return [hashlib.sha256(), hashlib.sha256(head)]
 
 
-def digests_of(store: Store, file: int, length: int = 32) -> Iterator[bytes]:
+def digests_of(store: PieceFiles, file: int, length: int = 32) -> Iterator[bytes]:
     """Yield each kind of digest of a complete file (see :func:`new_hashes`). Each one reads the
     file."""
     for digest in new_hashes(length, store.manifest.files[file].size):
         yield _hashed(store, file, digest)
 
 
-def _hashed(store: Store, file: int, digest: hashlib._Hash) -> bytes:
+def _hashed(store: PieceFiles, file: int, digest: hashlib._Hash) -> bytes:
     piece = file_buffer(store.manifest.piece_bytes)
     run = store.manifest.pieces.pieces_of(file)
     for span in store.manifest.pieces.spans(run.first, run.count) if run.count else ():

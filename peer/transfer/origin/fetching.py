@@ -30,7 +30,7 @@ from peer.files.destination import is_vacant
 from peer.files.local_copy import LocalCopy
 from peer.files.partial import BeingFetched
 from peer.files.scan import Scanned
-from peer.files.store import Store
+from peer.files.store import PieceFiles
 from peer.progress import Fetched
 from peer.tasks import Cancel, Scope, interrupted_by
 from peer.tasks.foreign import call_aside, cancelled_after
@@ -80,7 +80,7 @@ class Read:
     manifest: Manifest
     """The final manifest of the content, with all piece hashes."""
     encoded: bytes
-    store: Store | Scanned
+    store: PieceFiles | Scanned
     """The files that were written, or those that the destination already had."""
     meta: Mapping[str, str] = NO_META
     """The metadata that was given when the name was bound to its origin."""

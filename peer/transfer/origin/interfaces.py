@@ -6,7 +6,7 @@ from typing import Protocol
 
 from peer.content.pieces import Span
 from peer.content.ranges import Ranges
-from peer.files.store import Store
+from peer.files.store import PieceFiles
 from peer.support.throttle import Throttle
 from tracker_raft.errors import P2PError
 
@@ -18,7 +18,7 @@ class PieceTaker(Protocol):
     down: Throttle
 
     @property
-    def store(self) -> Store | None: ...
+    def store(self) -> PieceFiles | None: ...
     def bring(self, span: Span, data: memoryview, digest: bytes) -> None: ...
     def learned(self, first: int, count: int) -> None: ...
     def unavailable(self) -> Ranges: ...

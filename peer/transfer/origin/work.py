@@ -17,7 +17,7 @@ from itertools import islice
 from typing import Final
 
 from peer.content.manifest import Manifest, content_id
-from peer.files.store import Store
+from peer.files.store import PieceFiles
 from peer.support.boundary import BOUNDARY
 from peer.tasks import Scope, interrupted_by
 from peer.tasks.foreign import call_aside
@@ -182,7 +182,7 @@ class OriginWork:
         with self._lock:
             return self.draft.unknown()
 
-    def check(self, store: Store) -> None:
+    def check(self, store: PieceFiles) -> None:
         """Compare the files with the hashes that the publisher or the origin has given."""
         if (given := self._given) is not None:
             found = digests_of(store, 0, len(given.digest))

@@ -62,7 +62,7 @@ from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.net.admission import (
     Admission,
     AdmissionLimits,
-    Place,
+    ConnectionSlot,
     is_local,
     source_of,
 )
@@ -148,7 +148,7 @@ class Seeder:
         self._admission = Admission(_admission_limits(self.limits, descriptors.limit()))
         self._lock = threading.Lock()
         self._sessions: dict[UploadConnection, threading.Thread] = {}
-        self._places: dict[UploadConnection, Place] = {}
+        self._places: dict[UploadConnection, ConnectionSlot] = {}
         self._invited: dict[bytes, TakeIn] = {}
         self._accept_failures, self._log_at_s, self._announce_at_s = 0, 0.0, 0.0
         self._scope = Scope() if scope is None else scope.child()
@@ -367,7 +367,7 @@ class Seeder:
         for session in overdue:
             session.abort()
 
-    def _make_room(self, place: Place) -> UploadConnection | None:
+    def _make_room(self, place: ConnectionSlot) -> UploadConnection | None:
         """Give ``place`` to a greeted connection, and return the one that must go for it, if any.
         Raises :class:`Busy`."""
         now_s, admission = time.monotonic(), self._admission

@@ -16,7 +16,7 @@ from peer.agent import bound
 from peer.agent.drafts import adopt_draft, drop_draft
 from peer.content.manifest import content_id
 from peer.files.destination import explained
-from peer.files.store import Store
+from peer.files.store import PieceFiles
 from peer.gateways.hub.preheat import placed_repositories
 from peer.gateways.pull_through.preheat import Preheat
 from peer.progress import Fetched
@@ -79,7 +79,7 @@ class OriginReader:
 
     def _read(self, version, draft, into, cancel):
         disk = self._host.disk
-        with closing(Store(version.manifest, draft, into, free=disk.free_bytes)) as arriving:
+        with closing(PieceFiles(version.manifest, draft, into, free=disk.free_bytes)) as arriving:
             self._pause(cancel)
             for span in version.spans():
                 if not arriving.has(span.piece):

@@ -12,7 +12,7 @@ from functools import partial
 from types import SimpleNamespace
 
 from peer.files.destination import explained
-from peer.files.store import Store
+from peer.files.store import PieceFiles
 from peer.limits import PeerLimits
 from peer.progress import Fetched, Progress
 from peer.transfer.announce.lease import PeerLease
@@ -103,7 +103,7 @@ class Transfers:
             self._wait(fetch, lambda: self._sources(content))
         if not needs_pieces(version.manifest):
             return Fetched(into, ContentId(content), 0, 0.0, 0)
-        arriving = Store(
+        arriving = PieceFiles(
             version.manifest, content, into, local=store.pieces, free=store.disk.free_bytes
         )
         try:

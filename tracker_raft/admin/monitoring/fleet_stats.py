@@ -13,7 +13,7 @@ from functools import partial
 from typing import Any, Final
 
 from tracker_raft.admin.monitoring import fleet
-from tracker_raft.admin.monitoring.source import Source
+from tracker_raft.admin.monitoring.source import TrackerParts
 from tracker_raft.admin.monitoring.stats import Measured, origin
 from tracker_raft.admin.monitoring.verdict import judge_fleet
 from tracker_raft.protocol.access import Actor
@@ -35,7 +35,7 @@ and earlier fails without these fields."""
 class FleetStats:
     """Makes ``/stats`` for each reader's or publisher's key, at most once a second."""
 
-    def __init__(self, source: Source, measured: Measured) -> None:
+    def __init__(self, source: TrackerParts, measured: Measured) -> None:
         self._source = source
         self._measured = measured
         self._scanned = Document(self._scan)

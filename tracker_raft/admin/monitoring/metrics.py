@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from tracker_raft.admin.monitoring.hosts import HostCounts
 from tracker_raft.admin.monitoring.members import MemberReport, MemberReports
-from tracker_raft.admin.monitoring.source import Source
+from tracker_raft.admin.monitoring.source import TrackerParts
 from tracker_raft.admin.monitoring.unseeded import UnseededNames
 from tracker_raft.raft.election.leader_changes import Reason
 from tracker_raft.raft.status import ReplicaStatus
@@ -26,7 +26,7 @@ from tracker_raft.versions import SOFTWARE
 class TrackerReadings:
     """The state of one tracker, read once for all metrics."""
 
-    source: Source
+    source: TrackerParts
     status: ReplicaStatus
     own: MemberReport
     lags: Mapping[str, int]
@@ -42,7 +42,7 @@ class TrackerReadings:
 
 
 def read(
-    source: Source,
+    source: TrackerParts,
     reports: MemberReports,
     unseeded: UnseededNames,
     loop_delays: Histogram,

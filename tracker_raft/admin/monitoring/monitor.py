@@ -18,7 +18,7 @@ from tracker_raft.admin.monitoring.fleet_stats import FleetStats
 from tracker_raft.admin.monitoring.hosts import PlacedHosts
 from tracker_raft.admin.monitoring.https import load_given
 from tracker_raft.admin.monitoring.members import MemberReports
-from tracker_raft.admin.monitoring.source import Source
+from tracker_raft.admin.monitoring.source import TrackerParts
 from tracker_raft.admin.monitoring.stats import Measured, Stats
 from tracker_raft.config import Address, HttpConfig
 from tracker_raft.errors import LocalError
@@ -76,7 +76,7 @@ def address_of(listening: list[socket.socket], everywhere: str) -> str:
 class Monitor:
     """Watches one tracker, exchanges reports with the others, and serves its HTTP port."""
 
-    def __init__(self, source: Source) -> None:
+    def __init__(self, source: TrackerParts) -> None:
         self.source = source
         self.reports = MemberReports(source.report, time.monotonic)
         self.loop_delays = Histogram()

@@ -32,7 +32,7 @@ from tracker_raft.admin.monitoring import health, metrics, page_links
 from tracker_raft.admin.monitoring.fleet_stats import FleetStats
 from tracker_raft.admin.monitoring.https import Https
 from tracker_raft.admin.monitoring.page_links import Caller, PageLinks
-from tracker_raft.admin.monitoring.source import Source
+from tracker_raft.admin.monitoring.source import TrackerParts
 from tracker_raft.admin.monitoring.stats import Measured
 from tracker_raft.config import is_loopback
 from tracker_raft.errors import Forbidden, P2PError
@@ -89,7 +89,7 @@ class Site:
     """Routes the HTTP requests of one tracker, and checks who may see each path."""
 
     def __init__(
-        self, source: Source, measured: Measured, stats: Document[bytes], fleet: FleetStats
+        self, source: TrackerParts, measured: Measured, stats: Document[bytes], fleet: FleetStats
     ) -> None:
         self._source = source
         self._loop = asyncio.get_running_loop()

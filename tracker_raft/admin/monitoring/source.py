@@ -50,7 +50,7 @@ SETTLES_S = 0.1
 
 
 @dataclass(slots=True)
-class Source:
+class TrackerParts:
     """The parts of one tracker that the monitoring reads."""
 
     config: NodeConfig
@@ -136,3 +136,6 @@ class Source:
             disk_full=status.disk_full,
             disk_hangs_ms=round(status.disk_hangs_s * 1000),
         )
+
+
+Source = TrackerParts  # its name up to release 0.6.0

@@ -17,7 +17,7 @@ from tracker_raft.admin.monitoring.actions import described
 from tracker_raft.admin.monitoring.hosts import PlacedHosts
 from tracker_raft.admin.monitoring.members import MemberReport, MemberReports
 from tracker_raft.admin.monitoring.rollout_events import RolloutEvents
-from tracker_raft.admin.monitoring.source import Source
+from tracker_raft.admin.monitoring.source import TrackerParts
 from tracker_raft.admin.monitoring.swarms import SLICE_S, BusySwarms
 from tracker_raft.admin.monitoring.unseeded import UnseededNames
 from tracker_raft.admin.monitoring.verdict import judge
@@ -61,10 +61,10 @@ class Measured:
     def is_watched(self) -> bool:
         return time.monotonic() < self.read_s + WATCHED_S
 
-    def note_events(self, source: Source) -> None:
+    def note_events(self, source: TrackerParts) -> None:
         self.rollouts.look(source.replica.machine.placements.rollouts.current.events)
 
-    def events(self, source: Source, sees: View | None = None) -> list[dict[str, Any]]:
+    def events(self, source: TrackerParts, sees: View | None = None) -> list[dict[str, Any]]:
         """The latest switches and halts."""
         self.note_events(source)
         return self.rollouts.rows(source.replica.time_ms(), sees)
@@ -73,7 +73,7 @@ class Measured:
 class Stats:
     """Makes the JSON document of ``/stats`` for operators."""
 
-    def __init__(self, source: Source, measured: Measured) -> None:
+    def __init__(self, source: TrackerParts, measured: Measured) -> None:
         self._source = source
         self._measured = measured
         self._reports = measured.reports
@@ -166,7 +166,7 @@ class Stats:
         return found
 
 
-def origin(source: Source) -> dict[str, Any]:
+def origin(source: TrackerParts) -> dict[str, Any]:
     """The fields that say which tracker has made a document, and when."""
     return {
         "format": FORMAT,

@@ -22,7 +22,7 @@ from tracker_raft.raft.transport.link_tls import is_secure
 from tracker_raft.raft.transport.probes import ProbeHost
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.net import tcp
-from tracker_raft.support.net.admission import Place
+from tracker_raft.support.net.admission import ConnectionSlot
 from tracker_raft.support.net.raft_port import CLIENT_PORT_KEY
 from tracker_raft.support.net.tls import explain
 from tracker_raft.support.output.rare_log import RareLog
@@ -93,7 +93,9 @@ class TrackerLink(asyncio.BufferedProtocol):
     """One connection to another tracker. ``expected`` names the member that was dialled, and is
     None for an accepted connection."""
 
-    def __init__(self, links: LinkHost, expected: str | None, place: Place | None = None) -> None:
+    def __init__(
+        self, links: LinkHost, expected: str | None, place: ConnectionSlot | None = None
+    ) -> None:
         """Prepare for the hello. ``place`` is the slot that an accepted connection holds at the
         Raft port."""
         self.links = links

@@ -12,7 +12,7 @@ from tracker_raft.protocol import wire
 from tracker_raft.raft.membership.configuration import CLUSTER_MEMBERS_MAX
 from tracker_raft.raft.transport.link_tls import LinkTls
 from tracker_raft.support.net.acceptor import Acceptor
-from tracker_raft.support.net.admission import Admission, AdmissionLimits, Place
+from tracker_raft.support.net.admission import Admission, AdmissionLimits, ConnectionSlot
 from tracker_raft.support.net.raft_port import CLIENT_PORT_KEY
 
 NODES_MAX = 4 * CLUSTER_MEMBERS_MAX
@@ -41,7 +41,7 @@ class RaftPort:
     def __init__(
         self,
         config: NodeConfig,
-        factory: Callable[[Place], asyncio.BaseProtocol],
+        factory: Callable[[ConnectionSlot], asyncio.BaseProtocol],
         tls: LinkTls,
     ) -> None:
         limits = config.limits
@@ -74,7 +74,7 @@ class RaftPort:
                 f"--listen or --raft-listen"
             ) from error
 
-    def adopted(self, place: Place | None) -> None:
+    def adopted(self, place: ConnectionSlot | None) -> None:
         """Record that the accepted connection in the slot ``place`` belongs to a member. None means
         that this tracker dialled. Raises :class:`Busy`."""
         if place is not None:
@@ -83,7 +83,7 @@ class RaftPort:
                 self._members.clear()
             self._members.add(place.source)
 
-    def gone(self, place: Place | None) -> None:
+    def gone(self, place: ConnectionSlot | None) -> None:
         if place is not None:
             self._acceptor.leave(place)
 

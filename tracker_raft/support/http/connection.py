@@ -22,7 +22,7 @@ import h11
 from tracker_raft.errors import BadRequest, Busy, P2PError
 from tracker_raft.support.http.messages import Part, Request, Response, said
 from tracker_raft.support.http.streams import HELLO, EventStream
-from tracker_raft.support.net.admission import Place
+from tracker_raft.support.net.admission import ConnectionSlot
 
 HEAD_BYTES_MAX: Final = 4096
 """The largest size of a request line with all headers. A browser sends about 700 bytes."""
@@ -94,7 +94,7 @@ def _headers(request: h11.Request) -> dict[str, str]:
 class HttpConnection(asyncio.BufferedProtocol):
     """The server's side of one client's HTTP connection."""
 
-    def __init__(self, host: HttpHost, place: Place) -> None:
+    def __init__(self, host: HttpHost, place: ConnectionSlot) -> None:
         self.place = place
         self.certificate: dict[str, object] | None = None
         """The client's verified certificate, or None if it has shown none."""

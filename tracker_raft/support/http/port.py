@@ -22,7 +22,7 @@ from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.http.connection import HEAD_BYTES_MAX, HttpConnection
 from tracker_raft.support.http.messages import Request, Response, said
 from tracker_raft.support.net.acceptor import Acceptor
-from tracker_raft.support.net.admission import Admission, AdmissionLimits, Place, is_local
+from tracker_raft.support.net.admission import Admission, AdmissionLimits, ConnectionSlot, is_local
 from tracker_raft.support.net.handshakes import HandshakeQueue
 from tracker_raft.support.structs import dataclass
 
@@ -137,7 +137,7 @@ class HttpPort:
         for connection in list(self.connections):
             connection.abort()
 
-    def _connect(self, place: Place) -> HttpConnection:
+    def _connect(self, place: ConnectionSlot) -> HttpConnection:
         connection = HttpConnection(self, place)
         self.connections.add(connection)
         return connection

@@ -29,7 +29,7 @@ from tracker_raft.errors import BadRequest, Forbidden, P2PError
 from tracker_raft.support.address import Address
 from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.net import sockets
-from tracker_raft.support.net.admission import NO_HELLO, Admission, Place, source_of
+from tracker_raft.support.net.admission import NO_HELLO, Admission, ConnectionSlot, source_of
 from tracker_raft.support.net.handshakes import HandshakeQueue
 from tracker_raft.support.net.local_users import LocalUsers
 from tracker_raft.support.net.tcp import GONE, TLS_FIRST_BYTE, TLS_REFUSAL
@@ -66,7 +66,7 @@ With only one, abandoned handshakes at a low rate would keep others out."""
 UNIX = "unix"
 """The name that stands in for the source address of all connections to a Unix socket."""
 
-Factory = Callable[[Place], asyncio.BaseProtocol]
+Factory = Callable[[ConnectionSlot], asyncio.BaseProtocol]
 """Makes the protocol of a connection. It must set ``place.holder``, call :meth:`Acceptor.greet`
 after the hello, and call :meth:`Acceptor.leave` when the connection is closed."""
 
@@ -75,7 +75,7 @@ class PendingConnection:
     """A connection without a protocol: it has sent nothing yet, or its TLS handshake goes on."""
 
     __slots__ = ("_acceptor", "begins_tls", "place", "socket", "tls")
-    place: Place
+    place: ConnectionSlot
 
     def __init__(self, acceptor: Acceptor, connection: socket.socket) -> None:
         self._acceptor = acceptor
@@ -270,7 +270,9 @@ class Acceptor:
         self._tasks.add(task)
         task.add_done_callback(partial(self._connected, connection, pending.place))
 
-    def _connected(self, connection: socket.socket, place: Place, task: asyncio.Task[None]) -> None:
+    def _connected(
+        self, connection: socket.socket, place: ConnectionSlot, task: asyncio.Task[None]
+    ) -> None:
         self._tasks.discard(task)
         if task.cancelled():  # perhaps before its first step, so that it has closed nothing
             self.admission.leave(place)
@@ -288,7 +290,7 @@ class Acceptor:
             log.info("%s: no TLS connection with %s: %s%s", self._what, source, reason, more)
 
     async def _connect(
-        self, made: asyncio.BaseProtocol, connection: socket.socket, place: Place
+        self, made: asyncio.BaseProtocol, connection: socket.socket, place: ConnectionSlot
     ) -> None:
         try:
             await self._loop.connect_accepted_socket(lambda: made, connection)
@@ -300,14 +302,14 @@ class Acceptor:
 
     # -- places ----------------------------------------------------------------------------------
 
-    def greet(self, place: Place) -> None:
+    def greet(self, place: ConnectionSlot) -> None:
         """Admit a connection that has sent its hello, closing another one if need be. Raises
         :class:`Busy` if the limit is reached."""
         victim = self.admission.greet(place, self._loop.time())
         if victim is not None:
             victim.holder.give_up(self.admission.made_room())
 
-    def leave(self, place: Place) -> None:
+    def leave(self, place: ConnectionSlot) -> None:
         """Free the slot of a closed connection."""
         self.admission.leave(place)
 

@@ -80,7 +80,7 @@ class Holder(Protocol):
         """Send ``error`` and close. :meth:`Admission.leave` then frees the place as usual."""
 
 
-class Place:
+class ConnectionSlot:
     """The slot that one connection takes within a port's limits. Whoever accepts the connection
     sets ``holder``."""
 
@@ -96,7 +96,7 @@ class Place:
 
     def __repr__(self) -> str:
         state = "left" if self.left else "greeted" if self.greeted else "pending"
-        return f"<Place {self.source} {state}>"
+        return f"<ConnectionSlot {self.source} {state}>"
 
 
 class _Table:
@@ -107,14 +107,14 @@ class _Table:
         self.count = 0
         self.ordinary = 0
         """The number of connections from sources that have no reserved slots."""
-        self.by_source: dict[str, dict[Place, None]] = {}
+        self.by_source: dict[str, dict[ConnectionSlot, None]] = {}
 
-    def add(self, place: Place) -> None:
+    def add(self, place: ConnectionSlot) -> None:
         self.by_source.setdefault(place.source, {})[place] = None
         self.count += 1
         self.ordinary += not place.kept
 
-    def remove(self, place: Place) -> None:
+    def remove(self, place: ConnectionSlot) -> None:
         own = self.by_source[place.source]
         del own[place]
         if not own:
@@ -148,7 +148,7 @@ class Admission:
         self._is_kept = is_kept
         self._pending = _Table()
         self._greeted = _Table()
-        self._order: dict[Place, None] = {}
+        self._order: dict[ConnectionSlot, None] = {}
         """The slots of the connections that have sent no hello yet, oldest first."""
         self._greeted_s = -math.inf
         self._next_s = 0.0
@@ -164,11 +164,13 @@ class Admission:
     def pending(self) -> int:
         return self._pending.count
 
-    def admit(self, source: str, now_s: float, holder: Holder) -> tuple[Place, Place | None]:
+    def admit(
+        self, source: str, now_s: float, holder: Holder
+    ) -> tuple[ConnectionSlot, ConnectionSlot | None]:
         """Admit a new connection as pending. Returns its place, and that of a connection to
         close."""
         limits, kept = self.limits, self._is_kept(source)
-        place, victim = Place(source, now_s, holder, kept=kept), None
+        place, victim = ConnectionSlot(source, now_s, holder, kept=kept), None
         self._pending.add(place)
         self._order[place] = None
         if self._pending.count > limits.pending_max or (
@@ -195,7 +197,7 @@ class Admission:
         most = table.of(table.heaviest(kept=True))
         return table.count >= self.limits.places_max and most <= max(table.count // 4, 1)
 
-    def charge(self, place: Place, source: str) -> None:
+    def charge(self, place: ConnectionSlot, source: str) -> None:
         """Count a pending connection under ``source`` from now on, because it has shown who it
         is."""
         if not place.left and not place.greeted:
@@ -203,7 +205,7 @@ class Admission:
             place.source = source
             self._pending.add(place)
 
-    def greet(self, place: Place, now_s: float) -> Place | None:
+    def greet(self, place: ConnectionSlot, now_s: float) -> ConnectionSlot | None:
         """Give a place to a connection after its hello. Returns the place of a connection to close
         for it, or None. Raises :class:`Busy`; then the connection stays pending."""
         if place.left or place.greeted:
@@ -235,7 +237,7 @@ class Admission:
             retry_after_s=BUSY_RETRY_S,
         )
 
-    def _yielding(self, newcomer: Place, now_s: float) -> Place | None:
+    def _yielding(self, newcomer: ConnectionSlot, now_s: float) -> ConnectionSlot | None:
         """Return the slot of the connection to close for ``newcomer``, or None if none may be
         closed."""
         source = self._greeted.heaviest(kept=newcomer.kept)
@@ -251,7 +253,7 @@ class Admission:
             self._next_s = now_s + self.limits.idle_s / max(self.limits.places_max // PACE, 1)
         return found
 
-    def _idle(self, queue: dict[Place, None], now_s: float) -> Place | None:
+    def _idle(self, queue: dict[ConnectionSlot, None], now_s: float) -> ConnectionSlot | None:
         """Return an idle connection to close: one of the newest that never sent a request, or one
         of the oldest."""
         for place in list(islice(reversed(queue), LOOKS_MAX)):
@@ -264,11 +266,11 @@ class Admission:
                 queue[place] = queue.pop(place)  # to the end
         return None
 
-    def _rests(self, place: Place, after_s: float, now_s: float) -> bool:
+    def _rests(self, place: ConnectionSlot, after_s: float, now_s: float) -> bool:
         idle_since_s = place.holder.idle_since_s()
         return idle_since_s is not None and idle_since_s + after_s <= now_s
 
-    def leave(self, place: Place) -> None:
+    def leave(self, place: ConnectionSlot) -> None:
         """Free a connection's slot. A second call does nothing."""
         if place.left:
             return
@@ -279,7 +281,7 @@ class Admission:
             self._pending.remove(place)
             del self._order[place]
 
-    def overdue(self, now_s: float) -> list[Place]:
+    def overdue(self, now_s: float) -> list[ConnectionSlot]:
         """Places of connections without a hello in time, oldest first. The caller closes them."""
         late = []
         for place in self._order:
@@ -330,3 +332,6 @@ def source_of(host: str) -> str:
 def is_local(source: str) -> bool:
     """Whether ``source`` is this machine."""
     return source.startswith(("127.", "::1 ")) or source == "::1"
+
+
+Place = ConnectionSlot  # its name up to release 0.6.0

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import Generic, Protocol, TypeVar
 
-from tracker_raft.support.net.admission import Place
+from tracker_raft.support.net.admission import ConnectionSlot
 
 RESERVED_IN_A_ROW = 3
 
@@ -20,7 +20,7 @@ class Newcomer(Protocol):
     """A connection that waits for its handshake."""
 
     @property
-    def place(self) -> Place: ...
+    def place(self) -> ConnectionSlot: ...
 
 
 One = TypeVar("One", bound=Newcomer)

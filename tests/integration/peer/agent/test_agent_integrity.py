@@ -22,7 +22,7 @@ from waiting import wait_until
 from peer import NoSource, Peer
 from peer.agent.ownership import listening
 from peer.files.scan import scan
-from peer.files.store import Store
+from peer.files.store import PieceFiles
 from peer.store import ContentStore
 from peer.store.changes import Changes
 from peer.support.agent_socket import events
@@ -253,7 +253,7 @@ def test_a_file_in_the_way_of_the_socket_is_not_removed(name):
 
 @pytest.mark.parametrize("way", ["http", "open"])
 def test_a_piece_that_is_damaged_on_arrival_is_not_read(host, tmp_path, monkeypatch, way):
-    data, write, damaged = DATA[::-1], Store._write, []
+    data, write, damaged = DATA[::-1], PieceFiles._write, []
 
     def damage_the_first(store, span, piece):
         if span.piece == 0 and not damaged:
@@ -261,7 +261,7 @@ def test_a_piece_that_is_damaged_on_arrival_is_not_read(host, tmp_path, monkeypa
             piece = memoryview(b"!" * len(piece))
         write(store, span, piece)
 
-    monkeypatch.setattr(Store, "_write", damage_the_first)
+    monkeypatch.setattr(PieceFiles, "_write", damage_the_first)
     (tmp_path / "b").write_bytes(data)
     host.giver.share(tmp_path / "b", "b")
     if way == "http":

@@ -18,7 +18,7 @@ from peer.files import hash_cache, scan
 from peer.files.open_files import OpenFiles
 from peer.files.partial import PartialChanged
 from peer.files.shared_files import SharedFiles
-from peer.files.store import Store
+from peer.files.store import PieceFiles
 from peer.transfer.download import downloader
 from tracker_raft.errors import LocalError
 
@@ -101,7 +101,7 @@ OF_A_TREE = {
 
 def before_finish(monkeypatch, change, times=1):
     """Change the partial when its last piece has arrived. Returns the stores that got so far."""
-    finish, stores = Store.finish, []
+    finish, stores = PieceFiles.finish, []
 
     def changed(store, *args):
         stores.append(store)
@@ -109,7 +109,7 @@ def before_finish(monkeypatch, change, times=1):
             change(store.part)
         finish(store, *args)
 
-    monkeypatch.setattr(Store, "finish", changed)
+    monkeypatch.setattr(PieceFiles, "finish", changed)
     return stores
 
 
@@ -128,7 +128,7 @@ def test_a_partial_file_that_changes_is_repaired(peer, tmp_path, monkeypatch, ho
 
 
 def test_a_directory_that_goes_before_its_pieces_is_made_again(peer, source, tmp_path, monkeypatch):
-    make, stores = Store.__init__, []
+    make, stores = PieceFiles.__init__, []
 
     def made(store, *args, **options):
         make(store, *args, **options)
@@ -136,7 +136,7 @@ def test_a_directory_that_goes_before_its_pieces_is_made_again(peer, source, tmp
         if len(stores) == 1:
             (store.part / "sub").rmdir()
 
-    monkeypatch.setattr(Store, "__init__", made)
+    monkeypatch.setattr(PieceFiles, "__init__", made)
     assert same(peer.fetch("tree", tmp_path / "copy").path, source)
 
 

@@ -20,7 +20,7 @@ from waiting import LIMIT_S, wait_until
 
 from peer import Peer
 from peer.agent.bound import BoundNames
-from peer.files.store import Store
+from peer.files.store import PieceFiles
 from peer.gateways.http.bound import BoundFiles
 from peer.reading import lookups, pieces
 from peer.transfer.download.connection import DownloadConnection
@@ -170,7 +170,7 @@ def test_a_read_that_comes_while_the_idle_peer_is_left_dials_it_again(host, monk
 
 @pytest.mark.parametrize("budget", [0, pieces.BUDGET_BYTES])
 def test_a_single_file_that_is_damaged_on_arrival_is_fetched_again(host, monkeypatch, budget):
-    write, damaged = Store._write, []
+    write, damaged = PieceFiles._write, []
 
     def damage_one(store, span, piece):
         if span.piece == 3 and not damaged:
@@ -180,7 +180,7 @@ def test_a_single_file_that_is_damaged_on_arrival_is_fetched_again(host, monkeyp
 
     monkeypatch.setattr(pieces, "BUDGET_BYTES", budget)
     monkeypatch.setattr(pieces, "CHUNK_BYTES", 5000)
-    monkeypatch.setattr(Store, "_write", damage_one)
+    monkeypatch.setattr(PieceFiles, "_write", damage_one)
     assert ask(host.agent, "/content/d/large").body == DATA
     assert damaged
 

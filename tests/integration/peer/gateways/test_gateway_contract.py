@@ -9,7 +9,7 @@ import content_store_driver
 import pytest
 from gateways import GATEWAYS, OVER_HTTP, WITH_AGENT, Failed, Missing, site_in
 
-from peer.files.store import Store
+from peer.files.store import PieceFiles
 
 NAME = "team/set"
 DATA = random.Random(7).randbytes(1_300_000)
@@ -170,7 +170,7 @@ def cut(path):
 
 
 def test_a_piece_that_is_damaged_on_arrival_is_fetched_again(site, gateway, monkeypatch):
-    write, damaged = Store._write, []
+    write, damaged = PieceFiles._write, []
 
     def damage_one(store, span, piece):
         if span.piece == 1 and not damaged:
@@ -179,7 +179,7 @@ def test_a_piece_that_is_damaged_on_arrival_is_fetched_again(site, gateway, monk
         write(store, span, piece)
 
     site.publish(NAME, FILES)
-    monkeypatch.setattr(Store, "_write", damage_one)
+    monkeypatch.setattr(PieceFiles, "_write", damage_one)
     assert gateway.read(NAME, "sub/large") == DATA
     assert damaged
 

@@ -16,7 +16,7 @@ from peer_world import World, world_in
 
 from peer.content.manifest import FileEntry, Kind, Manifest, decode
 from peer.files.scan import scan
-from peer.files.store import Store
+from peer.files.store import PieceFiles
 from peer.transfer.upload.connection import UploadConnection
 
 MIB = 1024 * 1024
@@ -135,7 +135,7 @@ def test_a_partial_of_a_hundred_gibibytes_is_taken_up_at_once(tmp_path: Path) ->
     piece_bytes, size = 4 * MIB, 100 * GIB
     hashes = bytes(32 * (size // piece_bytes))
     manifest = Manifest(Kind.FILE, piece_bytes, (FileEntry("", size, False, hashes),))
-    store = Store(manifest, bytes(32), tmp_path / "copy", free=lambda _: size)
+    store = PieceFiles(manifest, bytes(32), tmp_path / "copy", free=lambda _: size)
     store._have.add(0, 1)  # else nothing would be kept
     store.close()
     with store.part.open("r+b") as file:
@@ -143,7 +143,7 @@ def test_a_partial_of_a_hundred_gibibytes_is_taken_up_at_once(tmp_path: Path) ->
         file.seek(77 * GIB)
         file.write(b"one piece that has come, and is wrong")
     before = bytes_read()
-    again = Store(manifest, bytes(32), tmp_path / "copy", free=lambda _: size)
+    again = PieceFiles(manifest, bytes(32), tmp_path / "copy", free=lambda _: size)
     read = bytes_read() - before
     assert again.verified.count == 0
     again.discard()

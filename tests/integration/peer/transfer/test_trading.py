@@ -28,7 +28,7 @@ from peer.content.manifest import content_id
 from peer.content.pieces import Run, Span
 from peer.content.ranges import Ranges
 from peer.files.scan import scan
-from peer.files.store import Store
+from peer.files.store import PieceFiles
 from peer.limits import DEFAULT_TUNING, PEER_PROTOCOL_VERSION
 from peer.support import throttle
 from peer.transfer.announce.lease import PeerLease
@@ -226,7 +226,7 @@ def test_two_damaged_partials_heal_each_other(world: World) -> None:
     with ExitStack() as ends, ThreadPoolExecutor() as pool:
         fetching = []
         for name, damaged in (("a", 3), ("b", 11)):
-            with closing(Store(manifest, content, world.directory / name)) as store:
+            with closing(PieceFiles(manifest, content, world.directory / name)) as store:
                 for span in manifest.pieces.spans(0, 16):
                     if span.piece != damaged:
                         store.put([span], data[span.offset :][: span.length])

@@ -25,7 +25,7 @@ from peer.content.pieces import Span
 from peer.content.ranges import Ranges
 from peer.files.scan import scan
 from peer.files.shared_files import SharedFiles
-from peer.files.store import Store
+from peer.files.store import PieceFiles
 from peer.progress import Progress
 from peer.support.boundary import BOUNDARY
 from peer.transfer.download import downloader
@@ -217,16 +217,16 @@ def test_a_manifest_that_two_peers_send_at_once_is_taken_once(
     content = world.seed(path)
     encoded = scan(path, piece_bytes=PIECE).manifest.encode()
     download, sent = world.download(content), list[bool]()
-    verified = Store.verified
+    verified = PieceFiles.verified
 
-    def sent_again(store: Store) -> Ranges:
+    def sent_again(store: PieceFiles) -> Ranges:
         if not sent:
             sent.append(True)
             download.describe(bytearray(encoded))
         found: Ranges = verified.__get__(store)
         return found
 
-    monkeypatch.setattr(Store, "verified", property(sent_again))
+    monkeypatch.setattr(PieceFiles, "verified", property(sent_again))
     assert download.run().bytes == path.stat().st_size
     assert sent
 

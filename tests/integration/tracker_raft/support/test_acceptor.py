@@ -23,7 +23,7 @@ from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.support.net import acceptor as acceptor_module
 from tracker_raft.support.net.acceptor import NEW_AT_ONCE, Acceptor
-from tracker_raft.support.net.admission import Admission, AdmissionLimits, Place, is_local
+from tracker_raft.support.net.admission import Admission, AdmissionLimits, ConnectionSlot, is_local
 from tracker_raft.support.net.local_users import LocalUsers
 
 WAIT_S = 60.0
@@ -32,7 +32,7 @@ WAIT_S = 60.0
 class Echo(asyncio.Protocol):
     """Says hello with its first byte, and says again what it is told."""
 
-    def __init__(self, port: Port, place: Place) -> None:
+    def __init__(self, port: Port, place: ConnectionSlot) -> None:
         self.port, self.place = port, place
         place.holder = self
         port.made.append(self)
@@ -135,7 +135,7 @@ def test_a_place_can_be_lost_while_the_protocol_is_made() -> None:
         async with listening() as port:
             made, acceptor = port.acceptor._factory, port.acceptor
 
-            def evicted(place: Place) -> asyncio.BaseProtocol:
+            def evicted(place: ConnectionSlot) -> asyncio.BaseProtocol:
                 pending = place.holder
                 echo = made(place)
                 loop.call_soon(acceptor.leave, place)
@@ -163,7 +163,7 @@ def test_a_connection_that_is_opened_as_the_port_closes_is_closed() -> None:
         async with listening() as port:
             acceptor, sockets = port.acceptor, list[socket.socket]()
 
-            def closing(place: Place) -> asyncio.BaseProtocol:
+            def closing(place: ConnectionSlot) -> asyncio.BaseProtocol:
                 sockets.append(place.holder.socket)
                 asyncio.get_running_loop().call_soon(acceptor.close)
                 return asyncio.Protocol()

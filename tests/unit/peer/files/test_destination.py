@@ -28,7 +28,7 @@ from peer.files.destination import (
 )
 from peer.files.final_name import give_name
 from peer.files.scan import Scanned, scan
-from peer.files.store import Store
+from peer.files.store import PieceFiles
 from tracker_raft.errors import LocalError
 
 
@@ -53,7 +53,7 @@ def test_a_path_that_is_too_long_there_is_refused_before_anything_is_made(tmp_pa
     """Broken if a path that fits where it was shared fails in the middle where it is fetched."""
     manifest = tree_of("/".join(["d" * 200] * 20))
     with pytest.raises(LocalError, match=r"has 4019 bytes, a path in .* may have \d+; nothing"):
-        Store(manifest, content_id(manifest.encode()), tmp_path / ("c" * 100))
+        PieceFiles(manifest, content_id(manifest.encode()), tmp_path / ("c" * 100))
     assert listing(tmp_path) == []
 
 
@@ -77,7 +77,7 @@ def test_directories_collide_as_well() -> None:
 # -- replacing what is there ----------------------------------------------------------------------
 
 
-def stored(scanned: Scanned, copy: Path, **options: object) -> Store:
+def stored(scanned: Scanned, copy: Path, **options: object) -> PieceFiles:
     store = store_for(scanned, copy, update=True, **options)
     missing = [start for start, _ in store.wanted if not store.has(start)]
     assert missing or scanned.manifest.pieces.count == 0 or store.complete

@@ -13,7 +13,7 @@ from peer.files import scan as scan_module
 from peer.files.holes import ZeroPieces, write_sparse, zero_hash
 from peer.files.resume import pieces_below
 from peer.files.scan import Scanned, scan
-from peer.files.store import Store
+from peer.files.store import PieceFiles
 
 PIECE = 16 * 1024
 
@@ -37,14 +37,14 @@ def _holes(tmp_path: Path) -> None:
         pytest.skip("this file system has no holes")
 
 
-def store_for(scanned: Scanned, path: Path, **options: int) -> Store:
+def store_for(scanned: Scanned, path: Path, **options: int) -> PieceFiles:
     encoded = scanned.manifest.encode()
-    return Store(
+    return PieceFiles(
         scanned.manifest, content_id(encoded), path, free=lambda _: options.get("free", 2**40)
     )
 
 
-def finish(store: Store, source: Path) -> list[int]:
+def finish(store: PieceFiles, source: Path) -> list[int]:
     """Bring what it lacks; the pieces that it lacked."""
     lacked = []
     for start, end in store.wanted:

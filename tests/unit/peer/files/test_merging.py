@@ -8,7 +8,7 @@ import pytest
 from peer.content.manifest import content_id
 from peer.files import failpoints, final_name
 from peer.files.scan import scan
-from peer.files.store import Store
+from peer.files.store import PieceFiles
 from peer.store.copying import copy_out
 from tracker_raft.errors import LocalError
 
@@ -40,7 +40,7 @@ def update(request, tmp_path):
         if request.param != "fetch":
             copy_out(scanned, destination, link=request.param == "link", **how)
             return
-        store = Store(manifest, content_id(manifest.encode()), destination, **how)
+        store = PieceFiles(manifest, content_id(manifest.encode()), destination, **how)
         try:
             for start, end in store.wanted:
                 for span in manifest.pieces.spans(start, end - start):

@@ -37,7 +37,7 @@ class Wish(NamedTuple):
     new_authorities: bool = False
 
 
-class Source:
+class BackupOffer:
     """Offers the trackers a backup from ``directory`` to restore. They fetch it at the address
     ``listen``."""
 
@@ -145,3 +145,6 @@ class Source:
                 f"{error.message}. If they are lost, set restore.newAuthorities, and every node "
                 f"gets a new key"
             ) from error
+
+
+Source = BackupOffer  # its name up to release 0.6.0

@@ -15,7 +15,7 @@ from peer.content.ranges import Ranges
 from peer.files import writeback
 from peer.files.equal_pieces import EqualPieces
 from peer.files.scan import scan
-from peer.files.store import Store
+from peer.files.store import PieceFiles
 from peer.tasks import Scope
 from peer.transfer.download.partial_service import PartialService
 
@@ -52,7 +52,7 @@ def test_a_reader_gets_a_later_copy(peer):
 
 
 def test_a_piece_that_cannot_be_copied_is_fetched(peer, tmp_path, monkeypatch):
-    monkeypatch.setattr(Store, "read", lambda *_: None)
+    monkeypatch.setattr(PieceFiles, "read", lambda *_: None)
     fetched = peer.fetch("tree", tmp_path / "copy")
     assert [one.read_bytes() for one in fetched.path.iterdir()] == [DATA] * 3
 
@@ -76,14 +76,14 @@ def test_a_peer_that_has_only_the_later_copy_is_enough(source, tmp_path):
         if not held:
             service.announce()
 
-    finish, add = Store.finish, PartialService.add
+    finish, add = PieceFiles.finish, PartialService.add
     with (
         Peer(client=trackers) as seeder,
         Peer(client=trackers, agent=False) as first,
         pytest.MonkeyPatch.context() as patch,
     ):
         seeder.share(source, "tree")
-        patch.setattr(Store, "finish", fetch_from_it)
+        patch.setattr(PieceFiles, "finish", fetch_from_it)
         patch.setattr(PartialService, "add", announce_at_once)
         first.fetch("tree", tmp_path / "part", include=["c"])
     assert [one.read_bytes() for one in (tmp_path / "copy").iterdir()] == [DATA] * 3

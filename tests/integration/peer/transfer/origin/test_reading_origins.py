@@ -20,7 +20,7 @@ from waiting import wait_until
 from peer import Cancelled, Download, Peer
 from peer.agent.bound import AT_ONCE_MAX, BoundNames
 from peer.files.scan import scan
-from peer.files.store import Store
+from peer.files.store import PieceFiles
 from peer.store import ContentStore
 from peer.tasks import Scope
 from peer.transfer.origin import draft, fetching, opening, work
@@ -84,18 +84,18 @@ def test_the_origin_is_not_listed_while_the_partial_is_prepared(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Broken: a fetch that hashes a large partial lists the origin five times a second."""
-    prepare, requests = Store.__init__, list[int]()
+    prepare, requests = PieceFiles.__init__, list[int]()
 
     def looks() -> int:
         return sum(isinstance(one, ReadOrigin) for one in [*world.client.operations])
 
-    def slowly(store: Store, *arguments: Any, **options: Any) -> None:
+    def slowly(store: PieceFiles, *arguments: Any, **options: Any) -> None:
         before = looks()
         wait_until(lambda: looks() >= before + 3, "it has asked the trackers some times")
         requests.append(len(world.server.requests))
         prepare(store, *arguments, **options)
 
-    monkeypatch.setattr(Store, "__init__", slowly)
+    monkeypatch.setattr(PieceFiles, "__init__", slowly)
     world.client.bind_origin(NAME, world.server.url)
     world.fetch(world.peer())
     assert requests == [1]

@@ -19,7 +19,7 @@ from tracker_raft.admin.kubernetes.admission import admit_tracker
 from tracker_raft.admin.kubernetes.decisions import TRACKERS_SECRET
 from tracker_raft.admin.kubernetes.keeper import Keeper
 from tracker_raft.admin.kubernetes.restoring import authorities, handover, rules
-from tracker_raft.admin.kubernetes.restoring.source import Source, Wish
+from tracker_raft.admin.kubernetes.restoring.source import BackupOffer, Wish
 from tracker_raft.config import Address
 from tracker_raft.errors import Unavailable
 from tracker_raft.identity import credentials
@@ -96,7 +96,9 @@ def pods(api, taken, tmp_path):  # noqa: F811
         yield SimpleNamespace(
             backups=backups,
             data=lambda name: tmp_path / name / "node",
-            source=lambda wish: stack.enter_context(closing(Source(api, backups, ANYWHERE, wish))),
+            source=lambda wish: stack.enter_context(
+                closing(BackupOffer(api, backups, ANYWHERE, wish))
+            ),
             start=lambda name: start(api, name, tmp_path / name / "node"),
         )
 
@@ -207,7 +209,7 @@ def test_a_cluster_comes_back_and_its_identities_carry_on(api, server, tmp_path)
     assert len([*backups.path.glob("*.authorities")]) == 2
 
     api.change(api.secret(TRACKERS_SECRET), {decisions.MEMBERS: b"n1 n2 n3", **empty("n3")})
-    with closing(Source(api, backups.path, ANYWHERE, WISH)) as source, ExitStack() as stack:
+    with closing(BackupOffer(api, backups.path, ANYWHERE, WISH)) as source, ExitStack() as stack:
         assert source.look() == []
         assert start(api, "n2", fresh) is None
         elsewhere = free_addresses()

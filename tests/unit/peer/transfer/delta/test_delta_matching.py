@@ -12,7 +12,7 @@ import pytest
 from peer.content.pieces import PieceMap, Span
 from peer.transfer.delta.base import Base
 from peer.transfer.delta.exchange import RunDelta
-from peer.transfer.delta.matching import AnchorIndex, Plan, plan_piece
+from peer.transfer.delta.matching import AnchorIndex, PiecePlan, plan_piece
 from peer.transfer.delta.outline import decode_outlines, encode_outline
 from peer.transfer.delta.parts import apply_patch, bytes_of, decode_parts, encode_parts, make_patch
 from tracker_raft.errors import BadRequest
@@ -69,7 +69,7 @@ def test_a_patch_that_would_be_huge_is_not_unpacked() -> None:
     ],
 )
 def test_payloads_are_no_longer_than_their_parts(result: dict[str, Any]) -> None:
-    delta = RunDelta(list(PieceMap([200], 100).spans(0, 2)), [Plan.whole(100)] * 2)
+    delta = RunDelta(list(PieceMap([200], 100).spans(0, 2)), [PiecePlan.whole(100)] * 2)
     assert delta.sizes({"bytes": 105, "sizes": [100, 5]}) == [100, 5]
     with pytest.raises(BadRequest):
         delta.sizes(result)

@@ -12,7 +12,7 @@ from tracker_raft.errors import Busy, P2PError
 from tracker_raft.support.net.admission import (
     Admission,
     AdmissionLimits,
-    Place,
+    ConnectionSlot,
     is_local,
     source_of,
 )
@@ -34,13 +34,13 @@ class Held:
         raise AssertionError("the policy only names who has to go")
 
 
-def came(admission: Admission, source: str, now_s: float = 0.0) -> Place:
+def came(admission: Admission, source: str, now_s: float = 0.0) -> ConnectionSlot:
     return admission.admit(source, now_s, Held())[0]
 
 
 def served(
     admission: Admission, source: str, idle_since_s: float | None = None, now_s: float = 0.0
-) -> Place:
+) -> ConnectionSlot:
     place, _ = admission.admit(source, now_s, Held(idle_since_s))
     admission.greet(place, now_s)
     return place
@@ -212,10 +212,10 @@ def test_whatever_comes_and_goes_the_counts_are_right(
     """Broken: places leak until nobody gets one, or more are given than there are."""
     limits = AdmissionLimits(places_max, pending_max, kept=min(kept, places_max, pending_max))
     admission = Admission(limits, is_kept=is_local)
-    live: list[Place] = []
+    live: list[ConnectionSlot] = []
     now_s = 0.0
     for what, source, number in steps:
-        gone: Place | None = None
+        gone: ConnectionSlot | None = None
         if what == "come":
             place, gone = admission.admit(source, now_s, Held(None if number % 2 else now_s))
             live.append(place)

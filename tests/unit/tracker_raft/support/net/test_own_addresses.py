@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from peer.transfer.announce.place import Place
+from peer.transfer.announce.place import ListenAddress
 from tracker_raft.cli.listening import as_meant
 from tracker_raft.cli.node import node_config
 from tracker_raft.config import Address, HttpConfig, Member, NodeConfig
@@ -42,7 +42,7 @@ class Host:
         return self.trackers
 
     def place(self, bind=None, advertise=None, *, insecure=False):
-        return Place(bind, advertise, self, insecure=insecure, is_certified=not insecure)
+        return ListenAddress(bind, advertise, self, insecure=insecure, is_certified=not insecure)
 
 
 @pytest.fixture
