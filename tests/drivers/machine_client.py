@@ -64,6 +64,9 @@ class MachineClient(TrackerClient):
             now_s = self._clock()
             self._clock = lambda: now_s
 
+    def watch(self, *_, **__):
+        raise UnknownOperation("only a real tracker holds a request open")
+
     def skip(self, seconds: float) -> None:
         """So much logical time passes at once."""
         with self._lock:

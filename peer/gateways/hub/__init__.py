@@ -11,5 +11,6 @@ other agents, and the Hub's hashes decide about them (``docs/huggingface.md``).
 * :mod:`upstream`: asks the Hub; :mod:`derived`: what follows from its answers while it is down.
 * :mod:`names`: the cluster's own names as repositories; :mod:`own_api`: answers for them;
   :mod:`digests`: the hashes of their files.
+* :mod:`namespaces`: which names may be the cluster's own during an outage.
 * :mod:`preheat`: placed repositories; :mod:`cache`: fills a Hugging Face cache with links.
 """

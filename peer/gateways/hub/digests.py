@@ -1,13 +1,15 @@
 """The SHA-256 of files of the cluster's names, which clients expect in a list of files.
 
 A manifest has the hashes of pieces, so it tells that of a file only if the file is one piece. Any
-other is hashed when a response sends all of it, or read from the store. A list fetches no file.
+other is hashed when a response sends all of it, or read from the store. A list waits for the files
+that a client has read up to their end, because it may now verify them. It fetches no other file.
 """
 
 from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable
+from concurrent.futures import Future
 from contextlib import closing, suppress
 from typing import Final
 
@@ -16,13 +18,16 @@ from peer.content.pieces import HASH_BYTES
 from peer.gateways.http.responses import PART_BYTES, OpenedFile
 from peer.gateways.pull_through.answers import Answers
 from peer.reading.reader import Reader
+from peer.tasks.scope import Scope
 from tracker_raft.config import MIB
 from tracker_raft.errors import P2PError
 from tracker_raft.support.http.messages import Part
 from tracker_raft.support.structs import dataclass
 
+FOOTER_BYTES_MAX: Final = 256 * 1024
+"""A client that reads only this much of a file's end has not downloaded it."""
 LISTED_BYTES_MAX: Final = 1024 * MIB
-"""The most bytes that one listing reads from the store in order to hash files."""
+"""A listing waits for this many bytes of other stored files. More are hashed in the background."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,8 +41,9 @@ class OwnFile:
 class Digests:
     """Computes and caches the SHA-256 of the cluster's files. Any thread may use it."""
 
-    def __init__(self, reader: Reader, answers: Answers) -> None:
-        self._reader, self._answers = reader, answers
+    def __init__(self, reader: Reader, answers: Answers, scope: Scope) -> None:
+        self._reader, self._answers, self._scope = reader, answers, scope
+        self._background: Future[None] | None = None
 
     def of(self, file: OwnFile) -> bytes | None:
         """Return the SHA-256 of ``file``, or None if it is not known yet."""
@@ -47,22 +53,33 @@ class Digests:
         return None if known is None else bytes.fromhex(known)
 
     def learn(self, files: Iterable[OwnFile]) -> None:
-        """Hash the stored ``files`` whose SHA-256 is unknown, to prepare a listing. Do nothing if
-        the unknown files together exceed ``LISTED_BYTES_MAX``."""
-        unknown = {one.key: one for one in files if self.of(one) is None}.values()
-        if sum(one.entry.size for one in unknown) <= LISTED_BYTES_MAX:
-            for file in unknown:
+        """Hash the ``files`` whose SHA-256 is unknown, to prepare a listing."""
+        unknown = [*{one.key: one for one in files if self.of(one) is None}.values()]
+        for file in unknown:
+            if self._answers.has(f"{_key(file)} is due"):
                 with suppress(P2PError):  # a read reports the damage, and a list needs no bytes
-                    self.hash_stored(file)
+                    self._hash(file)
+        if sum(one.entry.size for one in unknown) <= LISTED_BYTES_MAX:
+            self._hash_all_stored(unknown)
+        elif self._background is None or self._background.done():
+            self._background = self._scope.spawn("hub-hash", lambda: self._hash_all_stored(unknown))
+
+    def _hash_all_stored(self, files: Iterable[OwnFile]) -> None:
+        for file in files:
+            with suppress(P2PError):
+                self.hash_stored(file)
 
     def hash_stored(self, file: OwnFile) -> None:
         """Compute and cache the SHA-256 of ``file``, unless it is known or the file is not in the
         store. Read errors are passed on."""
         if self.of(file) is None and self._reader.stored(file.content, file.entry.path):
-            with closing(self.open(file)) as body:
-                position = 0
-                while position < body.size:
-                    position += len(body.read(position, PART_BYTES))
+            self._hash(file)
+
+    def _hash(self, file: OwnFile) -> None:
+        with closing(self.open(file)) as body:
+            position = 0
+            while position < body.size and not self._scope.cancel.is_set():
+                position += len(body.read(position, PART_BYTES))
 
     def open(self, file: OwnFile) -> OpenedFile:
         """Open ``file`` so that reading all of it caches its SHA-256. A version that is a single
@@ -78,7 +95,7 @@ class _HashedBody(OpenedFile):
 
     def __init__(self, body: OpenedFile, answers: Answers, key: str) -> None:
         self.size, self._body, self._answers, self._key = body.size, body, answers, key
-        self._hash, self._hashed = hashlib.sha256(), 0
+        self._hash, self._hashed, self._other_bytes = hashlib.sha256(), 0, 0
 
     def read(self, position: int, count: int) -> Part:
         part = self._body.read(position, count)
@@ -87,6 +104,10 @@ class _HashedBody(OpenedFile):
             self._hashed += len(part)
             if self._hashed == self.size:
                 self._answers.keep(self._key, self._hash.hexdigest())
+        else:
+            self._other_bytes += len(part)
+            if position + len(part) == self.size and self._other_bytes > FOOTER_BYTES_MAX:
+                self._answers.keep(f"{self._key} is due", True)  # as after a resumed download
         return part
 
     def confirm(self) -> None:

@@ -16,6 +16,7 @@ from peer.gateways.http.responses import Responder
 from peer.gateways.hub.api import LIMITS, HubApi
 from peer.gateways.hub.digests import Digests
 from peer.gateways.hub.names import OwnNames
+from peer.gateways.hub.namespaces import follow_namespaces
 from peer.gateways.hub.options import MirrorOptions
 from peer.gateways.hub.own_api import OwnApi
 from peer.gateways.hub.preheat import placed_repositories
@@ -61,12 +62,13 @@ class Mirror:
             ends.callback(hub.close)
             ends.callback(scope.close)  # all parts at once: they wait for each other
             self.placed = placed_repositories(hub, peer)
+            scope.every("hub-namespaces", partial(follow_namespaces, peer.trackers, answers))
             names = OwnNames(peer, files, answers)
             store_whole = partial(_store_whole, store, fetches)
             api = HubApi(
                 hub,
                 core,
-                OwnApi(names, Digests(files, answers), store_whole, responder),
+                OwnApi(names, Digests(files, answers, scope), store_whole, responder),
                 responder,
                 Access(hosts, opened, is_loopback(bind.host)),
                 own=peer.id,

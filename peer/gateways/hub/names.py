@@ -15,6 +15,7 @@ from peer.content.tree import FileTree
 from peer.fetching.resolver import Resolved
 from peer.gateways.hub.digests import OwnFile
 from peer.gateways.hub.listing import COMMIT, HubRefusal, Repo, Revision, Tree
+from peer.gateways.hub.namespaces import may_be_own
 from peer.gateways.pull_through.answers import Answers
 from peer.node import Peer
 from peer.reading.reader import Reader
@@ -69,11 +70,12 @@ class OwnNames:
         except BadRequest:
             return None
         except Unavailable:
-            if self._answers.recall(f"own {name}"):
+            is_own = self._answers.recall(f"own {name}")
+            if is_own or (is_own is None and may_be_own(self._answers, name)):
                 raise  # a stranger may have this name at the Hub
             return None
         if resolved is None:
-            self._answers.forget(f"own {name}")
+            self._answers.keep(f"own {name}", False)
             return None
         content = resolved.content
         if (found := self._known.get((repo, content))) is None:

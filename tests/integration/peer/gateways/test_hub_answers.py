@@ -288,7 +288,7 @@ def test_a_name_lists_the_hashes_of_its_files(world):
 
 def test_a_large_file_is_hashed_when_it_is_sent_whole(world):
     host = world.host()
-    host.read("d/weights", "team/a", Range="bytes=1-")
+    host.read("d/weights", "team/a", Range="bytes=-8")
     row = files_of(host, OWN)["d/weights"]
     assert "lfs" not in row and row["oid"].startswith("0" * 16)
     host.read("d/weights", "team/a")
@@ -296,8 +296,15 @@ def test_a_large_file_is_hashed_when_it_is_sent_whole(world):
     assert files_of(world.host(), OWN)["d/weights"]["lfs"]["oid"] == SHA256
 
 
+def test_a_resumed_download_can_be_verified(world):
+    host = world.host()
+    host.read("d/weights", "team/a", Range="bytes=1000000-")
+    assert files_of(host, OWN)["d/weights"]["lfs"]["oid"] == SHA256
+
+
 def test_a_list_hashes_only_so_much_and_a_link_any_file(world, monkeypatch):
     monkeypatch.setattr(digests, "LISTED_BYTES_MAX", len(WEIGHTS) - 1)
+    monkeypatch.setattr(digests.Digests, "_hash_all_stored", lambda *_: None)  # in the background
     host = world.host()
     for path, is_hashed in {"config.json": False, "d/weights": True}.items():
         assert host.ask(f"{OWN}/p2p-stored/main/{path}").status == 200

@@ -6,6 +6,9 @@ from urllib.parse import quote
 import pytest
 from gateways import Failed, Mirror, Missing, site_in
 
+from peer.gateways.hub.namespaces import follow_namespaces
+from peer.gateways.pull_through.answers import Answers
+
 NAME = "team/llm"
 
 
@@ -64,3 +67,13 @@ def test_a_name_may_end_like_a_call(site, mirror):
     for name in ("team/tree", "team/commits", "team/revision"):
         site.publish(name, b"1")
         assert json.loads(mirror.document(f"/api/models/{name}"))["id"] == name
+
+
+def test_an_outage_sends_no_unserved_name_of_the_cluster_to_the_hub(site, mirror):
+    site.publish("fresh/m", {"f": b"ours"})
+    follow_namespaces(
+        site.trackers, Answers(site.store.directory / "hub/answers", site.store.disk), 0
+    )
+    site.trackers.away = True
+    with pytest.raises(Failed, match="tracker"):
+        mirror.read("fresh/m", "f")

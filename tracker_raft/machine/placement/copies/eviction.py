@@ -7,6 +7,8 @@ and may evict a copy unless it is *needed*. A copy is needed in these cases:
 * Its agent is chosen for it, or too few other agents hold it for a demand.
 * It is the last copy of a version that is tagged, placed, running, or the last good one.
 
+A version that has halted, and that no host runs, is not needed while its fix is pushed.
+
 Copies on a draining host are needed like any others, but they allow no other agent to evict.
 """
 
@@ -45,6 +47,8 @@ class Eviction:
         state = self._state
         if running := state.servers.handing_over(peer, content):
             return Need(running, is_planned=True)
+        if self._gives_way_to_a_fix(content):
+            return None
         demands = state.demands.of_content(content)
         others = self._count_others(peer, content, max((one.least for one in demands), default=1))
         for demand in demands:
@@ -53,6 +57,20 @@ class Eviction:
                 return Need(record.versioned, is_planned=True)
         name = "" if others else self._protected_version(content)
         return Need(name, is_planned=False) if name else None
+
+    def _gives_way_to_a_fix(self, content: bytes) -> bool:
+        registry = self._state.registry
+        names = [*registry.names_of(content, 2)]
+        if len(names) != 1 or not (halted := self._state.servers.halted(names[0], content)):
+            return False
+        history, placed = registry.history(names[0]), {*self._placed(names[0])}
+        version, *equal = (one.version for one in history.kept if one.content == content)
+        named = {f"{names[0]}@{tag}" for tag, at in history.tags if at == version}
+        named |= {f"{names[0]}@v{version}", *names[: history.kept[-1].version == version]}
+        fixes = (
+            o for o in registry.attempts.of_name(names[0]) if o.is_running and o.version > version
+        )
+        return not equal and named & placed <= {*halted} and any(fixes)
 
     def _count_others(self, peer: str, content: bytes, enough: int) -> int:
         agents = self._state.agents

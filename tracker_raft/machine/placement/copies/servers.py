@@ -35,3 +35,8 @@ class Servers:
     def spared(self, name: str) -> Collection[int]:
         """The numbers of the running and the last good versions of a name."""
         return ()
+
+    def halted(self, name: str, content: bytes) -> Collection[str]:
+        """Return the references of ``name`` that have halted at this content, if no host runs
+        it."""
+        return ()

@@ -629,6 +629,15 @@ class RolloutTable(Servers):
                         return f"{row.name.partition('@')[0]}@v{version}"
         return ""
 
+    def halted(self, name: str, content: bytes) -> Collection[str]:
+        references = self._by_name.get(name, ()) if self._counts_service else ()
+        return [
+            one.name
+            for one in map(self.all.__getitem__, references)
+            if one.is_halted and one.target and one.target.content == content
+            if not any(row.runs == one.target.version for row in one.rows.values())
+        ]
+
     def spared(self, name: str) -> Collection[int]:
         if self.keeps_releases:
             return self._spared_for_releases(name)
