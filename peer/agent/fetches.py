@@ -113,6 +113,8 @@ class Fetches:
         self.giving_way: Mapping[bytes, Collection[bytes]] = {}
         """The last good versions that the fetch of each content may evict if there is no other
         room."""
+        self.replacing: Mapping[bytes, Collection[bytes]] = {}
+        """The same for placed versions to which the host has not switched."""
         self._store, self._trackers, self._transfers = store, trackers, transfers
         self._serving, self._on_event = serving, on_event
         self._jobs: Jobs[bytes, ContentFetch] = Jobs(
@@ -208,11 +210,12 @@ class Fetches:
         try:
             missing = reserve()
         except LocalError as error:
-            good = self.giving_way.get(fetch.content)
-            if not good or NO_ROOM not in str(error):
+            good = self.giving_way.get(fetch.content, ())
+            going = {*good, *self.replacing.get(fetch.content, ())}
+            if not going or NO_ROOM not in str(error):
                 raise
             done = 0
-            missing = reserve(giving_way=good)
+            missing = reserve(giving_way=going)
             if any(one not in self._store.snapshot().stored for one in good):
                 self._on_event(
                     f"{_title(fetch)}: removed the last good version to make room, so a rollback "

@@ -379,6 +379,20 @@ def to_keep(
     return old.union(assigned.values())
 
 
+def replaced_by_pushes(duties: Sequence[Duty], used: Container[bytes]) -> dict[bytes, set[bytes]]:
+    """Map kept contents to the earlier placed versions of their names that this host has not
+    ``used``. Without their room, a small store could not take the fix of a halted release."""
+    unused = [
+        o.record for o in duties if o.is_placed and o.record.content not in used and o.has_link
+    ]
+    found = dict[bytes, set[bytes]]()
+    for kept in (one.record for one in duties if unused and not one.is_placed):
+        for placed in unused:
+            if placed.name == kept.name and placed.version < kept.version:
+                found.setdefault(kept.content, set()).add(placed.content)
+    return found
+
+
 def giving_way(
     good: Mapping[str, bytes], assigned: Mapping[str, bytes], needed: Container[bytes]
 ) -> dict[bytes, set[bytes]]:

@@ -42,6 +42,7 @@ from peer.agent.plan import (
     giving_way,
     plan,
     preparable,
+    replaced_by_pushes,
     to_keep,
 )
 from peer.agent.reports import failure_report, has_grown
@@ -339,11 +340,16 @@ class Reconciler:
         free = (one.reference for one in duties if one.mark not in switches.held)
         unlinked = {o: placed[o] for o in free if paths.current(o) not in snapshot.stored}
         keep = to_keep(unlinked, snapshot.stored, before).union(placed.values())
-        keep |= paths.contents()
-        keep |= switches.contents()  # read this last: the journal changes before a link moves
+        used = {*paths.contents()}
+        used |= switches.contents()  # read this last: the journal changes before a link moves
         for origins in self._origins():
-            keep |= origins.contents()
+            used |= origins.contents()
+        keep |= used
         good = {name: o.good for name, o in assigned.turns.items() if o.good in snapshot.stored}
+        used.update(
+            good.values(), (one.record.content for one in duties if one.mark not in switches.held)
+        )
+        self._parts.fetches.replacing = replaced_by_pushes(assigned.duties, used)
         self._parts.fetches.giving_way = giving_way(good, placed, keep)
         keep.update(good.values())
         self._parts.store.assign(keep.union(one.record.content for one in assigned.duties))

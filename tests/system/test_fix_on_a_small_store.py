@@ -23,7 +23,7 @@ def test_the_halted_version_gives_way_to_its_fix(own_machine, tmp_path):
             options = "--limit", "2500k", "--on-switch", '! grep broken "$P2P_SWITCH_PATH/label"'
             cluster.agents.options[name] = options
             cluster.agents.start(name)
-        client.place("m@stable", at_once=1)
+        client.place("m@stable", at_once=1, ahead=True)
         release("good")
         with pytest.raises(peer.NotRolledOut, match="halted"):
             release("broken")
