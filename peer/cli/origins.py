@@ -37,8 +37,8 @@ def _url(context: click.Context, parameter: click.Parameter, typed: str) -> str:
 
     if "://" not in typed and os.path.lexists(typed):
         raise click.BadParameter(
-            "this is a local path, not a URL. Use 'p2p-cluster push' for local files, or "
-            "file:///PATH for a file system that all machines mount"
+            "this is a local path, not a URL. Use 'p2p-cluster push PATH --name NAME' for local "
+            "files, or file:///PATH for a file system that all machines mount"
         )
     url = encoded_url(as_text(typed))
     checked(check_new_url)(context, parameter, url)

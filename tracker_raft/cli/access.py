@@ -136,7 +136,8 @@ def invite(
         line = str(dataclasses.replace(JoinLine.parse(line), trackers=addresses))
     echo(line)
     who = f"up to {uses} machines" if uses > 1 else name or "one machine"
-    how = f"{APP} node --join LINE" if role == AccessRole.TRACKER else f"{APP} join LINE"
+    as_tracker = f"{APP} node --join LINE --id ID --data-dir DIR --listen HOST:PORT"
+    how = as_tracker if role == AccessRole.TRACKER else f"{APP} join LINE"
     named = f" under the name {name}" if name and uses > 1 else ""
     echo(f"{who} can join as {role}{named} within {duration(valid_s)}, with '{how}'", err=True)
     hosts = [one.host for one in JoinLine.parse(line).trackers]

@@ -173,7 +173,8 @@ def after_revoke(
     listed = newest_list(client, name)
     if listed is None:
         if void:
-            _warn(f"{name!r} has no list to tell hosts; '{APP} namespace sign --void' makes one")
+            sign = f"'{APP} namespace sign {name} --void {key}'"
+            _warn(f"{name!r} has no list to tell hosts; {sign} makes one")
     elif void or key in listed.keys:
         sign_and_show(client, name, signed_by=signed_by, **{"void" if void else "remove": [key]})
 

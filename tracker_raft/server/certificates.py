@@ -140,8 +140,8 @@ class Certificates:
         if role == AccessRole.TRACKER and not wanted.tracker:
             raise Forbidden(
                 "the join line is for a tracker; it was not used. Start one with 'p2p-cluster node "
-                "--join LINE'. To fetch and publish files, ask an operator for a line from "
-                "'p2p-cluster invite'"
+                "--join LINE --id ID --data-dir DIR --listen HOST:PORT'. To fetch and publish "
+                "files, ask an operator for a line from 'p2p-cluster invite'"
             )
         # A cluster that gets its identity has members without a certificate.
         has_one = self._replica.machine.has_certificate(wanted.name)

@@ -91,7 +91,7 @@ def _members(reports: Sequence[NodeReport]) -> Iterator[Diagnosis]:
     impaired = {node: why for node, why in degraded(reports).items() if node not in elsewhere}
     running = [report.node for report in reports if report.node not in impaired]
     for node, why in impaired.items():
-        logs = f"'journalctl -u p2p-tracker', 'kubectl logs {node}' or 'p2p-cluster logs'"
+        logs = f"'journalctl -u p2p-tracker', 'kubectl logs {node}' or 'p2p-cluster logs {node}'"
         advice = f"See its log ({logs}), and restart it"
         if any(one.node == node and one.get("disk_hangs_ms") for one in reports):
             advice = "Check its volume, and 'dmesg' there. The tracker resumes when the disk does"
@@ -246,7 +246,10 @@ def _renew(what: str) -> str:
     if what == "the authority":
         return "Replace it with 'p2p-cluster rotate-ca'"
     if what == "your certificate":
-        return "Any command renews it up to 30 days after it expires; later, run 'p2p-cluster join'"
+        return (
+            "Any command renews it up to 30 days after it expires; later, run "
+            "'p2p-cluster join LINE' with a new line from 'invite'"
+        )
     return "The tracker renews it by itself while it is connected; its log says what failed"
 
 

@@ -9,6 +9,7 @@ from tracker_raft.admin.doctor.diagnosis import Diagnosis, ok, problem, warning
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.shortfalls import CONTENTS_MAX, Shortfall, shortfalls, unserved
 from tracker_raft.errors import NotFound, P2PError
+from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.units import first_few
 
 
@@ -39,16 +40,22 @@ def judge_copies(
     names were searched for them. Pure."""
     by_version = {f"{one.name}@v{one.version}": one for one in short}
     if lost := [one for one in without if one in by_version]:
-        advice = (
-            "Start the agents that held the copies, or run 'p2p-cluster push PATH --name NAME@vN'"
-        )
+        push = quoted_command("push", "PATH", "--name", _to_type(lost))
+        advice = f"Start the agents that held the copies, or run {push}"
         yield problem("copies", f"nobody has {first_few(lost)}", "all copies", advice)
     if few := [str(one) for version, one in by_version.items() if version not in lost]:
         advice = "If no transfer is running, start more agents or make room in their stores"
         yield warning("copies", first_few(few), "all copies", advice)
     if left := [one for one in without if one not in by_version]:
-        advice = "Store it on agents with 'p2p-cluster push', or remove it with 'p2p-cluster rm'"
+        push = quoted_command("push", "PATH", "--name", _to_type(left))
+        remove = quoted_command("rm", _to_type(left))
+        advice = f"Store it on agents with {push}, or remove it with {remove}"
         yield warning("copies", f"nobody has {first_few(left)}", "a peer that serves it", advice)
     if not short and not without:
         names = f"each of the first {CONTENTS_MAX} names" if is_partial else "each name"
         yield ok("copies", f"no copy is missing, and {names} is served")
+
+
+def _to_type(versions: Sequence[str]) -> str:
+    """Return the version for an advised command, or a placeholder if there are several."""
+    return versions[0] if len(versions) == 1 else "NAME@vN"

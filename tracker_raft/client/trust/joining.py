@@ -129,7 +129,7 @@ def _usable(directory: Path) -> Credentials | None:
         if found is not None:
             found.client(Trust.TRACKERS)
     except Damaged as error:
-        raise Damaged(f"{error.message}. 'join --replace' makes a new identity") from None
+        raise Damaged(f"{error.message}. 'join --replace LINE' makes a new identity") from None
     return found
 
 
