@@ -3,15 +3,25 @@
 from __future__ import annotations
 
 import json
+import time
+from contextlib import ExitStack
+from dataclasses import replace
+from datetime import datetime
 from pathlib import Path
 
 import pytest
+from advice import advised, follow, typed
 from founded_cluster import Command
 from founded_cluster import founded as founded
+from joining_driver import Host, aged, free_addresses
+from peer_limits import command
 from waiting import wait_until
 
 from tracker_raft import Busy, LimitReached, NotFound, TrackerClient, Unavailable
-from tracker_raft.settings import Settings
+from tracker_raft.admin.doctor.cluster import cluster_facts
+from tracker_raft.admin.doctor.cluster_checks import AUTHORITY_LEFT_S
+from tracker_raft.identity import authority, credentials
+from tracker_raft.settings import Settings, joined_identity
 
 ASK = ("tag", "models/a", "stable")
 NOT_FOUND = "no file is named 'models/a'"
@@ -239,6 +249,85 @@ def test_who_needs_a_role_asks_for_it(
     refused = p2p("namespace", "refuse", "models", "ann", *founded)
     assert "does not become publisher of 'models'" in refused.stdout
     assert "refused this request" in p2p("namespace", "request", "models").stderr
+
+
+@pytest.mark.full
+def test_the_cures_for_a_refused_user_work(founded: list[str], tmp_path: Path) -> None:
+    """Broken: a user and an operator do as they are told, and the user is still refused."""
+
+    def line_for(text: str) -> str:
+        """The operator selects the cluster, because the advice was printed for somebody else."""
+        return typed(*advised(text, "invite"), *founded).splitlines()[0]
+
+    def refusal(*words: str) -> str:
+        return typed(*words, status=None)
+
+    line = line_for(refusal("join"))
+    follow(refusal("get", "models/a"), "join", LINE=line)
+    assert NOT_FOUND in refusal("get", "models/a")
+
+    (tmp_path / "file").write_text("file")
+    as_reader = refusal("push", str(tmp_path / "file"))
+    follow(as_reader, "join", LINE=line_for(as_reader))
+    assert NOT_FOUND in refusal(*ASK)
+
+    for wrong in line, typed("invite", "--as", "tracker", *founded).splitlines()[0]:
+        refused = typed("join", wrong, "--replace", status=1)
+        typed("join", line_for(refused), "--replace", "--name", "ann")
+
+    own = credentials.Credentials(joined_identity())
+    typed("revoke", own.principal.key, *founded)
+    follow(refusal("get", "models/a"), "join", LINE=line_for(refused))
+    typed("ls")
+
+    credentials.write(own.directory / credentials.KEY, authority.new_key())
+    line = line_for(refused)
+    follow(typed("join", line, status=1), "join", LINE=line)
+    typed("ls")
+
+    own = credentials.Credentials(own.directory)
+    credentials.write(own.directory / credentials.KEY, authority.new_key())  # as if it had lapsed
+    aged(Host(Path(founded[1]), None), own, 100)
+    follow(refusal("get", "models/a"), "join", LINE=line_for(refused))
+    typed("ls")
+
+
+@pytest.mark.full
+def test_the_cures_for_an_old_authority_and_too_few_trackers_work(
+    founded: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Broken: an operator does what ``doctor`` and ``invite`` say, and the warning stays."""
+    founded_s, ends_s = time.time(), []
+
+    def doctor() -> str:
+        return typed("doctor", *founded, status=None)
+
+    def when_the_first_authority_is_old(*given, **named):
+        facts = cluster_facts(*given, **named)
+        ends_s.append(
+            datetime.fromisoformat(facts.reports[0].get("authorities")["ends"]).timestamp()
+        )
+        return replace(facts, now_s=ends_s[0] - AUTHORITY_LEFT_S + 0.5)
+
+    def start(node: str, text: str, invited: str) -> None:
+        listen, raft = free_addresses()
+        blanks = {"LINE": invited.split()[0], "DIR": tmp_path / node, "HOST:PORT": listen}
+        words = advised(text, "node", ID=node, **blanks)
+        running.enter_context(command(*words, P2P_NODE_RAFT_LISTEN=raft, P2P_NODE_HTTP="off"))
+        wait_until(lambda: f"{node} are running" in doctor(), f"{node} is a member")
+
+    with monkeypatch.context() as patch:
+        patch.setattr("tracker_raft.cli.doctor.cluster_facts", when_the_first_authority_is_old)
+        wait_until(lambda: time.time() > founded_s + 1, "a new authority would end later")
+        follow(doctor(), "rotate-ca")
+        assert "the authority expires" not in doctor()
+
+    with ExitStack() as running:
+        invited = typed("invite", "--as", "tracker", *founded)
+        start("n2", typed("join", invited.split()[0], status=1), invited)
+        invited = follow(doctor(), "invite")
+        start("n3", invited, invited)
+        assert "there are 2 trackers" not in doctor()
 
 
 def test_another_cluster_is_joined_only_when_told(

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from advice import advised, runbook
 from click.testing import CliRunner
 from waiting import LIMIT_S, wait_until
 
@@ -90,6 +91,13 @@ def test_the_life_of_a_detached_cluster(p2p: Command, detached: dict[str, Any]) 
     assert json.loads(p2p("transfer-leadership", "--to", leader, "--json").stdout) == {
         "leader": leader
     }
+    give_way = advised(runbook("P2PDiskSlow"), "transfer-leadership")
+    wait_until(lambda: p2p(*give_way).returncode == 0, "another tracker leads")
+    assert "transferred by" in p2p(*advised(runbook("P2PLeaderChangesOften"), "status")).stdout
+    wait_until(
+        lambda: p2p(*give_way, "--to", leader) and f"leader: {leader}" in p2p("status").stdout,
+        "the first one leads again",
+    )
     usage = p2p("transfer-leadership", "--to", "n9")
     assert usage.returncode == 2 and "the other members are" in usage.stderr
 

@@ -8,10 +8,11 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from advice import advised, follow, typed
+from peer_limits import command
 from waiting import wait_until
 
-from tracker_raft import Cluster, TrackerClient
-from tracker_raft.admin.backup.take import take_backup
+from tracker_raft import Cluster
 
 pytestmark = pytest.mark.usefixtures("own_machine")
 
@@ -52,8 +53,12 @@ def test_without_access_to_the_cluster_the_machine_is_checked(p2p: Command, tmp_
 def test_a_dead_tracker_is_the_one_problem(p2p: Command, tmp_path: Path) -> None:
     """Broken: it complains of a healthy cluster, or does not see what is broken."""
     with Cluster.up(3, data_dir=tmp_path / "c") as cluster:
-        with TrackerClient(cluster.endpoints) as client:
-            take_backup(client, tmp_path / "backup")
+
+        def doctor() -> str:
+            return typed("doctor", "--data-dir", cluster.data_dir, status=None)
+
+        with command(*advised(doctor(), "backup", DIR=tmp_path / "backups")):
+            wait_until(lambda: "the last backup was made" in doctor(), "a backup is on record")
         wait_until(  # the followers may find each other last
             lambda: all(len(one.get("links")) == 2 for one in cluster.reports()), "all are linked"
         )
@@ -70,6 +75,7 @@ def test_a_dead_tracker_is_the_one_problem(p2p: Command, tmp_path: Path) -> None
         assert done.returncode == 1
         (found,) = (one for one in json.loads(done.stdout) if one["severity"] == "problem")
         assert (found["check"], found["found"]) == ("members", "n2 is down")
+        assert "serving clients" in follow(doctor(), "logs")
         for node in ("n1", "n3"):
             cluster.kill(node)
         done = p2p(*named[:1], *named[2:])

@@ -10,10 +10,13 @@ import sys
 import threading
 
 import pytest
+from advice import advised, advised_option, follow, runbook, typed
+from agent_world import socket_directory
+from origin_server import OriginServer
 from peer_limits import be_patient
 from peer_world import Gate
 from push_driver import run
-from waiting import wait_until
+from waiting import LIMIT_S, wait_until
 
 import peer
 from peer.pushing import Push, PushRequest
@@ -27,16 +30,18 @@ from tracker_raft.testing import ChaosCluster, placeholder
 from tracker_raft.testing.agents import STORE_BYTES
 
 pytestmark = pytest.mark.usefixtures("own_machine")
+ONE_AGENT = pytest.mark.parametrize("cluster", [1], indirect=True, ids=["one agent"])
 
 
 @pytest.fixture(autouse=True)
 def _patient(monkeypatch):
     be_patient(monkeypatch.setattr)
+    monkeypatch.setattr("peer.pushing.keeping.ASK_S", LIMIT_S)
 
 
 @pytest.fixture
-def cluster(own_machine):
-    with ChaosCluster.up(1, agents=3, secure=False) as cluster:
+def cluster(own_machine, request):
+    with ChaosCluster.up(1, agents=getattr(request, "param", 3), secure=False) as cluster:
         yield cluster
 
 
@@ -103,12 +108,84 @@ def test_hosts_without_room_are_named(cluster, client, source):
 
 
 @pytest.mark.full
-def test_missing_copies_are_shown(cluster, client):
+def test_missing_copies_are_shown_and_their_cures_work(cluster, client, source, monkeypatch):
     client.publish("c", **placeholder("lost"))
     client.keep("c@v1")
     assert "no copy, 0 of 2 copies" in run(cluster, "ls", "c").stdout
     wait_until(lambda: "lack" in client.stats()["verdict"]["text"], "the headline says so")
     assert "problem  copies: nobody has c@v1" in run(cluster, "doctor").stdout
+    client.remove("c")
+
+    def lose(name, *, is_kept=True):
+        source.write_text(name)
+        with peer.Peer(trackers=cluster.endpoints, agent=False) as gone:
+            gone.share(source, name)
+        if is_kept:
+            client.keep(f"{name}@v1")
+        wait_until(lambda: f"nobody has {name}@v1" in doctor(), "it is lost")
+        return doctor()
+
+    def doctor():
+        return run(cluster, "doctor").stdout
+
+    def cure(text, part, **blanks):
+        follow(text, part, PATH=source, **blanks)
+        wait_until(lambda: "no copy is missing" in doctor(), f"{part} has cured it")
+
+    monkeypatch.setenv("P2P_AGENT", "none")
+    cure(lose("pushed"), "push")
+    cure(lose("shared", is_kept=False), "push")
+    cure(lose("unwanted", is_kept=False), "rm")
+    monkeypatch.setenv("P2P_TRACKERS", ",".join(cluster.endpoints))
+    for command in "push", "rm":
+        lose(command)
+        cure(runbook("P2PCopiesMissing"), command, NAME=command, vN="v1")
+    assert [one.versioned for one in client.files()] == ["push@v1", "pushed@v1", "shared@v1"]
+
+
+@pytest.mark.full
+@ONE_AGENT
+def test_the_cures_for_a_full_store_make_room(cluster, source):
+    def push(version, *more, fits=True):
+        source.write_bytes(random.Random(version).randbytes(STORE_BYTES * 2 // 5))
+        done = run(cluster, "push", source, "--name", "m", *more)
+        assert (done.exit_code == 0, "no room" not in done.stderr) == (fits, fits), done.stderr
+        return done.stderr
+
+    warned = push(1)
+    push(2, "--tag", "old")
+    failed = push(3, fits=False)
+    follow(failed, "rm", NAME="m", vN="v1")
+    push(3)
+
+    keep = advised(failed, "--keep")[1:]
+    assert keep == advised_option(warned, "--keep")
+    follow(push(4, *keep, fits=False), "untag", NAME="m", TAG="old")
+    assert "room" not in push(4, *keep)
+
+
+@pytest.mark.full
+@ONE_AGENT
+def test_the_cures_for_a_wrong_base_or_expectation_work(cluster, client, tmp_path):
+    def folder(text):
+        (tmp_path / text).mkdir(exist_ok=True)
+        (tmp_path / text / "x").write_text(text)
+        return tmp_path / text
+
+    def push(text, *more):
+        return run(cluster, "push", folder(text), "--name", "d", "--tag", "t", *more)
+
+    assert "the first version without --base" in push("1", "--base", "d@t").stderr
+    assert push("1").exit_code == 0
+    refused = push("22", "--expect", "0")
+    assert push("22", *advised_option(refused.stderr, "--expect")).exit_code == 0
+
+    own = {"trackers": cluster.endpoints, "agent": False, "tag": "t", "base": "d@t"}
+    overtake = once(lambda: peer.push(folder("333"), "d", **own))
+    with pytest.raises(Conflict) as caught:
+        peer.push(folder("4444"), "d", progress=overtake, **own)
+    assert push("4444", *advised_option(str(caught.value), "--base")).exit_code == 0
+    assert client.lookup("d@t").size == 4
 
 
 def once(action):
@@ -232,15 +309,58 @@ def test_too_few_agents_publish_nothing(cluster, client, source, words, why, mon
     failed = run(cluster, "push", source, "--name", "f", *words)
     assert (failed.exit_code, why in failed.stderr) == (1, True), failed.stderr
     assert not client.list("f").files
+    if "--on" in words:
+        assert "zone=a1" in follow(failed.stderr, "agents")
+        on_a1 = "push", source, "--on", "zone=a1"
+        assert run(cluster, "drain", "a1").exit_code == 0
+        follow(run(cluster, *on_a1).stderr, "drain", HOST="a1")
+        assert run(cluster, *on_a1).exit_code == 0
 
 
 @pytest.mark.full
-def test_without_an_agent_it_says_what_to_start(source, monkeypatch):
+def test_without_an_agent_it_says_what_to_start(source, tmp_path, monkeypatch):
     monkeypatch.setattr("peer.pushing.run.STARTING_S", 0)
-    with ChaosCluster.up(1) as bare, TrackerClient(bare.endpoints) as client:
+    with (
+        ChaosCluster.up(1) as bare,
+        TrackerClient(bare.endpoints) as client,
+        socket_directory() as sockets,
+    ):
         with pytest.raises(peer.NotPushed, match="Start 'p2p-cluster agent --detach'"):
             peer.push(source, trackers=bare.endpoints)
         assert not client.list().files
+
+        monkeypatch.setenv("P2P_AGENT", str(sockets / "s"))
+        where = "--trackers", ",".join(bare.endpoints)
+        push, get = ("push", source, *where), ("get", source.name, "--link", *where)
+        monkeypatch.chdir(tmp_path / "data")
+        with peer.Peer(trackers=bare.endpoints, agent=False) as sharing:
+            sharing.share(source)
+            start = advised(typed(*push, status=1), "agent")
+            assert advised(typed(*get, status=None), "agent") == start
+        try:
+            subprocess.run([sys.executable, "-m", "peer", *start], check=True)
+            wait_until(lambda: [*client.agents()], "the agent has registered")
+            typed(*push)
+            typed(*get)
+        finally:
+            typed("agent", "--stop", status=None)
+
+
+@pytest.mark.full
+@ONE_AGENT
+def test_a_url_and_a_path_each_lead_to_their_command(cluster, source, tmp_path, monkeypatch):
+    monkeypatch.setenv("P2P_AGENT", "none")
+    monkeypatch.setenv("P2P_TRACKERS", ",".join(cluster.endpoints))
+    monkeypatch.chdir(tmp_path)
+    with OriginServer(b"weights") as origin:
+        monkeypatch.setenv("P2P_ORIGINS", origin.url)
+        for command, status in ("push", 1), ("get", 2):
+            refused = typed(command, origin.url, status=status)
+            follow(follow(refused, "publish", NAME=command, URL=origin.url), "get")
+            assert (tmp_path / command).read_bytes() == b"weights"
+    refused = typed("publish", "local", "--origin", source, status=2)
+    follow(refused, "push", PATH=source, NAME="local")
+    assert "local" in follow(typed("get", "0123456789abcdef", status=1), "ls")
 
 
 @pytest.mark.parametrize(

@@ -10,6 +10,7 @@ import threading
 from functools import partial
 
 import pytest
+from advice import advised, follow
 from click.testing import CliRunner
 from peer_limits import be_patient
 
@@ -60,6 +61,8 @@ def test_a_release_is_one_command_and_its_advice_works(cluster, tmp_path):
     assert early.exit_code == 1
     place = f"p2p-cluster place m@stable --trackers {cluster.endpoints[0]}"
     assert f"nothing was published. Run '{place}'" in early.stderr
+    follow(early.stderr, "place")
+    assert run(cluster, *push, good).exit_code == 0
     assert run(cluster, "place", "m@stable", "--at-once", "25 %").exit_code == 0
     assert run(cluster, "placements").stdout.split()[-1] == "25%"
 
@@ -113,7 +116,7 @@ def test_python_gets_the_rollouts_or_an_error_with_the_push(cluster, tmp_path, m
     assert stopped.exit_code == 130
     again = f"p2p-cluster rollout m --wait --trackers {cluster.endpoints[0]}"
     assert f"the rollout goes on. To wait again, run '{again}'" in stopped.stderr
-    assert run(cluster, "rollout", "m", "--wait").exit_code == 0  # or its command outlives the test
+    follow(stopped.stderr, "--wait")  # or its command outlives the test
 
 
 UNDOING = "push", "--name", "m", "--tag", "stable", "--wait", "--undo-on-failure", "--timeout", "5m"
@@ -153,7 +156,8 @@ def test_a_push_that_changes_nothing_undoes_nothing(cluster, tmp_path):
     with pytest.raises(peer.NotRolledOut, match=r"not its own.*--undo --version 2") as caught:
         peer.push(broken, "m", tag="stable", undo_on_failure=True, **own)
     assert (caught.value.undone, caught.value.is_restored) == ((), False)
-    assert run(cluster, "rollout", "m@stable", "--undo", "--version", "2").exit_code == 0
+    assert run(cluster, *advised(str(caught.value), "--undo")).exit_code == 0
+    assert (tmp_path / "paths/m@stable/weights").read_text() == "good"
 
 
 @pytest.mark.full

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 
 import pytest
+from advice import follow
 from machine_driver import content
 from played_fleet import run, start
 
@@ -35,6 +36,16 @@ def test_undo_of_a_good_version_goes_one_further_and_says_so(start):
     done = run("rollout", "m@stable", "--undo", "--timeout", "0.001s")
     assert "already the last good version. It goes ONE RELEASE FURTHER BACK, to v1" in done.stderr
     assert (done.exit_code, fleet.lookup("m@stable").version) == (1, 1)
+
+
+def test_without_a_good_version_the_advice_moves_the_tag(start):
+    fleet = start()
+    fleet.release("1")
+    fleet.roll_out("2")
+    refused = run("rollout", "m@stable", "--undo").stderr
+    assert content("1").hex()[:8] in follow(refused, "ls")
+    follow(refused, "tag", vN="v1")
+    assert fleet.lookup("m@stable").version == 1
 
 
 def test_undo_does_not_take_the_tag_from_a_push_that_was_faster(start):

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import nullcontext
 from dataclasses import asdict
 
 import pytest
+from advice import follow, runbook, typed
 from machine_client import MachineClient
 
 from tracker_raft import RolloutFailed, TurnStep, WaitFailure
@@ -62,7 +64,7 @@ class Fleet(MachineClient):
             self.runs[host] = file.version
         about = host, 1, self.name, file.version, bytes(file.content), step, message
         more = {"down": step is TurnStep.FAILED or host == "d", "no_command": host == "c"}
-        self.call(commands.ReportSwitch(*about, runs=self.runs[host], **more))
+        return self.call(commands.ReportSwitch(*about, runs=self.runs[host], **more))
 
     def switch(self, hosts):
         file = self.lookup(self.name)
@@ -72,6 +74,12 @@ class Fleet(MachineClient):
             revision = self._driver.machine.placements.copies.holders.require(host).revision
             held, ready = (bytes(file.content),), ready_mark(self.name, file)
             self.call(ReportCopies(peer=host, revision=revision, held=held, ready=ready))
+
+    def switch_if_allowed(self, hosts):
+        for host in hosts:
+            turn = self.say(host, TurnStep.ASK).body["turn"]
+            if turn.get("granted") or turn.get("may_ask") or not turn.get("paced"):
+                self.switch(host)
 
     def fail(self, host):
         self.say(host, TurnStep.ASK)
@@ -148,14 +156,16 @@ def test_all_views_agree(steps, terms, status, reason, cure):
         assert verdict.cure in page["verdict"]["advice"] and verdict.cure in fleet.screen()
 
 
-def test_nobody_advises_a_push_for_a_fixed_version():
-    fleet = Fleet(at_once=1)
+def test_nobody_advises_a_push_for_a_fixed_version(operated):
+    fleet = operated(Fleet(at_once=1))
     fleet.place("m@v1", at_once=1)
     fleet.name, fleet.runs["a"] = "m@v1", 0
     fleet.fail("a")
     (diagnosis,) = check_rollouts(fleet)
     for advice in diagnosis.advice, fleet.page()["verdict"]["advice"], str(fleet.failure()):
         assert "unplace m@v1" in advice and "push" not in advice.lower()
+    follow(diagnosis.advice, "unplace")
+    assert not troubles(fleet)
 
 
 def test_the_views_name_who_is_awaited_and_who_is_behind():
@@ -204,3 +214,69 @@ def test_a_host_that_has_never_loaded_a_version_is_reported_and_fails_no_wait():
     fleet.switch("abc")
     fleet.fail("d")
     assert "down on d (no CUDA device)" in judge(fleet.wait_for_rollout(NAME)).finding
+
+
+@pytest.fixture
+def operated(monkeypatch):
+    """Makes the commands talk to a fleet."""
+
+    def operate(fleet):
+        for module in "placements", "rollout", "tags":
+            named = f"tracker_raft.cli.{module}.TrackerClient"
+            monkeypatch.setattr(named, lambda **_: nullcontext(fleet))
+        return fleet
+
+    monkeypatch.setenv("P2P_TRACKERS", "127.0.0.1:1")
+    return operate
+
+
+def troubles(fleet):
+    return [one for one in check_rollouts(fleet) if one.severity != "ok"]
+
+
+BLOCKED = [FAIL_A, ("release", 3), ("lose", "a", 900)]
+RETRYING = [FAIL_A, ("release", 3), ("switch", "bc"), FAIL_A]
+ALL_SKIPPED = [FAIL_A, *(("skip_host", NAME, host) for host in "abc")]
+CURES = [
+    # the steps, --at-once, the alert, the cure, who switches then, and to which version
+    ([FAIL_A], 1, "P2PRolloutHalted", "--undo", "abc", 1),
+    ([FAIL_A], 1, "P2PRolloutHalted", "--retry", "abc", 2),
+    ([FAIL_A], 1, "P2PRolloutHalted", "--skip", "bc", 2),
+    ([FAIL_A], None, "P2PSwitchFailed", "--undo", "abc", 1),
+    ([FAIL_A], None, "P2PSwitchFailed", "--retry", "abc", 2),
+    (BLOCKED, 1, "P2PRolloutBlocked", "--skip", "bc", 3),
+    (BLOCKED, 1, None, "--undo", "bc", 1),
+    ([("switch", "c"), ("lose", "ab", 900)], None, None, "--undo", "c", 1),
+    (RETRYING, 1, None, "--skip", "", 3),
+    (RETRYING, None, None, "--retry", "a", 3),
+    (ALL_SKIPPED, 1, None, "--retry", "abc", 2),
+]
+
+
+@pytest.mark.parametrize(("steps", "at_once", "alert", "cure", "hosts", "version"), CURES)
+def test_the_advised_command_completes_the_rollout(
+    operated, steps, at_once, alert, cure, hosts, version
+):
+    def tried(advice_for):
+        fleet = operated(after(*steps, at_once=at_once))
+        advice = advice_for(fleet)
+        fleet.between_looks = [lambda: fleet.switch_if_allowed(hosts)]
+        follow(advice, cure, NAME="m", TAG="stable", HOST="a")
+        while fleet.between_looks:  # the command did not wait
+            fleet.between_looks.pop()()
+        assert fleet.wait_for_rollout(NAME, deadline_s=2).file.version == version
+        assert "problem" not in [one.severity for one in troubles(fleet)]
+
+    tried(lambda fleet: troubles(fleet)[0].advice)
+    tried(lambda _: typed("rollout", NAME, "--wait", status=1))
+    if alert:
+        tried(lambda _: runbook(alert))
+
+
+def test_the_commands_that_only_look_show_what_is_promised(operated):
+    operated(after(("switch", "c"), ("lose", "a", 40)))
+    assert "restarting" in follow(runbook("P2PRolloutHangs"), "rollout", NAME="m", TAG="stable")
+    assert "zone=x" in follow(runbook("P2PRolloutHangs"), "agents")
+    assert "gone" in follow(runbook("P2PAgentGone"), "agents")
+    assert "v2" in follow(typed("rollout", "m", status=1), "rollout")
+    assert "v2" in follow(typed("rollout", NAME, "--undo", "--version", 1, status=1), "rollout")
