@@ -1,4 +1,4 @@
-"""Run ruff, mypy, the layer contracts, and the unit tests of what has changed."""
+"""Run ruff, mypy, the layer contracts, and the unit and integration tests of what has changed."""
 
 import re
 import subprocess
@@ -8,7 +8,9 @@ from pathlib import Path
 import click
 
 ROOT = Path(__file__).resolve().parent.parent
-UNIT = Path("tests/unit")
+UNIT, INTEGRATION = Path("tests/unit"), Path("tests/integration")
+IMPORTERS_MAX = 10
+"""A module that more integration tests import is their tool, and not their subject."""
 PACKAGES = ("tracker_raft", "peer", "bench")
 LINT_IMPORTS = "from importlinter.cli import lint_imports_command; lint_imports_command()"
 TOOLS = {
@@ -34,30 +36,48 @@ def changed_files(since):
 
 
 def affected_by(changed, sources):
-    """Return the tests for one changed file. ``sources`` maps each unit test to its text."""
+    """Return the tests for one changed file. ``sources`` maps each test to its text."""
     if changed.suffix == ".md":
         return {Path("tests/test_docs.py")}
     if changed.name == "conftest.py":
-        return {test for test in sources if changed.parent in test.parents}
+        return below(UNIT if changed.parent == UNIT.parent else changed.parent, sources)
     if changed.parent == Path("tests/drivers"):
         return importers(changed.stem, sources)
     if changed.parts[0] in PACKAGES:
-        module = ".".join(changed.with_suffix("").parts)
-        return mirrored(changed, sources) or importers(module, sources)
+        return of_module(changed, sources)
     return {changed} & sources.keys()
 
 
-def mirrored(changed, sources):
-    """Return the unit tests in the nearest folder that mirrors a package of this file."""
-    for package in changed.parents[:-1]:
-        if found := {test for test in sources if test.parent == UNIT / package}:
+def of_module(changed, sources):
+    """Return the tests of a module's package, and those that import the module. The tests of a
+    top-level package count for its subpackages only if these have no others."""
+    module = ".".join(changed.with_suffix("").parts).removesuffix(".__init__")
+    packages = changed.parents[:-2] or [changed.parent]
+    importing = importers(module, sources)
+    unit = mirrored(UNIT, packages, sources) or below(UNIT, importing)
+    integration = mirrored(INTEGRATION, packages, sources) | below(INTEGRATION, importing)
+    return unit | integration or mirrored(INTEGRATION, changed.parts[:1], sources)
+
+
+def mirrored(top, packages, sources):
+    """Return the tests in the first folder below ``top`` that mirrors one of these packages."""
+    for package in packages:
+        if found := {test for test in sources if test.parent == top / package}:
             return found
     return set()
 
 
+def below(folder, tests):
+    return {test for test in tests if folder in test.parents}
+
+
 def importers(module, sources):
-    statement = re.compile(rf"^(from|import) {re.escape(module)}\b", re.MULTILINE)
-    return {test for test, text in sources.items() if statement.search(text)}
+    package, _, name = map(re.escape, module.rpartition("."))
+    whole = rf"^(from|import) {re.escape(module)}\b"
+    by_name = rf"^from {package} import (\([^)]*|.*)\b{name}\b"
+    statement = re.compile(f"{whole}|{by_name}", re.MULTILINE)
+    found = {test for test, text in sources.items() if statement.search(text)}
+    return found if len(below(INTEGRATION, found)) <= IMPORTERS_MAX else below(UNIT, found)
 
 
 def passes(name, arguments):
@@ -67,12 +87,12 @@ def passes(name, arguments):
     return done.returncode == 0
 
 
-def unit_tests_pass(changed):
-    files = (ROOT / UNIT).rglob("test_*.py")
+def chosen_tests_pass(changed):
+    files = [file for top in (UNIT, INTEGRATION) for file in (ROOT / top).rglob("test_*.py")]
     sources = {file.relative_to(ROOT): file.read_text(encoding="utf-8") for file in files}
     tests = sorted({test for file in changed for test in affected_by(file, sources)})
     if not tests:
-        print("unit tests: none belongs to a changed file")
+        print("tests: none belongs to a changed file")
         return True
     command = [sys.executable, "-m", "pytest", "-q", "-n", "auto", "--durations=1", *tests]
     return subprocess.run(command, cwd=ROOT).returncode in (0, 5)  # 5: all are marked "full"
@@ -86,7 +106,7 @@ def main(since, no_tests):
     changed = [] if no_tests else changed_files(since)
     verdicts = [passes(name, arguments) for name, arguments in TOOLS.items()]
     if not no_tests:
-        verdicts.append(unit_tests_pass(changed))
+        verdicts.append(chosen_tests_pass(changed))
     sys.exit(0 if all(verdicts) else 1)
 
 

@@ -1,4 +1,4 @@
-"""The quick check chooses the unit tests that belong to a changed file."""
+"""The quick check chooses the tests that belong to a changed file."""
 
 from pathlib import Path
 
@@ -8,6 +8,10 @@ import quick
 SOURCES = {
     Path("tests/unit/peer/store/test_room.py"): "from store_driver import fill\n",
     Path("tests/unit/peer/agent/test_plan.py"): "from peer.limits import PeerLimits\n",
+    Path("tests/unit/tracker_raft/test_node.py"): "",
+    Path("tests/integration/peer/test_api.py"): "",
+    Path("tests/integration/peer/agent/test_agent.py"): "from peer.store import disk, pins\n",
+    Path("tests/integration/tracker_raft/admin/kubernetes/test_restore.py"): "",
 }
 
 
@@ -16,17 +20,31 @@ SOURCES = {
     [
         ("peer/store/room.py", {"test_room"}),
         ("peer/store/local/links.py", {"test_room"}),
-        ("peer/limits.py", {"test_plan"}),
+        ("peer/store/pins.py", {"test_room", "test_agent"}),
+        ("peer/store/__init__.py", {"test_room", "test_agent"}),
+        ("peer/agent/plan.py", {"test_plan", "test_agent"}),
+        ("peer/limits.py", {"test_plan", "test_api"}),
+        ("peer/api/calls.py", {"test_api"}),
+        ("tracker_raft/node.py", {"test_node"}),
+        ("tracker_raft/admin/kubernetes/restoring/rules.py", {"test_restore"}),
+        ("tests/integration/peer/test_api.py", {"test_api"}),
+        ("tests/integration/peer/conftest.py", {"test_api", "test_agent"}),
         ("tests/drivers/store_driver.py", {"test_room"}),
         ("tests/unit/peer/agent/test_plan.py", {"test_plan"}),
         ("tests/unit/peer/agent/test_deleted.py", set()),
-        ("tests/conftest.py", {"test_room", "test_plan"}),
+        ("tests/conftest.py", {"test_room", "test_plan", "test_node"}),
         ("docs/store.md", {"test_docs"}),
         ("LICENSE", set()),
     ],
 )
 def test_a_changed_file_selects_its_tests(changed, chosen):
     assert {test.stem for test in quick.affected_by(Path(changed), SOURCES)} == chosen
+
+
+def test_a_module_that_many_integration_tests_import_does_not_select_them():
+    many = [quick.INTEGRATION / f"test_{n}.py" for n in range(quick.IMPORTERS_MAX + 1)]
+    sources = SOURCES | dict.fromkeys(many, "import peer.limits\n")
+    assert quick.affected_by(Path("peer/limits.py"), sources).isdisjoint(many)
 
 
 def test_a_failing_tool_fails_the_check_and_shows_its_output(capsys):
