@@ -171,12 +171,13 @@ def test_an_exception_in_serving_a_frame_costs_the_link_alone(
             await leader_of(nodes)
             one, two = nodes[0], nodes[1]
             with caplog.at_level(logging.ERROR):
-                for number in range(1, 4):
-                    await until(lambda: one.links.linked(two.name) and two.links.linked(one.name))
-                    state = {"type": "state", "index": 64, "hash": "0" * 64}
-                    assert two.links.send(one.name, state)
-                    two.links.flush()
-                    await until(lambda n=number: one.links.boundary.counts == {WHERE: n})  # type: ignore[misc]
+                # When both dial at once, a frame may be lost with the connection that gives way.
+                while one.links.boundary.counts.get(WHERE, 0) < 3:
+                    link = await until(lambda: two.links._live.get(one.name))
+                    link.send({"type": "state", "index": 64, "hash": "0" * 64})
+                    link.flush()
+                    await until(link.done.done)
+            assert one.links.boundary.counts.keys() == {WHERE}
             assert len([r for r in caplog.records if WHERE in r.getMessage()]) == 1
             assert not one.fatal
             await one.write()
