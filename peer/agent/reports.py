@@ -72,7 +72,8 @@ def _without_middle(sentence: str, bytes_max: int) -> str:
         return sentence
     cause = min(_CAUSE_BYTES, bytes_max // 2)
     ends = data[: bytes_max - cause - len(joint)], data[-cause:]
-    return joint.join(one.decode(errors="ignore") for one in ends)
+    start, end = (one.decode(errors="ignore") for one in ends)
+    return re.sub(r" \S{0,16}$", "", start) + joint + re.sub(r"^\S{0,16} ", "", end)
 
 
 def _bytes(text: str) -> int:

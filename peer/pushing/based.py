@@ -3,12 +3,14 @@
 It merges its files into the manifest of the base, and serves only them. Agents that hold the base
 have the rest. The commit names the version that it expects. If another push came first, this one
 merges its changes into that version, and is staged again; the agents keep what they have fetched.
+
+Jobs take turns, so that few tries are in vain. Only a large push sends its files before its turn.
 """
 
 from __future__ import annotations
 
 import logging
-import random
+import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from dataclasses import replace
@@ -27,16 +29,18 @@ from peer.pushing.staged import Transaction
 from peer.pushing.unstaged import Unstaged
 from peer.support.scratch import scratch_directory
 from peer.transfer.announce.some_files import SomeFiles
+from peer.transfer.origin.turns import turn
 from tracker_raft.client import VersionCopies
 from tracker_raft.client.calls.omitted import OMITTED
 from tracker_raft.errors import BadRequest, Conflict, LimitReached, NotFound
 from tracker_raft.protocol.batches import NewFile
 from tracker_raft.protocol.commands import FileRecord, split_reference
 from tracker_raft.protocol.failure_phrases import PUSHES_RUN
+from tracker_raft.support.output.hints import quoted_command
 
-PAUSE_S: Final = 0.5
-"""Each loss to another push adds this to the longest random pause before the next try."""
-PAUSE_MAX_S: Final = 10.0
+LARGE_BYTES: Final = 64 << 20
+TURN_S: Final = 60.0
+"""A push goes on without its turn once the reference has stood still for this long."""
 
 _log = logging.getLogger(__name__)
 
@@ -67,14 +71,18 @@ class BasedRelease:
         self._followed = _followed(request)
         self._serving, self._apart, self._losses = ExitStack(), "", 0
         self._try: Transaction | Unstaged | None = None
-        self._expected = request.expected
+        self._expected, self._turn = request.expected, ExitStack()
 
     def _read(self, reference: str) -> Base:
         """Verify the signature of a version, and fetch its manifest."""
         try:
             record = self._peer.resolve(reference, fresh=True).record
         except NotFound as error:
-            raise NotFound(f"{error}. Push the first version without --base") from None
+            raise NotFound(
+                f"{error}; nothing was published. Give --base a version that "
+                f"{quoted_command('ls', reference.partition('@')[0], '--versions')} lists. Only a "
+                f"new name begins without --base"
+            ) from None
         if record is None:
             raise BadRequest("--base takes NAME, NAME@TAG or NAME@vN")
         return Base(record, self._peer.list_files(record.content))
@@ -112,7 +120,9 @@ class BasedRelease:
                 self._losses += 1
 
     def _stage(self, now_s: float) -> VersionCopies:
-        self._pause(random.uniform(0, min(self._losses * PAUSE_S, PAUSE_MAX_S)))
+        self._pause(POLL_S if self._losses else 0)
+        if self._followed and (self._losses or self._own.manifest.size <= LARGE_BYTES):
+            self._await_turn()
         request, manifest = self._request, self._merged()
         base, (reference, _) = self._base.record, self._expected
         self._await_holder(base)
@@ -130,6 +140,21 @@ class BasedRelease:
         )
         found, self._try = attempt.begin(file, self._apart, now_s), attempt
         return found
+
+    def _await_turn(self) -> None:
+        seen, until_s = self._base.record.version, time.monotonic() + TURN_S
+
+        def wait(seconds: float) -> bool:
+            nonlocal seen, until_s
+            self._pause(seconds)
+            if time.monotonic() < until_s:
+                return True
+            before, seen, until_s = seen, self._version_now(), time.monotonic() + TURN_S
+            return seen != before
+
+        self._turn.close()
+        work = f"push {self._followed}".encode()
+        self._turn.enter_context(turn(self._client, self._peer.sources.peer, work, wait))
 
     def _serve(self, manifest: Manifest) -> SomeFiles:
         """Serve the new files. Hosts ask no peer without a piece for the manifest, so a push that
@@ -168,7 +193,8 @@ class BasedRelease:
             raise Conflict(
                 f"another push made {self._base.record.versioned} after v{self._first}, and "
                 f"{error}; "
-                f"nothing was published. To put your files over that version, push with --base "
+                f"nothing was published. To put your files over that version, repeat it with "
+                f"--base "
                 f"{self._followed}"
             ) from None
 
@@ -204,6 +230,7 @@ class BasedRelease:
             if self._has_lost():
                 return None
             raise
+        self._turn.close()
         self.is_created = attempt.is_created
         self.is_newest = attempt.is_newest or self._followed == self._request.name
         record, before, warning = done
@@ -224,6 +251,7 @@ class BasedRelease:
         attempt, self._try = self._try, None
         if attempt is not None:
             attempt.abort()
+        self._turn.close()
 
     def close(self) -> None:
         self._serving.close()

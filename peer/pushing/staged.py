@@ -13,8 +13,7 @@ from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.calls.staging import Staged
 from tracker_raft.errors import NotFound, OutcomeUnknown, P2PError, Unavailable
 from tracker_raft.protocol.commands import FileRecord, NewFile
-from tracker_raft.protocol.staging import bases_unsupported, unexpected
-from tracker_raft.versions import BASES_SINCE
+from tracker_raft.protocol.staging import CheckPush, bases_unsupported, unexpected
 
 ASK_S: Final = 5.0
 ABORT_S: Final = 2.0
@@ -50,9 +49,8 @@ class Transaction:
         self.is_created = False
 
     def check(self) -> None:
-        if (self._base or self._expects) and self._client.status().get(
-            "cluster_version", 0
-        ) < BASES_SINCE:
+        probe = CheckPush(self._request.name, or_fewer=True, base=bytes(32))
+        if (self._base or self._expects) and not self._client.call(probe).body.get("bases"):
             raise bases_unsupported()  # such trackers would ignore the condition
         if self._base is None:
             self._wish["began"] = self._client.check_push(self._request.name, **self._wish)

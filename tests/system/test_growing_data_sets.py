@@ -171,3 +171,16 @@ def test_fewer_ranks_resume_after_a_machine_is_lost(host, fleet, monkeypatch, tm
     fleet.agents.start(lost)
     step = int(saved.meta["step"])
     assert f"step {step}: mean {299.5 + step}" in said
+
+
+def test_a_publisher_needs_no_operator(host, folder, fleet, tmp_path):
+    command = Path(sys.executable).with_name("p2p-cluster")
+    line = subprocess.check_output([command, "invite", "--as", "publisher"], text=True).strip()
+    own = {"HOME": str(tmp_path), "P2P_AGENT": "none"}
+    for words in (
+        ["join", "--name", "job", line],
+        ["push", folder(x=b"own"), "--name", "h", "--expect", "0"],
+        ["push", folder(y=b"2"), "--base", "h"],
+    ):
+        subprocess.run([command, *words], env=own, check=True)
+    assert paths(host, "h") == {"x", "y"}

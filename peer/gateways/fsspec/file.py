@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import os
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, BinaryIO
 
 from fsspec.spec import AbstractBufferedFile
@@ -12,7 +13,8 @@ from fsspec.spec import AbstractBufferedFile
 from peer.gateways.fsspec.errors import as_os_errors
 from peer.gateways.fsspec.names import VersionEntry
 from peer.node import opener_of
-from tracker_raft.errors import P2PError
+from peer.transfer.download.downloader import NoSource
+from tracker_raft.errors import NotFound, P2PError
 
 if TYPE_CHECKING:
     from peer.gateways.fsspec.filesystem import P2PFileSystem
@@ -57,7 +59,7 @@ class P2PFile(AbstractBufferedFile):  # type: ignore[misc]  # fsspec has no type
         end = min(end, self.size)
         if start >= end:
             return b""
-        with self._lock, as_os_errors(self.path):
+        with self._lock, as_os_errors(self.path), self._unless_dropped():
             file = self._opened(on_demand=not self._whole and end - start < self.size)
             try:
                 file.seek(start)
@@ -65,6 +67,21 @@ class P2PFile(AbstractBufferedFile):  # type: ignore[misc]  # fsspec has no type
             except P2PError:
                 self._close_file()  # the next read tries again
                 raise
+
+    @contextmanager
+    def _unless_dropped(self) -> Iterator[None]:
+        try:
+            yield
+        except NoSource:
+            try:
+                self.fs.names.peer.trackers.lookup(self._place.content)
+            except NotFound:
+                raise NoSource(
+                    "its version was dropped while this process read it. Call "
+                    "fs.invalidate_cache() "
+                    "and begin again; a tag of your own keeps a version for a long scan"
+                ) from None
+            raise
 
     def prefetch(self) -> None:
         """Start downloading the whole file now."""

@@ -28,7 +28,7 @@ class Scans:
                 self._held[reference] = self.holds.keep("", reference, found.content), found
 
     def forget(self) -> None:
-        self.holds = Holds(time.monotonic, time.time)
+        self.holds = Holds(time.monotonic, lambda: 0)  # dates come from content ids
         self._held: dict[str, tuple[Hold, Resolved]] = {}
 
     def hold_of(self, reference: str) -> Hold | None:

@@ -22,5 +22,6 @@ reading it.
 * :mod:`patience`: time limits for the calls of other packages.
 * :mod:`replies`: compares the status, headers and body of a reply with each other.
 * :mod:`publishing`: serves and publishes a name once its files are read.
+* :mod:`turns`: lets one host at a time do some work.
 * :mod:`lingering`: serves a complete content under the id of its draft.
 """

@@ -10,26 +10,23 @@ import hashlib
 import itertools
 import shutil
 import tempfile
-from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, closing, contextmanager, suppress
+from collections.abc import Sequence
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from typing import IO, Final
 
 from peer.content.manifest import content_id
 from peer.transfer.download.downloader import Cancelled, Download
 from peer.transfer.download.last_resort import LastResort
-from peer.transfer.origin.claims import LISTING_S, ClaimHolder
 from peer.transfer.origin.draft import draft_of
 from peer.transfer.origin.files import OriginChanged, OriginFile, describe_all
 from peer.transfer.origin.opening import open_origin
+from peer.transfer.origin.turns import turn
 from peer.transfer.origin.whole import LoneReader
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.meta import origin_note
-from tracker_raft.support.system.cancel import interrupted_by
 
-TURN_S: Final = 1.0
-"""The pause between two requests for the turn to read."""
 ANNOUNCED_S: Final = 3.0
 """The time in which the host that has just read the origin becomes known as a peer."""
 SPOOL_FACTOR: Final = 4
@@ -44,43 +41,24 @@ class Rereading:
         self, resort: LastResort, download: Download, record: FileRecord, place: Path | None
     ) -> None:
         self._resort, self._download, self._record, self._place = resort, download, record, place
-        self._known, self._holder = resort.known, list[ClaimHolder]()
+        self._known = resort.known
 
     def run(self) -> None:
-        with self._turn() as is_needed:
-            if is_needed:
+        work, peer = b"read " + self._record.content, self._download.own.peer
+        with turn(self._known.trackers, peer, work, self._is_needed_after) as has_waited:
+            if self._is_needed_after(ANNOUNCED_S if has_waited else 0):
                 with closing(open_origin(self._record.origin, self._known.allowed)) as origin:
                     reader = LoneReader(origin, self._pause, [self._download.down])
                     self._read(reader, describe_all(origin, self._pause))
 
     def _pause(self, seconds: float) -> None:
-        for holder in self._holder:
-            holder.alive(LISTING_S)
         self._download.pause(seconds)
         if self._download.stopped:
             raise Cancelled("the download has ended")
 
-    @contextmanager
-    def _turn(self) -> Iterator[bool]:
-        """Hold the claim on a one-byte binding that stands for this content, and yield whether the
-        download still needs the origin. If the trackers refuse, read without a turn."""
-        trackers, peer = self._known.trackers, self._download.own.peer
-        key, is_needed = hashlib.sha256(b"again" + self._record.content).digest()[:20], True
-        with ExitStack() as ends:
-            with suppress(P2PError):
-                state, wait_s = trackers.origin(trackers.bind_hash(key, 1)).origin, 0.0
-                while is_needed and not self._holder:
-                    with interrupted_by(None):
-                        claim = trackers.claim_part(
-                            state.name, peer, draft=state.draft, lost=state.known
-                        )
-                    if claim:
-                        self._holder.append(one := ClaimHolder(trackers, peer, state, self._pause))
-                        ends.callback(one.release, claim)
-                        ends.enter_context(closing(one)).hold(claim)
-                    self._pause(wait_s if claim else TURN_S)
-                    is_needed, wait_s = self._resort.is_needed(self._download), ANNOUNCED_S
-            yield is_needed and not self._download.stopped
+    def _is_needed_after(self, seconds: float) -> bool:
+        self._pause(seconds)
+        return self._resort.is_needed(self._download)
 
     def _read(self, reader: LoneReader, files: Sequence[OriginFile]) -> None:
         download, draft = self._download, draft_of(files)

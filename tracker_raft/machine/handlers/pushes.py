@@ -4,6 +4,7 @@ from tracker_raft.machine.handlers.dispatch import Call, handler
 from tracker_raft.machine.tables import Tables
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.operation import Reply
+from tracker_raft.versions import BASES_SINCE
 
 
 @handler
@@ -12,7 +13,8 @@ def check_push(op: ops.CheckPush, tables: Tables, call: Call) -> Reply:
         raise early
     tables.namespaces.check(call.actor, (op.name,))
     version = tables.pushes.check(op, call.actor, call.now_ms).version
-    return {"version": version, "began": tables.pushes.next_order(op.name, call.now_ms)}
+    found = {"version": version, "began": tables.pushes.next_order(op.name, call.now_ms)}
+    return {**found, "bases": True} if op.base and tables.version >= BASES_SINCE else found
 
 
 @handler
