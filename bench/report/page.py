@@ -21,8 +21,8 @@ GROUPS = {
     "Busy fleets": ("names-40", "names-400", "hosts-40", "hosts-100", "hosts-200"),
     "One download": ("large-file", "small-file", "many-files", "capped-flows", "far-seeder"),
     "CPU time and memory": ("cpu", "lock", "lock-shard", "memory"),
-    "New versions": ("step", "deltas"),
-    "Mirrors": ("mirror", "image-fleet", "image-alone", "image-memory"),
+    "New versions": ("step", "deltas", "data-set"),
+    "Mirrors": ("mirror", "image-fleet", "image-requests", "image-alone", "image-memory"),
     "Trackers": ("failed-leader", "hanging-disk", "writes"),
 }
 """The headings of the page, and the cases under each."""

@@ -10,6 +10,8 @@ import threading
 from collections.abc import Callable
 from typing import Final, TypeVar
 
+from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.signatures import time_of
 from tracker_raft.support.structs import dataclass
 
 K = TypeVar("K")
@@ -53,7 +55,15 @@ class Holds:
             hold = self._holds.get((load, reference))
             return None if hold is None or hold.has_ended(self._now_s()) else hold
 
-    def keep(self, load: str, reference: str, content: bytes, *, overrides: bool = False) -> Hold:
+    def keep(
+        self,
+        load: str,
+        reference: str,
+        content: bytes,
+        *,
+        overrides: bool = False,
+        record: FileRecord | None = None,
+    ) -> Hold:
         """Return the hold that pins ``reference`` to one version for the client ``load``. If there
         is none, start one on ``content``, the verified current version. ``overrides`` replaces a
         hold on another version."""
@@ -62,7 +72,7 @@ class Holds:
             hold = self.find(load, reference)
             if overrides and hold is not None and hold.content != content:
                 hold = None
-            hold = hold or Hold(content, self.modified_s(reference, content), now_s, now_s)
+            hold = hold or Hold(content, self.modified_s(reference, content, record), now_s, now_s)
             hold.asked_s = now_s
             return _put(self._holds, (load, reference), hold)
 
@@ -72,15 +82,19 @@ class Holds:
             hold.responses += change
             hold.asked_s = hold.read_s = self._now_s()
 
-    def modified_s(self, reference: str, content: bytes) -> int:
-        """Return the Unix time at which ``reference`` was first seen to mean ``content``, since
-        contents have no dates. Each move gives a later time, because sync tools compare only sizes
-        and dates."""
+    def modified_s(self, reference: str, content: bytes, record: FileRecord | None = None) -> int:
+        """Return the Unix time at which ``reference`` came to mean ``content``, by the signatures
+        of ``record`` or else as first seen here, since contents have no dates. Each move gives a
+        later time, because sync tools compare only sizes and dates."""
         with self._lock:
             before, time_s = self._seen.get(reference, (b"", 0))
             if before != content:
-                time_s = max(int(self._date_s()), time_s + 1)
+                time_s = max(_signed_s(record) or int(self._date_s()), time_s + 1)
             return _put(self._seen, reference, (content, time_s))[1]
+
+
+def _signed_s(record: FileRecord | None) -> int:
+    return 0 if record is None else time_of(record.pointer or record.signature) // 1000
 
 
 def _put(table: dict[K, V], key: K, value: V) -> V:

@@ -101,14 +101,14 @@ METRICS: Final[tuple[Metric[PeerReadings], ...]] = (
     Metric(
         "p2p_peer_mirror_bytes_total",
         "from the `store`, `peers`, the `hub`, or a registry by its name",
-        lambda now: now.fetches.mirrored.read(),
+        lambda now: {"store": 0, "peers": 0} | now.fetches.mirrored.read(),
         "source",
     ),
     Metric(
         "p2p_peer_mirror_refusals_total",
         "`unlisted`, `login`, `denied`, `not_found`, `quota`, `unavailable`, `wrong_bytes`, "
         "`bad_request`",
-        lambda now: now.fetches.refusals.read(),
+        lambda now: {"unlisted": 0, "quota": 0} | now.fetches.refusals.read(),
         "reason",
     ),
 )

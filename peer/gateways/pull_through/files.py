@@ -105,6 +105,14 @@ class BlobFiles:
     def store_of(self, blob: Blob) -> ContentStore:
         return self._public if blob.is_exchanged else self._private
 
+    def place_private(self, contents: set[bytes]) -> None:
+        """Keep only these from eviction in the private store. The agent protects the other
+        store."""
+        with suppress(P2PError):  # the next fetch reports a failing store
+            here = self._private.snapshot()
+            if (wanted := contents & here.stored.keys()) != here.placed:
+                self._private.place(wanted)
+
     def hold(self, blob: Blob, ends: ExitStack) -> Scanned | None:
         """Return the stored blob, or None if it is not stored. It cannot be evicted until ``ends``
         closes. Raises :class:`WrongBytes`."""

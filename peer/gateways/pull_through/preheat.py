@@ -98,6 +98,7 @@ class Preheat:
 
     def reports(self) -> list[AgentReport]:
         self._look_for_losses()
+        self._files.place_private(self.contents())
         unserved = (name for name in self._assigned if is_image(name) not in self._jobs)
         found = [failure_report(mark_of(name), no_mirror_for(name)) for name in unserved]
         return found + [one for jobs in self._jobs.values() for one in jobs.reports()]

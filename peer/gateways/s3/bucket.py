@@ -123,7 +123,13 @@ class Bucket:
             )
         # After a return, the server must not load the failed version again.
         is_held_back = found.tag_version is not None
-        hold = self._holds.keep(self._load, found.asked, found.content, overrides=is_held_back)
+        hold = self._holds.keep(
+            self._load,
+            found.asked,
+            found.content,
+            overrides=is_held_back,
+            record=None if is_held_back else found.record,
+        )
         record = found.record if found.content == hold.content else None
         if is_held_back:
             self.held_back = found
@@ -253,7 +259,7 @@ class Bucket:
             elif self._holds.find(self._load, name):
                 yield name, self._top(name, call)
             elif is_one_file(record):  # no hold begins: nothing has checked its signature
-                modified_s = self._holds.modified_s(name, record.content)
+                modified_s = self._holds.modified_s(name, record.content, record)
                 yield name, Object(name, record.size, _tag(record.content, ""), modified_s)
             else:
                 yield name, Prefix(f"{name}/")

@@ -162,7 +162,9 @@ class Transfers:
             return fetch.cancel.is_set() or now_s() >= until_s
 
         peers = len(self._sources(fetch.content))
-        fetch.began(state := SimpleNamespace(expects_data=bool(find()), silent_s=math.inf))
+        fetch.began(
+            state := SimpleNamespace(rereads=False, expects_data=bool(find()), silent_s=math.inf)
+        )
         fetch.report(Progress(0, 0, peers, RATE_BYTES_S if find() else 0.0))
         wait_until(lambda: is_over() or (now_s() > asked_s and find()))
         if fetch.cancel.is_set():

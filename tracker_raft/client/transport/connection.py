@@ -304,6 +304,8 @@ class TrackerConnection:
 
 DOUBTED_S = 60.0
 """How long an idle connection is kept on which the tracker owes a reply."""
+UNUSED_S: Final = 600.0
+"""The connections to an endpoint close after this long without a use. The tracker may have left."""
 SURPLUS_S: Final = 5.0
 """A busy client keeps idle connections beyond its limit for this long."""
 
@@ -398,6 +400,9 @@ class ConnectionPool:
                 if self._in_use and now_s - idle[0].idle_since_s < SURPLUS_S:
                     break
                 ended.append(idle.pop(0))
+            for address, some in [*self._idle.items()]:
+                if not some or now_s - some[-1].idle_since_s > UNUSED_S:
+                    ended += self._idle.pop(address)
         for one in ended:
             one.close()
 

@@ -606,10 +606,9 @@ def test_one_file_of_a_directory_is_fetched_alone(
         giver.share(tmp_path / "d", "d")
         with peer.open("d", "small") as file:
             assert file.read() == small
-        peer.close()  # or its download lingers, and gives the agent that piece
         assert ask(socket, "/content/d/small") == (200, small.decode("latin-1"))
-        wait_until(lambda: giver.bytes_served >= 2 * len(small), "the bytes are counted")
-        assert giver.bytes_served == 2 * len(small)
+        wait_until(lambda: giver.bytes_served >= len(small), "the bytes are counted")
+        assert giver.bytes_served == len(small)
         assert agent.store.contents() == agent.store.unfinished() == []
 
 

@@ -112,19 +112,22 @@ def test_a_listing_fetches_no_file(host):
 
 
 def test_a_download_that_nobody_reads_is_removed(host, tmp_path, monkeypatch):
-    monkeypatch.setattr("peer.reading.file.GRACE_S", 0.05)
-    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+    monkeypatch.setattr("peer.reading.file.GRACE_S", 0.005)
     assert ask(host.agent, "/content/d/large", Range="bytes=0-9").body == DATA[:10]
-    wait_until(lambda: not list(tmp_path.glob("p2p-scratch-*")), "its data is removed")
+    wait_until(
+        lambda: not list(host.agent.store.directory.glob("p2p-scratch-*")), "its data is removed"
+    )
 
 
 def test_a_file_on_demand_needs_room_only_for_what_is_read(host, tmp_path, monkeypatch):
-    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     monkeypatch.setattr(
         "peer.transfer.download.downloader.free_bytes", lambda place: len(DATA) // 2
     )
     assert ask(host.agent, "/content/d/large", Range="bytes=0-9").body == DATA[:10]
-    used = [one.stat().st_blocks * 512 for one in tmp_path.glob("p2p-scratch-*/**/large")]
+    used = [
+        one.stat().st_blocks * 512
+        for one in host.agent.store.directory.glob("p2p-scratch-*/**/large")
+    ]
     assert 0 < sum(used) < len(DATA) // 2
 
 

@@ -45,6 +45,10 @@ GOOD: Final[dict[str, Any]] = {
     "at_once": 0,
     "at_once_percent": 0,
     "began": 0,
+    "base": b"",
+    "expects": "",
+    "sources": [],
+    "refusals": [],
     "birth": "b",
     "bytes_s": 0,
     "changed": True,
@@ -220,6 +224,8 @@ def good(word: str) -> dict[str, Any]:
         message["token"] = bytes(32)
     if word == "queue_write":
         message["done"] = False
+    if word == "commit_stage":
+        message["expected"] = 0
     if word == "stage":
         message["signature"] = b""
     if word == "set_quota":

@@ -155,7 +155,7 @@ def test_a_version_without_a_source_is_given_up(host):
     host.wait(int(SOURCELESS_S))
     assert host.fetching() == {3}, "it may be waiting for a busy source"
     for fetch in host.core.fetches.running():
-        fetch.began(SimpleNamespace(expects_data=False, silent_s=SOURCELESS_S))
+        fetch.began(SimpleNamespace(rereads=False, expects_data=False, silent_s=SOURCELESS_S))
     host.wait(2)
     assert host.fetching() == {4}
 

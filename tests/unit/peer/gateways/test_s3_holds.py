@@ -1,5 +1,7 @@
 """How long a load keeps its version, on a virtual clock."""
 
+from types import SimpleNamespace
+
 from peer.gateways import holds
 from peer.gateways.holds import PAUSE_S, UNREAD_S, Holds
 
@@ -51,3 +53,8 @@ def test_the_hold_that_was_used_longest_ago_makes_room(monkeypatch):
         loads.holds.keep(other, "m@stable", b"new")
         assert loads.after(0) == b"old"
     assert loads.holds.find("a", "m@stable") is None
+
+
+def test_the_date_of_a_signed_tag_outlasts_a_restart():
+    record = SimpleNamespace(pointer=(7000).to_bytes(8))
+    assert Holds(lambda: 0, lambda: 99).modified_s("m@t", b"c", record) == 7

@@ -37,3 +37,10 @@ def test_only_a_busy_client_keeps_more_than_the_limit_and_only_briefly(
     for one in opened[:5]:
         pool.give_back(one)
     assert len([*iter(lambda: pool.take(TRACKER), None)]) == kept
+
+
+def test_the_connections_to_a_tracker_that_has_left_are_closed(pool):
+    pool.give_back(old := pool.connect(TRACKER, None))
+    old.idle_since_s -= connection.UNUSED_S + 1
+    pool.give_back(pool.connect(type(TRACKER)("127.0.0.2", 1), None))
+    assert pool.take(TRACKER) is None
