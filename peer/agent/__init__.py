@@ -66,6 +66,7 @@ The process:
 * :mod:`agent` runs the core on a real host, with a peer.
 * :mod:`ownership` ensures that each store and each socket has only one agent.
 * :mod:`watchdog` ends an agent that has lost its store, its socket or its threads.
+* :mod:`store_job`: what all fetches into the store have in common.
 * :mod:`process` finds and stops a running agent.
 
 Programs find the agent with :mod:`peer.support.agent_socket`, and reach it through

@@ -18,11 +18,12 @@ from typing import Final
 from peer.agent.drafts import adopt_draft, drop_draft
 from peer.agent.interfaces import OriginPeer
 from peer.agent.placed_jobs import OnProgress, PlacedJobs
+from peer.agent.store_job import StoreJob
 from peer.agent.wakeups import Wakeups
 from peer.progress import Progress
 from peer.store import ContentStore
-from peer.tasks import Cancel, Job, Jobs, Scope, result_of, wait_for
-from peer.transfer.download.downloader import Cancelled, Download
+from peer.tasks import Cancel, Jobs, Scope, result_of, wait_for
+from peer.transfer.download.downloader import Cancelled
 from peer.transfer.download.request import Resolved
 from peer.transfer.origin.fetching import Read
 from tracker_raft.errors import Forbidden, NotFound, P2PError, Refused
@@ -42,7 +43,7 @@ PROGRESS_S: Final = 1.0
 _log = logging.getLogger(__name__)
 
 
-class BoundRead(Job[Read | None]):
+class BoundRead(StoreJob[Read | None]):
     """One attempt to read a name from its origin.
 
     The job is done once the content is in the store. Its result is None if the name has no origin
@@ -52,24 +53,14 @@ class BoundRead(Job[Read | None]):
     def __init__(self, name: str, read: Callable[[BoundRead], Read | None]) -> None:
         super().__init__()
         self.name, self._read = name, read
-        self.download: Download | None = None
-        """The running download from the origin. It is replaced if the files change there."""
-        self.replaced: Future[None] = Future()
-        """A future that completes when :attr:`download` is replaced. Read this attribute before
-        :attr:`download`, so that no replacement is missed."""
 
     def run(self) -> Read | None:
         return self._read(self)
 
-    def began(self, download: Download) -> None:
-        self.download = download
-        replaced, self.replaced = self.replaced, Future()
-        replaced.set_result(None)
-
     def progress(self) -> Progress:
-        if self.download is None:
+        if self.current is None:
             return Progress(0, 0, 0, 0.0)
-        now = self.download.snapshot()
+        now = self.current.snapshot()
         return Progress(
             now["bytes_done"],
             now["bytes_total"],

@@ -8,20 +8,19 @@ reserves room, downloads the files that the store lacks, moves them into the sto
 from __future__ import annotations
 
 import logging
-import math
-import threading
 from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from typing import Final
 
 from peer.agent.interfaces import Transfers
 from peer.agent.serving import StoreServing
+from peer.agent.store_job import StoreJob
 from peer.content.manifest import Manifest
 from peer.progress import Fetched, Progress
 from peer.store import ContentStore
-from peer.tasks import Job, Jobs, Scope
+from peer.tasks import Jobs, Scope
 from peer.trackers import Trackers
-from peer.transfer.download.downloader import Cancelled, Download
+from peer.transfer.download.downloader import Cancelled
 from peer.transfer.protocol.replies import checked_record
 from tracker_raft.errors import LocalError, NotFound, P2PError
 from tracker_raft.protocol.commands import ContentId, FileRecord
@@ -34,7 +33,7 @@ FETCHES_MAX: Final = 64
 _log = logging.getLogger(__name__)
 
 
-class ContentFetch(Job[Fetched]):
+class ContentFetch(StoreJob[Fetched]):
     """A job that fetches one content into the store. Any thread may use it."""
 
     def __init__(
@@ -54,43 +53,12 @@ class ContentFetch(Job[Fetched]):
         """The progress of hashing the files that the store already has. None means that no hashing
         runs."""
         self._work = work
-        self._download: Download | None = None
-        self._changed = threading.Condition()
-        self.done.add_done_callback(lambda _: self._notify())
 
     def run(self) -> Fetched:
         return self._work(self)
 
     def report(self, moment: Progress) -> None:
         self.moment = self.hashing or moment
-
-    @property
-    def silent_s(self) -> float:
-        """How long the download has been silent (:attr:`Download.silent_s`). It is infinite before
-        the download begins."""
-        return math.inf if self._download is None else self._download.silent_s
-
-    @property
-    def is_sourceless(self) -> bool:
-        """Whether the download has looked for a source, and has none, not even a busy one."""
-        return self._download is not None and not (
-            self._download.expects_data or self._download.rereads
-        )
-
-    def began(self, download: Download) -> None:
-        self._download = download
-        self._notify()
-
-    def _notify(self) -> None:
-        with self._changed:
-            self._changed.notify_all()
-
-    def download(self) -> Download | None:
-        """Wait until the download has begun, and return it. None means that the fetch has ended
-        without a download."""
-        with self._changed:
-            self._changed.wait_for(lambda: self._download is not None or self.done.done())
-        return self._download
 
     def __repr__(self) -> str:
         return f"<ContentFetch {self.content.hex()[:8]}>"

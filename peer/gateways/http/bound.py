@@ -68,7 +68,7 @@ def _described(read: BoundRead, cancel: Cancel) -> Download | None:
     """Wait until the files of ``read`` are known, and return its download. None means that the read
     has ended, and the name is stored, published or unbound. If the read failed, raise its error."""
     while not read.done.done() and not cancel.is_set():
-        replaced, download = read.replaced, read.download
+        replaced, download = read.changed, read.current
         if download is not None:
             with suppress(P2PError):  # it has ended without its manifest
                 arrived_store(download, cancel=cancel)
@@ -106,13 +106,13 @@ class _BoundSource(ArrivingSource):
     def _content(self, cancel: Cancel) -> bytes:
         """Wait until this download is in the store, and return its content id. Raise the reason if
         it does not get there."""
-        read, replaced = self._read, self._read.replaced
-        while read.download is self._download:
+        read, replaced = self._read, self._read.changed
+        while read.current is self._download:
             if read.done.done() or cancel.is_set():
                 result = result_of(read.done, cancel)
                 if result is not None and result.store is self._download.store:
                     return bytes(result.fetched.content)
                 break
             wait_for([read.done, replaced], cancel)
-            replaced = read.replaced
+            replaced = read.changed
         raise OriginChanged(f"{self._read.name} has changed at its origin while it was sent")

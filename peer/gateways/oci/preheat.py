@@ -56,10 +56,9 @@ def _blobs(
             manifest = _resolved(
                 catalog, image, partial(catalog.find_as_host, client=client), fresh=fresh
             )
-        except Denied as denied:
-            raise Refusal(
-                f"{denied.message}: use 'docker login' as the agent's user", denied.status
-            ) from None
+        except Refusal as refusal:
+            cure = ": use 'docker login' as the agent's user" * isinstance(refusal, Denied)
+            raise Refusal(f"{image.url}: {refusal.message}{cure}", refusal.status) from None
     answers.keep(asked, "private" if is_private else True)
     found = (one for one in manifest.blobs() if one.size)
     return [catalog.blob(client, one, is_private=is_private) for one in found]

@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Final
 
 from peer.agent.drafts import adopt_draft, drop_draft
+from peer.agent.store_job import StoreJob
 from peer.content.manifest import FileEntry, Manifest, content_id
 from peer.content.ranges import Ranges
 from peer.fetching.fetcher import Fetcher
@@ -33,7 +34,7 @@ from peer.gateways.pull_through.questions import Recent
 from peer.gateways.pull_through.sent import SentParts
 from peer.progress import Progress
 from peer.store import ContentStore
-from peer.tasks import Cancel, Job, Scope, interrupted_by, wait_for
+from peer.tasks import Cancel, Scope, interrupted_by, wait_for
 from peer.trackers import Trackers
 from peer.transfer.download.downloader import Cancelled, Download, DownloadOptions
 from peer.transfer.download.request import FetchRequest
@@ -110,7 +111,7 @@ class _FileOrigin:
         """Do nothing, because other readers share the connections."""
 
 
-class FileFetch(Job[None]):
+class FileFetch(StoreJob[None]):
     """The download of one blob into a store, which all its callers share.
 
     Any thread may read the bytes that have arrived, but they are unverified until :attr:`stored` is
@@ -151,11 +152,6 @@ class FileFetch(Job[None]):
         self._arriving: tuple[Path, Callable[[int], bool]] | None = None
         """The file into which pieces are written, and a function that tells whether a piece is
         there."""
-        self._download: Download | None = None
-        """The download from the swarm, if one has begun."""
-        self._changed: Future[None] = Future()
-        """The future that wakes waiting readers. It is completed and replaced when a swarm download
-        begins, and for each piece that is read without the swarm."""
 
     # -- for those who wait for it ----------------------------------------------------------------
 
@@ -195,7 +191,7 @@ class FileFetch(Job[None]):
     def wait(self, number: int | None, cancel: Cancel, seconds: float) -> None:
         """Wait up to ``seconds`` for the piece ``number``, or for the end of the fetch if it is
         None. This may return early."""
-        changed, download, arriving = self._changed, self._download, self._arriving
+        changed, download, arriving = self.changed, self.current, self._arriving
         if number is None:
             wait_for([self.stored, changed], cancel, seconds)
         elif arriving is not None and arriving[1](number):
@@ -214,10 +210,6 @@ class FileFetch(Job[None]):
         for repository in (self.blob.repository, ""):
             self._arrivals.keep(repository, "", self.scope.now_s(), STALL_S)
 
-    def _wake(self) -> None:
-        changed, self._changed = self._changed, Future()
-        changed.set_result(None)
-
     def run(self) -> None:
         self._work(self)
 
@@ -233,7 +225,7 @@ class FileFetch(Job[None]):
 
     def turn_to(self, blob: Blob) -> None:
         """Use the upstream of another caller from now on. Call it after :meth:`clear`."""
-        self._origin, self._download = _FileOrigin(blob, self._note_arrival), None
+        self._origin, self.current = _FileOrigin(blob, self._note_arrival), None
         self.blob, self.title, self.address = blob, blob.title, self._origin.address
 
     def bind(self, trackers: Trackers) -> OriginState:
@@ -265,7 +257,7 @@ class FileFetch(Job[None]):
             except P2PError as error:
                 _log.warning("%s is read without the swarm: %s", self.title, error)
                 self._arriving, self.has_company = None, False
-                pieces = self._download.store if self._download else None
+                pieces = self.current.store if self.current else None
                 if pieces and not isinstance(error, OriginChanged) and partial.exists():
                     kept = pieces.verified
         if read is None:
@@ -294,15 +286,15 @@ class FileFetch(Job[None]):
                 self._note_arrival()
             if moment.bytes_done != self.bytes_done or moment.phase != "fetching":
                 self.bytes_done, moved_s = moment.bytes_done, self.scope.now_s()
-            elif self.scope.now_s() - moved_s > STALL_S and self._download is not None:
-                self._download.fail(Unavailable(f"no piece has arrived for {STALL_S:.0f} s"))
+            elif self.scope.now_s() - moved_s > STALL_S and self.current is not None:
+                self.current.fail(Unavailable(f"no piece has arrived for {STALL_S:.0f} s"))
 
         def began(download: Download) -> None:
             def has(piece: int) -> bool:
                 return download.store is not None and download.store.has(piece)
 
-            self._download, self._arriving = download, (part_path(place, self.draft), has)
-            self._wake()
+            self._arriving = part_path(place, self.draft), has
+            self.began(download)
 
         request = FetchRequest(
             state.name,
@@ -355,7 +347,7 @@ class FileFetch(Job[None]):
                     whole.update(data)
                 hashes += hashlib.sha256(data).digest()
                 self.bytes_done += len(data)
-                self._wake()
+                self.wake()
         if all(whole.digest() != self.blob.digest for whole in wholes):
             self._arriving = None
             raise WrongBytes(

@@ -156,6 +156,9 @@ class OriginReader:
     def blob(self, revision, file):
         return file
 
+    def place_private(self, contents):
+        """The simulation has no private store."""
+
     def store_of(self, blob):
         return self._host.store
 

@@ -84,4 +84,6 @@ def once(
         except Exception as error:  # noqa: BLE001 nobody waits for it
             boundary.met(where, error)
 
-    return loop.create_task(run())
+    task = loop.create_task(run())
+    task.add_done_callback(lambda _: work.close())  # it may be cancelled before it has begun
+    return task

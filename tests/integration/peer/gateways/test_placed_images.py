@@ -62,7 +62,7 @@ def test_an_agent_that_restarts_in_an_outage_keeps_the_image_protected(world):
     first.store.place(set())
     host = world.host()
     wait_until(
-        lambda: [one.placed for one in host.store.contents()] == [True, True],
+        lambda: len(host.store.snapshot().placed) == 2,
         "the configuration and the layer are protected",
     )
 
@@ -109,3 +109,8 @@ def test_a_private_image_is_fetched_with_the_agents_login_and_callers_need_their
     assert host.get(f"blobs/{layer}").status == 401
     assert host.get(f"blobs/{layer}", Authorization=basic("ann")).data == b"private"
     assert registry.sent[layer] == len(b"private")
+    private = type(host.store)(host.store.directory / "hub/private")
+    wait_until(lambda: len(private.snapshot().placed) == 2, "both blobs are safe from eviction")
+    pulls = len(registry.asked("GET", "/manifests/"))
+    assert placed(world, "1").state == "has"
+    assert len(registry.asked("GET", "/manifests/")) == pulls
