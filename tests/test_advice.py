@@ -52,7 +52,7 @@ def in_text(text: str) -> list[str]:
 
 
 def in_code(node: ast.AST) -> Iterator[tuple[int, str]]:
-    """Each advised command with its line. Docstrings advise nobody."""
+    """Each advised command with its line. Docstrings are left out."""
     if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant):
         return
     inner = ast.iter_child_nodes(node)
@@ -117,7 +117,7 @@ def test_the_commands_in_messages_and_help_texts_parse(package: str) -> None:
 
 
 def test_the_commands_in_the_runbooks_parse() -> None:
-    """Broken: whoever is on call pastes a step, and gets a usage error."""
+    """Broken: an operator pastes a step, and gets a usage error."""
     found = in_text((ROOT / "docs/runbooks.md").read_text(encoding="utf-8"))
     assert len(found) > 10, "the search misses commands"
     whole = (f"p2p-cluster {line.removeprefix('p2p-cluster ')}" for line in found)

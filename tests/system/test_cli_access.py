@@ -253,7 +253,7 @@ def test_who_needs_a_role_asks_for_it(
 
 @pytest.mark.full
 def test_the_cures_for_a_refused_user_work(founded: list[str], tmp_path: Path) -> None:
-    """Broken: a user and an operator do as they are told, and the user is still refused."""
+    """Broken: a user and an operator follow the advice, and the user is still refused."""
 
     def line_for(text: str) -> str:
         """The operator selects the cluster, because the advice was printed for somebody else."""

@@ -149,20 +149,22 @@ class ArrivingBody(OpenedFile):
         while not self._begins_within(LOOK_S) and not self._left.is_set():
             if (waited_s := fetch.scope.now_s() - began_s) < FIRST_S:
                 continue
+            limit_s = self._patience_s(is_queued=is_crowded() or not fetch.has_asked)
             if fetch.has_company or (fetch.trouble is None and fetch.is_repository_moving(began_s)):
                 return
             if fetch.trouble is not None and not (
                 blob.is_patient and isinstance(fetch.trouble, TooSlow)
             ):
                 raise blob.upstream.refusal(fetch.trouble)
-            limit_s = FIRST_S + LEAD_S
-            if not blob.upstream.is_silent():
-                is_queued = is_crowded() or not fetch.has_asked
-                limit_s = (
-                    math.inf if blob.is_patient else CROWDED_S if is_queued else limit_s + ANSWER_S
-                )
             if waited_s >= limit_s:
                 raise self._silence()
+
+    def _patience_s(self, *, is_queued: bool) -> float:
+        if self._blob.upstream.is_silent():
+            return FIRST_S + LEAD_S
+        if self._blob.is_patient:
+            return math.inf
+        return CROWDED_S if is_queued else FIRST_S + LEAD_S + ANSWER_S
 
     def _silence(self) -> Unavailable:
         blob = self._blob

@@ -191,8 +191,8 @@ def test_errors_are_those_of_a_file_system(fs, giver, tree, name):
     for path in (tree, f"{tree}/a", "sets"):
         with pytest.raises(IsADirectoryError):
             fs.open(path)
-    giver.client.bind_origin(f"{name}-bound", "https://models.invalid/a")
-    with pytest.raises(FileNotFoundError, match="still at its origin"):
+    giver.client.bind_origin(f"{name}-bound", "file:///unlisted")
+    with pytest.raises(OSError, match="not among the allowed"):
         fs.open(f"{name}-bound")
     path = f"{tree}/a/empty"
     for write in (
