@@ -198,7 +198,7 @@ def needs_operator(world: World) -> bool:
                 return True
             dead += host.is_dead
             servers += host.agent.is_server and not host.is_dead
-    return not servers or dead >= max(trackers.rollout.at_once, 1)
+    return not servers or dead >= (trackers.rollout.at_once or 1)
 
 
 def has_completed(world: World, version: int) -> bool:

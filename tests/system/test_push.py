@@ -175,7 +175,7 @@ def test_the_cures_for_a_wrong_base_or_expectation_work(cluster, client, tmp_pat
     def push(text, *more):
         return run(cluster, "push", folder(text), "--name", "d", "--tag", "t", *more)
 
-    assert "the first version without --base" in push("1", "--base", "d@t").stderr
+    assert "a new name begins without --base" in push("1", "--base", "d@t").stderr
     assert push("1").exit_code == 0
     refused = push("22", "--expect", "0")
     assert push("22", *advised_option(refused.stderr, "--expect")).exit_code == 0
