@@ -11,16 +11,22 @@ import fcntl
 import hashlib
 import logging
 import os
+import shutil
 import stat
+import time
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
+from typing import Final
 
 from peer.content.manifest import FileEntry, Manifest, content_id, decode, parents_of
 from tracker_raft.errors import P2PError
 from tracker_raft.support.system import forks
 from tracker_raft.support.system.own_files import write_whole
 from tracker_raft.support.system.user_dirs import user_state
+
+KEPT_S: Final = 30 * 86_400
+"""How long the records of a missing destination stay, since its disk may only be unmounted."""
 
 _log = logging.getLogger(__name__)
 
@@ -30,6 +36,27 @@ def record_directory(destination: Path) -> Path | None:
     place = os.fsencode(destination.parent.resolve() / destination.name)
     state, key = user_state(), hashlib.sha256(place).hexdigest()[:32]
     return None if state is None else state / "followed" / key
+
+
+def note_followed(destination: Path) -> None:
+    """Link the records of a destination to it, and remove those of destinations that are gone."""
+    if (own := record_directory(destination)) is None:
+        return
+    with suppress(OSError):
+        (own / "destination").symlink_to(destination.absolute())
+    with suppress(OSError):
+        os.utime(own)
+        for records in own.parent.iterdir():
+            with suppress(OSError):
+                _remove_if_gone(records)
+
+
+def _remove_if_gone(records: Path) -> None:
+    link = records / "destination"
+    if time.time() - records.stat().st_mtime > KEPT_S and link.is_symlink() and not link.exists():
+        with (records / "follower").open("a") as mark:  # another host may share this home
+            fcntl.flock(mark, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            shutil.rmtree(records)
 
 
 class WrittenVersions:

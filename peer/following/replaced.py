@@ -9,7 +9,7 @@ from pathlib import Path
 from peer.fetching.fetcher import Fetcher
 from peer.files.destination import partials_of_others, place_for
 from peer.files.partial import remove_left
-from peer.files.written import WrittenVersions, record_directory
+from peer.files.written import WrittenVersions, note_followed, record_directory
 from peer.following.kept import KeptFile, KeptVersion, key_of
 from peer.following.options import LOG, FollowOptions
 from peer.progress import Fetched
@@ -23,14 +23,18 @@ class ReplacedInPlace:
 
     def __init__(self, fetcher: Fetcher, options: FollowOptions) -> None:
         self._fetcher = fetcher
-        self._held, self._claimed = ExitStack(), set[Path]()
-        directory = record_directory(place_for(options.dest, options.name, None, update=True))
+        self._held, self._claimed, self._noted = ExitStack(), set[Path](), set[Path]()
+        self._place = place_for(options.dest, options.name, None, update=True)
+        directory = record_directory(self._place)
         file = directory and directory / f"kept-{key_of(options.name)}"
         self.kept = KeptFile(file, options.name, fetcher.sources.host.cluster())
 
     def fetch(self, request: FetchRequest) -> Fetched:
         fetched = self._fetch(request)
         self.kept.write(fetched)
+        for place in {self._place, fetched.path} - self._noted:
+            self._noted.add(place)
+            note_followed(place)
         for left in partials_of_others(fetched.path, fetched.content):  # no fetch will resume them
             remove_left(left)
         return fetched
