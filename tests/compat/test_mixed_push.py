@@ -1,4 +1,4 @@
-"""A push works between this release and 0.3.0, in both directions. All are real processes."""
+"""A push works between this release and older ones, in both directions. All are real processes."""
 
 import json
 import random
@@ -48,3 +48,17 @@ def test_a_push_with_an_older(older, tmp_path):
                 assert (
                     tmp_path / host.run("path", TAGGED, "--offline").strip()
                 ).read_bytes() == data
+
+
+def test_hosts_of_0_6_0_keep_and_fetch_a_version_that_was_built_on_a_base(tmp_path):
+    old, new = Release.of("8542967a", tmp_path), Release(ROOT, tmp_path)
+    files = {"first/kept": b"k" * 700_000, "first/dropped": b"d", "more/added": b"a" * 300_000}
+    for path, data in files.items():
+        (tmp_path / path).parent.mkdir(exist_ok=True)
+        (tmp_path / path).write_bytes(data)
+    with new.cluster("data"), old.serving("agent", "--store", "store"):
+        old.run("push", "first", "--name", NAME, "--tag", "stable")
+        new.run("push", "more", "--base", TAGGED, "--tag", "stable", "--remove", "dropped")
+        old.run("get", TAGGED, "-o", "copy", "--no-agent")
+    found = {one.name: one.read_bytes() for one in (tmp_path / "copy").iterdir()}
+    assert found == {"kept": files["first/kept"], "added": files["more/added"]}

@@ -109,6 +109,12 @@ RUNS = [
                 "peak memory of an agent that mirrors a layer of 625 MB",
                 needs_containerd,
             ),
+            (
+                "image-requests",
+                "requests of 8 hosts for a private image of 20 layers",
+                needs_containerd,
+            ),
+            ("data-set", "sent to its holder"),
             ("names-40", "CPU time of each of 3 hosts for 5 names of 500 kB"),
             ("hosts-40", "opened by each of 5 hosts for a second release of 1 kB"),
             ("hosts-100", "a host's CPU time for a release of 1 kB, among 12 hosts"),
