@@ -17,7 +17,7 @@ from joining_driver import Host, aged, free_addresses
 from peer_limits import command
 from waiting import wait_until
 
-from tracker_raft import Busy, LimitReached, NotFound, TrackerClient, Unavailable
+from tracker_raft import Busy, LimitReached, NotFound, P2PError, TrackerClient, Unavailable
 from tracker_raft.admin.doctor.cluster import cluster_facts
 from tracker_raft.admin.doctor.cluster_checks import AUTHORITY_LEFT_S
 from tracker_raft.identity import authority, credentials
@@ -290,6 +290,29 @@ def test_the_cures_for_a_refused_user_work(founded: list[str], tmp_path: Path) -
     aged(Host(Path(founded[1]), None), own, 100)
     follow(refusal("get", "models/a"), "join", LINE=line_for(refused))
     typed("ls")
+
+
+@pytest.mark.full
+def test_the_cures_for_a_missing_role_and_a_reached_quota_work(founded: list[str]) -> None:
+    def publish(name: str) -> None:
+        with TrackerClient() as ann:
+            ann.publish(name, content=bytes(32), size=900, manifest_bytes=1, piece_bytes=1 << 16)
+
+    def refusal(name: str) -> str:
+        with pytest.raises(P2PError) as caught:
+            publish(name)
+        return str(caught.value)
+
+    typed("namespace", "create", "models", *founded)
+    typed("join", typed("invite", "--as", "publisher", *founded).splitlines()[0], "--name", "ann")
+    asked = follow(refusal("models/a"), "request")
+    typed(*advised(asked, "accept"), *founded)
+    publish("models/a")
+
+    typed("user", "quota", "ann", "--names", "1", "--bytes", "1k", *founded)
+    for option in "--names", "--bytes":
+        typed(*advised(refusal("models/b"), option), *founded)
+    publish("models/b")
 
 
 @pytest.mark.full

@@ -166,6 +166,27 @@ def test_the_cures_for_a_full_store_make_room(cluster, source):
 
 @pytest.mark.full
 @ONE_AGENT
+def test_the_cures_for_a_store_that_other_names_fill_make_room(cluster, source, monkeypatch):
+    def push(name, status=0):
+        source.write_bytes(data.randbytes(STORE_BYTES * 2 // 5))
+        return typed("push", source, "--name", name, status=status)
+
+    monkeypatch.setenv("P2P_AGENT", "none")
+    monkeypatch.setenv("P2P_TRACKERS", ",".join(cluster.endpoints))
+    data = random.Random(1)
+    source.write_bytes(data.randbytes(STORE_BYTES * 2 // 5))
+    with peer.share(source, "placed"):
+        typed("place", "placed")
+        typed("rollout", "placed", "--wait")
+        push("m")
+        follow(push("m", status=1), "unplace", NAME="placed")
+        push("m")
+    follow(push("other", status=1), "retention", N=1)
+    push("other")
+
+
+@pytest.mark.full
+@ONE_AGENT
 def test_the_cures_for_a_wrong_base_or_expectation_work(cluster, client, tmp_path):
     def folder(text):
         (tmp_path / text).mkdir(exist_ok=True)

@@ -467,7 +467,7 @@ def rotate_ca(mode: str | None, timeout_s: float, trackers: str | None, as_json:
         echo(f"all trackers use the new authorities; {authority_text(state, datetime.now(UTC))}")
         if mode != RotateMode.FINISH:
             echo(
-                f"saved authorities are out of date now: run '{APP} save-authorities' again, and "
+                f"saved authorities are out of date now: run '{APP} save-authorities FILE', and "
                 f"take a backup",
                 err=True,
             )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable, Sequence
 from dataclasses import asdict
 from typing import Any, TypeVar
@@ -147,9 +148,10 @@ def request(name: str, role: str, message: str, trackers: str | None) -> None:
         left_s = client.request_role(name, role, message=message)
         key = publishers.own_key(client)[:ID_CHARS]
     answer = with_typed_options(f"'{APP} namespace requests' shows their answer")
+    accept = f"'{APP} namespace accept {shlex.quote(name)} {key} --as {role}'"
     echo(
         f"you ask to be {role} of {name!r}. Its owners, if there are any, can accept within "
-        f"{duration(left_s)}; {answer}. Tell them your key id: {key}"
+        f"{duration(left_s)}; {answer}. Tell them your key id: {key}. They run {accept}"
     )
 
 
