@@ -21,6 +21,7 @@ from peer import share
 from tracker_raft.client import TrackerClient
 from tracker_raft.cluster import Cluster
 from tracker_raft.protocol.agents import AgentReport, FetchState
+from tracker_raft.protocol.mirror_use import ReportMirror
 from tracker_raft.protocol.turns import TurnStep
 
 webdriver = pytest.importorskip("selenium.webdriver")
@@ -118,6 +119,18 @@ def test_the_page_shows_failures_and_outlives_its_tracker(
         page.wait_for("its view", "h1", f"Tracker {source} does not answer".__eq__)
     serious = [line for line in browser.get_log("browser") if "ERR_" not in line["message"]]
     assert serious == [], "the script failed, or its policy forbade something"
+
+
+def test_the_page_shows_what_the_mirrors_save(browser: webdriver.Chrome, tmp_path: Path) -> None:
+    with (
+        Cluster.up(1, data_dir=tmp_path / "cluster") as cluster,
+        TrackerClient(cluster.endpoints) as client,
+    ):
+        sources = ("peers", 7_000_000), ("registry.example", 1_000_000)
+        client.call(ReportMirror("a", sources, (("quota", 2),)))
+        page = Page(browser, cluster.reports()[0].get("http"))
+        page.wait_for("the refusals", "[data-is=mirrors]", lambda text: "quota" in text)
+        assert "MB from registry.example" in page.text("[data-is=mirrors-part]:not([hidden])")
 
 
 BY_NAME = f"host-resolver-rules=MAP {NAME} 127.0.0.1"
