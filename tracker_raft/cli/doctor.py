@@ -116,7 +116,8 @@ def _check_cluster(trackers: str | None, data_dir: Path | None) -> list[Diagnosi
         return [ok("cluster", f"not checked: {error.message}")]
     except Forbidden as error:
         cure = "Run this on the machine of a tracker, with its --data-dir"
-        return [warning("cluster", f"not checked: {error_text(error)}", "an operator", cure)]
+        why = error_text(error).partition(". To change your role")[0]  # a host should keep its role
+        return [warning("cluster", f"not checked: {why}", "an operator", cure)]
     except P2PError as error:
         cure = "Start the trackers, correct --trackers, or run this as the user of the tracker"
         return [problem("cluster", error_text(error), "a tracker that answers", cure)]

@@ -281,6 +281,8 @@ def close(name: str, trackers: str | None) -> None:
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         client.close_namespace(name)
     echo(f"only members and operators see names in {name!r}")
+    grant = f"'{APP} namespace grant {shlex.quote(name)} HOST --as reader'"
+    echo(with_typed_options(f"a host needs a role to keep their copies: {grant}"), err=True)
 
 
 @namespace.command("close-mirror", short_help="Keep shared private layers among agents.")
