@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import subprocess
+import sys
 import time
 from contextlib import ExitStack
 from dataclasses import replace
@@ -11,6 +13,7 @@ from pathlib import Path
 
 import pytest
 from advice import advised, follow, typed
+from agent_world import socket_directory
 from founded_cluster import Command
 from founded_cluster import founded as founded
 from joining_driver import Host, aged, free_addresses
@@ -21,6 +24,7 @@ from tracker_raft import Busy, LimitReached, NotFound, P2PError, TrackerClient, 
 from tracker_raft.admin.doctor.cluster import cluster_facts
 from tracker_raft.admin.doctor.cluster_checks import AUTHORITY_LEFT_S
 from tracker_raft.identity import authority, credentials
+from tracker_raft.protocol.plain_words import reworded
 from tracker_raft.settings import Settings, joined_identity
 
 ASK = ("tag", "models/a", "stable")
@@ -266,12 +270,15 @@ def test_the_cures_for_a_refused_user_work(founded: list[str], tmp_path: Path) -
     follow(refusal("get", "models/a"), "join", LINE=line)
     assert NOT_FOUND in refusal("get", "models/a")
 
+    assert "--as operator" not in refusal("doctor")
+
     (tmp_path / "file").write_text("file")
     as_reader = refusal("push", str(tmp_path / "file"))
     follow(as_reader, "join", LINE=line_for(as_reader))
     assert NOT_FOUND in refusal(*ASK)
 
-    for wrong in line, typed("invite", "--as", "tracker", *founded).splitlines()[0]:
+    unknown = f"{line.rpartition('/')[0]}/{'A' * 27}"
+    for wrong in line, unknown, typed("invite", "--as", "tracker", *founded).splitlines()[0]:
         refused = typed("join", wrong, "--replace", status=1)
         typed("join", line_for(refused), "--replace", "--name", "ann")
 
@@ -301,7 +308,7 @@ def test_the_cures_for_a_missing_role_and_a_reached_quota_work(founded: list[str
     def refusal(name: str) -> str:
         with pytest.raises(P2PError) as caught:
             publish(name)
-        return str(caught.value)
+        return reworded(str(caught.value))
 
     typed("namespace", "create", "models", *founded)
     typed("join", typed("invite", "--as", "publisher", *founded).splitlines()[0], "--name", "ann")
@@ -310,9 +317,33 @@ def test_the_cures_for_a_missing_role_and_a_reached_quota_work(founded: list[str
     publish("models/a")
 
     typed("user", "quota", "ann", "--names", "1", "--bytes", "1k", *founded)
+    assert "and 1 more would" in refusal("models/b")
     for option in "--names", "--bytes":
-        typed(*advised(refusal("models/b"), option), *founded)
+        typed(*advised(refusal("models/b"), option, USER="ann"), *founded)
     publish("models/b")
+
+
+@pytest.mark.full
+def test_doctor_names_the_hosts_that_cannot_keep_a_copy(
+    founded: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def doctor() -> str:
+        return typed("doctor", *founded, status=None)
+
+    (tmp_path / "file").write_text("file")
+    typed("join", typed("invite", "--as", "reader", *founded).splitlines()[0], "--name", "gpu")
+    typed("namespace", "create", "team", *founded)
+    with socket_directory() as sockets, ExitStack() as ends:
+        monkeypatch.setenv("P2P_AGENT", str(sockets / "s"))
+        ends.callback(typed, "agent", "--stop", status=None)
+        subprocess.run([sys.executable, "-m", "peer", "agent", "--detach"], check=True)
+        typed("agents", "--wait", "1")
+        typed("push", tmp_path / "file", "--name", "team/x", "--copies", "1", *founded)
+        assert "needs a role" in typed("namespace", "close", "team", *founded)
+        wait_until(lambda: "no role in the closed" in doctor(), "doctor names the cause")
+        typed(*advised(doctor(), "grant", USER="gpu"), *founded)
+        wait_until(lambda: "no copy is missing" in doctor(), "the copy counts again")
+    wait_until(lambda: "Start the agent on" in doctor(), "doctor names the host")
 
 
 @pytest.mark.full

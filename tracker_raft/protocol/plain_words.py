@@ -7,6 +7,7 @@ state and older clients look for those names. The command line rewords them with
 from __future__ import annotations
 
 import re
+import shlex
 from typing import Final
 
 WORDS: Final = {
@@ -121,6 +122,9 @@ such as "... did not happen"."""
 
 _TOO_EARLY: Final = r"(the cluster is at version \d+, )'(\w+)' needs (?=\d)"
 _UNKNOWN: Final = r"\boperation '(\w+)' is not known (here|to the leader)"
+_NO_ROLE: Final = r"namespace '([^']+)' needs role (\w+),.*? namespace request(?=')"
+_OVER_QUOTA: Final = r"(\d+) (names|bytes), and (\d+|True) (more .*? user quota)'"
+_NO_LINE: Final = "the join line is not valid, or not any more; nothing was done"
 
 
 def in_words(op: str) -> str:
@@ -135,7 +139,21 @@ def reworded(text: str, command: str | None = None) -> str:
     if colon and (subject in WORDS or subject in WORDS.values()):
         text = f"{command or in_words(subject)}: {rest}"
     text = re.sub(_TOO_EARLY, lambda one: f"{one[1]}and {in_words(one[2])} needs version ", text)
-    return re.sub(_UNKNOWN, _needs_upgrade, text)
+    return _with_cure(re.sub(_UNKNOWN, _needs_upgrade, text))
+
+
+def _with_cure(text: str) -> str:
+    """Complete the advice of a tracker's refusal, so that it works as printed."""
+    text = re.sub(_NO_ROLE, lambda one: f"{one[0]} {shlex.quote(one[1])} --as {one[2]}", text)
+    text = re.sub(_OVER_QUOTA, _raised_quota, text)
+    if text.endswith(_NO_LINE):
+        text += ". Ask an operator for a new one from 'p2p-cluster invite'"
+    return text.replace("with 'p2p-cluster untag',", "with 'p2p-cluster untag NAME@TAG',")
+
+
+def _raised_quota(found: re.Match[str]) -> str:
+    used, unit, more = int(found[1]), found[2], 1 if found[3] == "True" else int(found[3])
+    return f"{used} {unit}, and {more} {found[4]} USER --{unit} {used + more}' or more"
 
 
 def _needs_upgrade(found: re.Match[str]) -> str:

@@ -137,11 +137,10 @@ class AccountTable(StatePart):
         for kind, more in (("names", names), ("size", size)):
             limit, used = self.quota(account, kind), getattr(account, kind)
             if more and limit != UNLIMITED and used + more > limit:
-                cure = f"user quota {account.id.hex()} --{_UNITS[kind]} {used + more}"
                 raise LimitReached(
                     f"you have published {used} {_UNITS[kind]}, and {more} more would exceed your "
                     f"quota of {limit}; nothing was published. Remove some, or ask an operator to "
-                    f"raise it, at least with 'p2p-cluster {cure}'"
+                    f"raise it with 'p2p-cluster user quota'"
                 )
 
     def has_room(self, account: Account, size: int) -> bool:

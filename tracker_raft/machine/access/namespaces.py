@@ -14,7 +14,6 @@ Rules
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from operator import itemgetter
@@ -101,8 +100,7 @@ class NamespaceTable(StatePart):
             found = self.role_of(actor.key, namespace) or "none"
             raise Forbidden(
                 f"namespace {namespace!r} needs role {role}, and {actor.name} has {found} there; "
-                f"nothing was done. 'p2p-cluster namespace request {shlex.quote(namespace)} "
-                f"--as {role}' asks its owners"
+                f"nothing was done. 'p2p-cluster namespace request' asks its owners"
             )
 
     def _has(self, actor: Actor | None, namespace: str, role: NamespaceRole) -> bool:

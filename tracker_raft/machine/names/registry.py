@@ -279,7 +279,7 @@ class Registry(StatePart):
         if count > self._tags_max:
             raise LimitReached(
                 f"{name!r} would have {count} tags, limit {self._tags_max}; "
-                f"nothing was published. Give fewer, or run 'p2p-cluster untag NAME@TAG'"
+                f"nothing was published. Remove some with 'p2p-cluster untag', or give fewer"
             )
 
     def release(
