@@ -176,7 +176,7 @@ class PeerLimits:
     up_bytes_s: int | None = None
     """The limit on the upload rate over all connections. None sets no limit."""
     down_bytes_s: int | None = None
-    """The limit on the download rate of each fetch. None sets no limit."""
+    """The limit on the download rate of all fetches together. None sets no limit."""
 
     fetch_peers_max: int = 16
     """The most peers that one download is connected to at a time."""

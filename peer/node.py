@@ -146,7 +146,7 @@ class Peer:
         lease_s: How long the trackers list this peer after its last heartbeat.
         watch_s: The time between two checks for changes of shared files.
         up_bytes_s: The upload limit, in bytes per second or as text such as ``"50M"``.
-        down_bytes_s: The download limit of each fetch, in the same forms.
+        down_bytes_s: The download limit of all fetches together, in the same forms.
         pieces: With an identity, ``"tls"`` encrypts connections to peers, ``"clear"`` does not, and
             ``"auto"`` encrypts those between machines. The stricter of two peers decides.
         http: The ``host:port`` for metrics and health. Port 0 picks a free port; see :attr:`http`.
@@ -473,9 +473,8 @@ class Peer:
             keep: From now on, keep this many of the name's newest versions, besides tagged ones
                 and those that an undo needs. 0 returns to the retention of the cluster.
             base: A directory's version to build on, as ``NAME@TAG``. The files of ``path`` are
-            added
-                to it, or replace its files. ``path`` may be None, and ``name`` defaults to its
-                name.
+                added to it, or replace its files. ``path`` may be None, and ``name`` defaults to
+                its name.
             remove: With ``base``: drop its matching files. One pattern or a list.
             expect: Raise :class:`Conflict` unless the first tag, or else the name, is at this
                 version. 0 expects none.
@@ -491,7 +490,7 @@ class Peer:
             NotPushed: Agents are missing, failed or took too long; the files changed; or ``wait``
                 has no placement to wait for. No tag has moved.
             NotRolledOut: The push succeeded, but not all hosts run the version.
-            Conflict: A later push has overtaken this one.
+            Conflict: A later push has overtaken this one, or changed the same path of ``base``.
             LocalError: The files cannot be read, or the peer cannot listen.
             Cancelled: ``cancel`` was set.
             Unavailable: No tracker answered, or the cluster has no leader.

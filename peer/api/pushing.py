@@ -91,7 +91,7 @@ def push(
         NotPushed: Agents are missing, failed or took too long; the files changed; or ``wait`` has
             no placement to wait for. No tag has moved.
         NotRolledOut: The push succeeded, but not all hosts run the version.
-        Conflict: A later push has overtaken this one.
+        Conflict: A later push has overtaken this one, or changed the same path of ``base``.
         LocalError: The files cannot be read, or the peer cannot listen.
         Cancelled: ``cancel`` was set.
         Unavailable: No tracker answered, or the cluster has no leader.

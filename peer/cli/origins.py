@@ -194,7 +194,7 @@ def origin_row(state: OriginState) -> tuple[str, str, str, str, str]:
         done = 100 * state.known // max(state.pieces, 1)
         notes = f"at {state.url}, {done} % read"
         if state.known == state.pieces:
-            notes = f"at {state.url}, read but not published; 'get --seed' publishes it"
+            notes = f"at {state.url}, read but not published; a publisher's 'get --seed' does that"
     return state.name, "-", size(state.size) if state.draft else "-", "-", notes
 
 

@@ -38,6 +38,9 @@ from tracker_raft.support.output.printing import echo, echo_lines
 from tracker_raft.support.output.units import size
 from tracker_raft.support.system.stopping import stopped_by_signals
 
+SILENT_S = 10.0
+"""After this time, the progress line explains the wait for a host that has not begun."""
+
 
 @click.command(
     short_help="Publish a file or directory, and store it on agents.",
@@ -310,6 +313,7 @@ class _Display:
         self._as_json = as_json
         self._hashing = ends.enter_context(progress(f"hashing {path}", quiet=as_json))
         self._copying: Update | None = None
+        self._explain_at_s = 0.0
         self._shown_s = time.monotonic()
 
     def hashed(self, done: int, total: int) -> None:
@@ -320,11 +324,15 @@ class _Display:
             self._ends.close()
             bar = progress(f"pushing {found.file.name}", quiet=self._as_json)
             self._copying = self._ends.enter_context(bar)
+            self._explain_at_s = time.monotonic() + SILENT_S
         going = [one for one in found.hosts if one.state is not RolloutState.FAILED]
         total = found.file.size * found.wanted
         done = min(found.file.size * sum(one.percent for one in going) // 100, total)
         lacking = [one for one in found.hosts if one.state is not RolloutState.HAS]
         note = f"{found.held} of {found.wanted} copies"
+        is_silent = any(one.state is RolloutState.WAITING for one in lacking)
+        if is_silent and time.monotonic() > self._explain_at_s:
+            note += "; a dead host is replaced within a minute"
         self._copying(done, total, f"{note} ({described(lacking[:3])})" if lacking else note)
         if self._as_json and time.monotonic() - self._shown_s >= JSON_INTERVAL_S:
             self._shown_s = time.monotonic()

@@ -24,7 +24,7 @@ from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.old_failures import OldFailures
 from tracker_raft.client.trust.decision import is_refusal
 from tracker_raft.protocol.agents import AgentState
-from tracker_raft.protocol.failure_phrases import NO_PEER, NO_ROOM, NO_SPACE
+from tracker_raft.protocol.failure_phrases import NO_PEER, lacks_room
 from tracker_raft.protocol.placements import RolloutState
 
 RENEWALS_PER_LEASE: Final = 4
@@ -119,7 +119,7 @@ def cures_for(hosts: Iterable[RolloutHost]) -> list[str]:
 def _cure_for(failure: str) -> str:
     if is_refusal(failure):
         return ADMIT
-    if NO_ROOM in failure or NO_SPACE in failure.lower():
+    if lacks_room(failure):
         return MORE_ROOM
     return REACHABLE if NO_PEER in failure else SEE_HOSTS
 

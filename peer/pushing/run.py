@@ -53,10 +53,12 @@ from peer.transfer.download import time_limits
 from peer.transfer.download.downloader import Cancelled
 from tracker_raft.client import AgentRecord, Rollout, Undone
 from tracker_raft.client.calls.copies import VersionCopies
-from tracker_raft.client.calls.waiting import OUTAGE_S, Waiter, is_unreachable
+from tracker_raft.client.calls.waiting import OUTAGE_S, Waiter, is_unreachable, note_outage
 from tracker_raft.client.rollout_wait import RolloutFailed, WaitFailure
 from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.client.transport.outages import Trouble
 from tracker_raft.errors import (
+    Busy,
     LocalError,
     OutcomeUnknown,
     P2PError,
@@ -156,6 +158,7 @@ class Push:
         self._base: LeftBase | None = None
         self._served: bytes | None = None
         self._based: BasedRelease | None = None
+        self._trouble = Trouble(_log, "push")
         self._misfit = ""
         self._signer_refusal = ""
         """Why hosts are expected to refuse the signer, with the cure."""
@@ -293,6 +296,8 @@ class Push:
                 if not is_outage(error) or is_unreachable(self._client, error):
                     raise
                 _log.info("the push waits for the trackers: %s", error)
+                if not isinstance(error, Busy):
+                    note_outage(self._trouble, until_s - time.monotonic())
                 self._cancel.wait(max(0, min(RETRY_S, until_s - time.monotonic())))
                 self._check_cancelled()
                 if time.monotonic() >= until_s:

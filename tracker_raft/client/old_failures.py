@@ -12,11 +12,14 @@ from dataclasses import replace
 from typing import Final
 
 from tracker_raft.client.results import Rollout, RolloutHost
+from tracker_raft.protocol.failure_phrases import lacks_room
 from tracker_raft.protocol.placements import RolloutState
 
 RETRIED_S: Final = 65.0
 """The time within which an agent has retried a failed fetch and reported again, even if its report
 reads the same. A read at an origin may be retried only after 300 s."""
+FREED_S: Final = 8.0
+"""The time in which an attempt may still lack the room that was made just before the wait."""
 ADMITTED_S: Final = 5.0
 """The time within which an agent withdraws its refusal of a signer that its user has just
 admitted."""
@@ -37,6 +40,8 @@ class OldFailures:
             for one in hosts
             if _has_failed_to_fetch(one)
         }
+        self._full = {peer for peer, message in self._until_s if lacks_room(message)}
+        self._freed_at_s = now_s + FREED_S
 
     def as_waiting(self, hosts: tuple[RolloutHost, ...], now_s: float) -> tuple[RolloutHost, ...]:
         """Return ``hosts``, with those that have not retried an old failure yet shown as waiting.
@@ -57,6 +62,9 @@ class OldFailures:
     def excused(self, found: Rollout, now_s: float) -> Rollout:
         """Return ``found`` with the hosts whose failures predate the wait shown as waiting. Such a
         host blocks nothing until it has retried, even if it is down."""
+        for one in found.hosts if now_s < self._freed_at_s else ():
+            if one.peer in self._full and lacks_room(one.message):
+                self._until_s.setdefault((one.peer, one.message), now_s + RETRIED_S)
         hosts = self.as_waiting(found.hosts, now_s)
         old = {peer for peer, _ in self._until_s}
         may_unblock = any(one.down and one.peer in old for one in found.awaited)

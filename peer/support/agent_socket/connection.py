@@ -15,7 +15,6 @@ from peer.content.manifest import FileEntry
 from peer.support.agent_socket import events
 from peer.support.agent_socket.location import connect
 from tracker_raft.config import Address
-from tracker_raft.errors import from_wire
 from tracker_raft.support.net.waking import shut_down_by
 from tracker_raft.support.system import forks
 from tracker_raft.support.system.cancel import Cancel
@@ -188,10 +187,10 @@ def _events(response: HTTPResponse) -> Iterator[dict[str, Any]]:
         with explained():
             event = _object(line[5:])
         if event.get("event") == events.FAILED:
-            error = from_wire(event)
+            message = str(event.get("message", event.get("error")))
             if event.get("error") == "no_source":
-                raise AgentGaveUp(error.message, quiet=True)
-            raise AgentFailed(error.message, quiet=event.get("error") == "not_found")
+                raise AgentGaveUp(message, quiet=True)
+            raise AgentFailed(message, quiet=event.get("error") == "not_found")
         yield event
 
 

@@ -725,6 +725,8 @@ class Download:
                 missing = f"{ranges.count} of {pieces.count} pieces are missing (numbers {ranges})"
             troubles = self._peers.troubles()
             if self.last_resort is not None and self.last_resort.trouble:
+                if not (troubles or kept or self._search.trouble):  # short, for an agent's report
+                    return f"{failure_phrases.NO_PEER} has the files; {self.last_resort.trouble}"
                 troubles.append(self.last_resort.trouble)
             if self._search.trouble:
                 troubles.append(f"trackers: {self._search.trouble}")

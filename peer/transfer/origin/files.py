@@ -46,6 +46,14 @@ _QUERY = re.compile(r"(?<=[^\s?])\?[^\s'\"<>]+")
 _log = logging.getLogger(__name__)
 
 
+def how_to_allow(entry: str, more: str = "") -> str:
+    """The cure for an origin that is not allowed. Its last sentence fits into an agent's report."""
+    return (
+        f"To allow it: origins = [{entry!r}] in p2p.toml, or P2P_ORIGINS{more}. An agent needs it "
+        f"in its own 'origins', and a restart"
+    )
+
+
 class OriginError(LocalError):
     """An origin cannot be read from this machine. Others may be able to."""
 

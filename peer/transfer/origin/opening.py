@@ -12,7 +12,7 @@ import re
 import urllib.parse
 from collections.abc import Sequence
 
-from peer.transfer.origin.files import Origin, OriginError
+from peer.transfer.origin.files import Origin, OriginError, how_to_allow
 from peer.transfer.origin.urls import WEB, encoded_url
 from tracker_raft.protocol.image_names import names_a_registry
 
@@ -40,8 +40,7 @@ def open_origin(url: str, allowed: Sequence[str]) -> Origin:
     if not listed:
         raise OriginError(
             f"{url} would be read with the rights of this user, and is not among the allowed "
-            f"origins; nothing was "
-            f"read. To allow it: origins = [{url!r}] in p2p.toml, or P2P_ORIGINS"
+            f"origins; nothing was read. {how_to_allow(url)}"
         )
     if url.startswith("file://"):
         return LocalOrigin(url)

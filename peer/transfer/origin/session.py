@@ -30,6 +30,7 @@ from peer.transfer.origin.files import (
     OriginError,
     OriginRefused,
     TooSlow,
+    how_to_allow,
     without_queries,
 )
 from peer.transfer.origin.waking import make_wakeable, reading
@@ -235,7 +236,7 @@ def _failures(url: str) -> Iterator[None]:
     except NotPublic:
         raise NotAllowed(
             f"{url} leads to an address that is not public, and is not among the allowed origins; "
-            f"nothing was read. To allow it: origins = [{url!r}] in p2p.toml, or P2P_ORIGINS"
+            f"nothing was read. {how_to_allow(url)}"
         ) from None
     except (*_BROKEN, ValueError) as error:
         cause: BaseException = error

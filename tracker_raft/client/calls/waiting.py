@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import math
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -14,6 +15,7 @@ from tracker_raft.client.references import Reference, placed_reference
 from tracker_raft.client.results import Release, Rollout
 from tracker_raft.client.rollout_wait import RolloutFailed, Wait, WaitFailure
 from tracker_raft.client.transport.deadline import Clock, Deadline
+from tracker_raft.client.transport.outages import Trouble, are_reported
 from tracker_raft.errors import NotFound, NoTracker, OutcomeUnknown, P2PError, Unavailable
 from tracker_raft.protocol.fields import VERSION_MAX, check_int, split_reference
 from tracker_raft.protocol.placed_repos import repo_url
@@ -37,6 +39,8 @@ SILENT_S: Final = 3.0
 """A wait that runs out of time blames the trackers only if they were silent for this long."""
 OUTAGE_S: Final = 300.0
 """How long the trackers may be silent before a wait without a time limit gives up."""
+
+_log = logging.getLogger(__name__)
 
 
 class WaitingCalls(PlacementCalls):
@@ -108,6 +112,15 @@ def is_unreachable(client: WaitingCalls, error: P2PError) -> bool:
     return isinstance(error, NoTracker) and not client._requester.has_reached
 
 
+def note_outage(trouble: Trouble, left_s: float) -> None:
+    """Say once that a wait outlasts a call that the trackers did not answer."""
+    if left_s > SILENT_S and not are_reported():
+        trouble.began(
+            f"still no answer from the trackers; waiting up to {left_s:.0f} s more. --timeout "
+            f"(deadline_s) sets that limit, and 'p2p-cluster status' shows which trackers run"
+        )
+
+
 class Waiter:
     """Waits for the rollouts of ``names`` together, so that the first failure ends the wait.
 
@@ -146,7 +159,7 @@ class Waiter:
         return run_polls(self.polls(progress), self._client._requester.pause)
 
     def polls(self, progress: Callable[[Rollout], object] | None) -> Polls[tuple[Rollout, ...]]:
-        least_s = FIRST_POLL_S
+        least_s, trouble = FIRST_POLL_S, Trouble(_log, "rollout")
         while True:
             outage = self._read()
             # After an outage, the history of a reference that has moved may be unread.
@@ -159,6 +172,9 @@ class Waiter:
                 if outage is not None and not self._has_answered:
                     raise outage
                 raise self._given_up(names[0], late) from outage
+            if outage is not None:
+                unlimited_s = self._answered_s + OUTAGE_S - self._clock()
+                note_outage(trouble, unlimited_s if self._limit is None else self._left_s())
             if progress is not None and names[0] in self.waits:
                 progress(self.waits[names[0]].found)
             hosts = sum(len(one.hosts) for one in self.rollouts)

@@ -159,7 +159,7 @@ def _retried(found: Rollout, hosts: Tally) -> Verdict | None:
     first, is_final = (refusing or retrying or failed)[0], not hosts.count(*ON_THE_WAY)
     obstacle = _share_failed(hosts) + (f": {_failed_to_switch(retrying[0])}" if retrying else "")
     finding = _share_failed(hosts) + _failed(hosts, *RETRIED)
-    cure = cures.SWITCH_RETRIED if retrying else cures.FETCH_RETRIED
+    cure = cures.SWITCH_RETRIED if retrying else cures.after_failed_fetch(first)
     if refusing:
         is_final, cure = True, cures.after_refusal(found)
     elif is_final and found.file and hosts.count(*RETRIED) == hosts.count(Standing.RETRYING):

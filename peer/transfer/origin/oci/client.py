@@ -20,7 +20,13 @@ from urllib.parse import urlencode
 from urllib3 import BaseHTTPResponse as Reply
 
 from peer.transfer.origin.address import KeptAddress
-from peer.transfer.origin.files import Interrupted, OriginError, OriginFile, OriginRefused
+from peer.transfer.origin.files import (
+    Interrupted,
+    OriginError,
+    OriginFile,
+    OriginRefused,
+    how_to_allow,
+)
 from peer.transfer.origin.http import HttpOrigin
 from peer.transfer.origin.oci.challenges import challenges_in, realm_of, token_in, token_query
 from peer.transfer.origin.oci.logins import REFRESH, own_login
@@ -317,8 +323,8 @@ class Client:
         except NotAllowed:
             raise NotAllowed(
                 f"{SCHEME}{self.repository} leads to an address that is not public, and is not "
-                f"among the allowed origins; nothing was read. To allow it: origins = [{entry!r}] "
-                f"in p2p.toml, or P2P_ORIGINS; without TLS, {plain!r}"
+                "among the allowed origins; nothing was read. "
+                + how_to_allow(entry, f"; without TLS, {plain!r}")
             ) from None
         except Interrupted as error:
             if not re.search("WRONG_VERSION_NUMBER|RECORD_LAYER_FAILURE", error.message):

@@ -4,6 +4,7 @@ import pytest
 
 from peer.agent.reports import cut_message, failure_report
 from peer.transfer.download.downloader import NO_PEER
+from peer.transfer.origin.files import how_to_allow
 from tracker_raft.client.calls.turns import _one_line
 from tracker_raft.protocol.agents import MESSAGE_BYTES_MAX
 
@@ -29,6 +30,10 @@ TRUST = f"`p2p-cluster path {'m' * 70}@stable --signed-by {'0' * 16}`"
             f"Untrusted signer: to admit it, this host's user runs {TRUST}. m is signed by "
             f"{'a' * 40}. Nothing was fetched",
             ("Untrusted signer", TRUST),
+        ),
+        (
+            f"http://files.example/a is not among the allowed origins. {how_to_allow(PLACE)}",
+            ("http://files.example/a", "its own 'origins', and a restart"),
         ),
     ],
 )

@@ -8,7 +8,7 @@ import pytest
 
 from tracker_raft.cli.rollout import frame, rollout_json, summary, warn_of_uncounted
 from tracker_raft.client import Rollout, RolloutHost, SwitchFailure
-from tracker_raft.client.old_failures import RETRIED_S
+from tracker_raft.client.old_failures import FREED_S, RETRIED_S
 from tracker_raft.client.rollout_wait import Wait
 from tracker_raft.protocol.commands import FileRecord, RolloutState, SwitchState
 
@@ -96,9 +96,9 @@ def failing(message: str) -> Rollout:
 @pytest.mark.parametrize(
     "answers",
     [
-        [(failing("no room (attempt 2)"), 1)],
+        [(failing("no room (attempt 2)"), FREED_S)],
         [(replace(failing(""), hosts=(RolloutHost("p", "worker", FETCHING),)), 1),
-         (failing("no room"), 2)],
+         (failing("no room"), FREED_S)],
         [(failing("no room"), RETRIED_S - 1), (failing("no room"), RETRIED_S)],
     ],
     ids=["another message", "seen fetching", "after the longest pause"],

@@ -10,7 +10,7 @@ import pytest
 from tracker_raft import BadRequest, ClientConfig, NoLeader, NoTracker, RolloutFailed
 from tracker_raft.client import Rollout, RolloutHost
 from tracker_raft.client.calls.waiting import OUTAGE_S, Waiter, WaitingCalls
-from tracker_raft.client.old_failures import ADMITTED_S, RETRIED_S
+from tracker_raft.client.old_failures import ADMITTED_S, FREED_S, RETRIED_S
 from tracker_raft.client.results import SwitchFailure
 from tracker_raft.protocol.commands import FileRecord, RolloutState
 from tracker_raft.protocol.turns import SwitchState
@@ -174,6 +174,22 @@ def test_the_time_limit_names_who_still_switches():
     client = Scripted(rollout(HAS, SWITCHING))
     assert "after 9 s (switching: b). The rollout goes on" in str(failure(client, deadline_s=9))
     assert client.now_s == pytest.approx(9)
+
+
+def test_a_wait_says_once_how_long_it_outlasts_an_outage(caplog):
+    failure(Scripted(NoLeader("none")))
+    assert caplog.text.count("waiting up to") == caplog.text.count("up to 300 s more") == 1
+
+
+def test_room_that_was_made_just_before_the_wait_gets_time_to_appear():
+    full = [
+        rollout(RolloutHost("p", "a", RolloutState.FAILED, 0, 0, f"no room (attempt {number})"))
+        for number in range(99)
+    ]
+    assert Scripted(*full[:2], rollout(HAS)).wait_for_rollout("m@stable") == rollout(HAS)
+    client = Scripted(*full)
+    assert "'p2p-cluster unplace NAME'" in str(failure(client))
+    assert client.now_s == pytest.approx(FREED_S, abs=1)
 
 
 def test_an_outage_ends_a_wait_only_at_a_limit():
