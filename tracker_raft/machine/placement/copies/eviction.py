@@ -7,7 +7,8 @@ and may evict a copy unless it is *needed*. A copy is needed in these cases:
 * Its agent is chosen for it, or too few other agents hold it for a demand.
 * It is the last copy of a version that is tagged, placed, running, or the last good one.
 
-A version that has halted, and that no host runs, is not needed while its fix is pushed.
+A version that has halted, and that no host runs, is not needed while its fix is pushed. The version
+before the last good one is not needed once the next is released, or cannot be pushed beside it.
 
 Copies on a draining host are needed like any others, but they allow no other agent to evict.
 """
@@ -47,7 +48,7 @@ class Eviction:
         state = self._state
         if running := state.servers.handing_over(peer, content):
             return Need(running, is_planned=True)
-        if self._gives_way_to_a_fix(content):
+        if self._gives_way_to_a_fix(content) or self._gives_way_to_the_next(peer, content):
             return None
         demands = state.demands.of_content(content)
         others = self._count_others(peer, content, max((one.least for one in demands), default=1))
@@ -71,6 +72,23 @@ class Eviction:
             o for o in registry.attempts.of_name(names[0]) if o.is_running and o.version > version
         )
         return not equal and named & placed <= {*halted} and any(fixes)
+
+    def _gives_way_to_the_next(self, peer: str, content: bytes) -> bool:
+        state, registry = self._state, self._state.registry
+        names = [*registry.names_of(content, 2)]
+        if len(names) != 1 or not (ways := state.servers.only_ways_back(names[0])):
+            return False
+        history, demands = registry.history(names[0]), state.demands.of_content(content)
+        own, *equal = (one for one in history.kept if one.content == content)
+        by_policy = history.kept[-registry.versions_kept(history) :] if demands else ()
+        is_tagged = any(at == own.version for _, at in history.tags)
+        if equal or is_tagged or own in by_policy or own.version not in ways:
+            return False
+        if not ways[own.version]:
+            return True
+        is_pushed = any(one.is_running for one in registry.attempts.of_name(names[0]))
+        is_counted = any(peer in one.chosen for one in demands)
+        return is_pushed and state.pressure.spare_bytes(peer) < (0 if is_counted else own.size)
 
     def _count_others(self, peer: str, content: bytes, enough: int) -> int:
         agents = self._state.agents

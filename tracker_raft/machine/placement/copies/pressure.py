@@ -84,14 +84,19 @@ class Pressure:
         if not lacking or not (was_pressed or lacking.keys() & failed):
             return None
         needed = sum(lacking.values())
-        # A version that is both kept and placed here needs no room twice.
-        both = sum(
-            one.size
-            for content in placed
-            for one in self._demands.of_content(content)
-            if one.is_kept and peer in one.chosen
-        )
+        both = self._kept_among(peer, placed)
         return min(max(0, holder.room_bytes - needed - needed // _MARGIN) + both, INTEGER_MAX)
+
+    def spare_bytes(self, peer: str) -> int:
+        """Return an agent's room beside the copies that it is chosen for. It may be negative."""
+        holder = self._holders.get(peer)
+        kept = self._demands.kept_bytes[peer] - self._kept_among(peer, self.placed(peer))
+        return (holder.room_bytes if holder else 0) - kept
+
+    def _kept_among(self, peer: str, placed: Iterable[bytes]) -> int:
+        """Return the bytes that are both kept and placed here, and so need no room twice."""
+        demands = (one for content in placed for one in self._demands.of_content(content))
+        return sum(one.size for one in demands if one.is_kept and peer in one.chosen)
 
     def end(self, peer: str) -> None:
         self._allowances.put((peer,), None)

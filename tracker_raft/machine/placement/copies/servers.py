@@ -7,7 +7,7 @@ cluster version 6 on. Until then :class:`Servers` itself answers, and knows of n
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 
 
 class Servers:
@@ -40,3 +40,8 @@ class Servers:
         """Return the references of ``name`` that have halted at this content, if no host runs
         it."""
         return ()
+
+    def only_ways_back(self, name: str) -> Mapping[int, bool]:
+        """Return the versions that are spared only because they were good before the last good one.
+        Each maps to whether an undo would go there now."""
+        return {}

@@ -12,7 +12,7 @@ changes, and rows must be changed in an order that does not depend on a set or a
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
 from tracker_raft.errors import Conflict, LimitReached, NotFound
@@ -637,6 +637,17 @@ class RolloutTable(Servers):
             if one.is_halted and one.target and one.target.content == content
             if not any(row.runs == one.target.version for row in one.rows.values())
         ]
+
+    def only_ways_back(self, name: str) -> Mapping[int, bool]:
+        found, used = dict[int, bool](), set[int]()
+        for reference in self._by_name.get(name, ()) if self._counts_service else ():
+            rollout = self.all[reference]
+            target = rollout.target.version if rollout.target else 0
+            used.update(rollout.versions, [target])
+            if (good := rollout.good) is not None:
+                used.add(good.version)
+                found[good.before] = found.get(good.before, False) or target in (0, good.version)
+        return {version: is_next for version, is_next in found.items() if version not in used}
 
     def spared(self, name: str) -> Collection[int]:
         if self.keeps_releases:
