@@ -154,7 +154,8 @@ class CopyReports:
         if measures := now_s >= self._measure_at_s:
             self._measure_at_s = now_s + ROOM_S
         again = self._refused & offer.awaited if measures else frozenset()
-        added, lost = to_report(self._counted, held - (self._refused - again), offer.awaited)
+        offered = held - (self._refused - again) if self._refused else held
+        added, lost = to_report(self._counted, offered, offer.awaited)
         marks = {mark for mark, content in offer.ready.items() if content in held}
         ready = b"".join(sorted(marks.union(ready_mark(one, None) for one in offer.complete)))
         is_same = said is not None and ready == said[1] and not added and not lost

@@ -19,6 +19,7 @@ from base64 import b64decode, b64encode
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
+from itertools import compress, count
 from pathlib import Path
 from typing import Final
 
@@ -52,6 +53,8 @@ class KnownSigners:
         ``clusters`` returns the id of the cluster, then those that it had before."""
         self._clusters = clusters
         self._file = SharedLines(directory, FILE_NAME)
+        self._searched: tuple[object, list[int]] = None, []
+        """The last search with the positions that it found. A release repeats it many times."""
 
     @property
     def is_stored(self) -> bool:
@@ -65,22 +68,24 @@ class KnownSigners:
 
         Raises :class:`LocalError` or :class:`Damaged` if the file cannot be read.
         """
-        self._file.update(partial(self._lines_after, _filter(name, people), judge))
+        self._file.update(partial(self._lines_after, name, tuple(people), judge))
 
     def _lines_after(
-        self, is_meant: Callable[[str], bool], judge: Judge, lines: list[str]
+        self, name: str, people: tuple[str, ...], judge: Judge, lines: list[str]
     ) -> list[str] | None:
         """Return the file's lines after ``judge`` has updated the selected ones, or None if nothing
         changes."""
-        others, known, clusters = [], [], tuple(self._clusters())
-        for number, line in enumerate(lines, 1):
-            if is_meant(line) and line.startswith(clusters):
-                known.append(self._parsed(number, line))
-            else:
-                others.append(line)
+        clusters = tuple(self._clusters())
+        if self._searched[0] != (search := (name, people, lines)):
+            self._searched = search, [*compress(count(), map(_filter(name, people), lines))]
+        meant = [at for at in self._searched[1] if lines[at].startswith(clusters)]
+        known = [self._parsed(at + 1, lines[at]) for at in meant]
         wanted = judge(known)
         if [*wanted] == known:
             return None
+        others = [*lines]
+        for at in reversed(meant):
+            del others[at]
         rows = ((clusters[0], *one._replace(person=one.person or _NOBODY)) for one in wanted)
         return [*others, *(" ".join(map(str, row)) for row in rows)][-LINES_MAX:]
 
@@ -153,6 +158,7 @@ class SharedLines:
         self.path = None if directory is None else directory / name
         self._lines: list[str] = []
         """The lines in memory, which stand in for the file if there is none."""
+        self._split: tuple[str, list[str]] = "", []
         self._lock = threading.Lock()
 
     def update(self, change: Callable[[list[str]], list[str] | None]) -> None:
@@ -176,7 +182,9 @@ class SharedLines:
         if self.path is None:
             return self._lines
         try:
-            return [line for line in read_own(self.path).split("\n") if line]
+            if (text := read_own(self.path)) != self._split[0]:
+                self._split = text, [*filter(None, text.split("\n"))]
+            return self._split[1]
         except FileNotFoundError:
             return []
         except (OSError, UnicodeDecodeError) as error:
@@ -186,7 +194,7 @@ class SharedLines:
         if self.path is None:
             self._lines = lines
         else:
-            credentials.write(self.path, "".join(f"{line}\n" for line in lines).encode())
+            credentials.write(self.path, "\n".join([*lines, ""]).encode())
 
     @contextmanager
     def _locked_file(self) -> Iterator[None]:
