@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Callable, Sequence
 from dataclasses import asdict
 from typing import Any, TypeVar
@@ -19,6 +18,7 @@ from tracker_raft.client import RequestedRole, TrackerClient
 from tracker_raft.client.trust.listing import is_key
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.commands import NamespaceRole
+from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.printing import echo, print_table, with_typed_options
 from tracker_raft.support.output.units import duration
 
@@ -148,7 +148,7 @@ def request(name: str, role: str, message: str, trackers: str | None) -> None:
         left_s = client.request_role(name, role, message=message)
         key = publishers.own_key(client)[:ID_CHARS]
     answer = with_typed_options(f"'{APP} namespace requests' shows their answer")
-    accept = f"'{APP} namespace accept {shlex.quote(name)} {key} --as {role}'"
+    accept = quoted_command("namespace", "accept", name, key, "--as", role)
     echo(
         f"you ask to be {role} of {name!r}. Its owners, if there are any, can accept within "
         f"{duration(left_s)}; {answer}. Tell them your key id: {key}. They run {accept}"
@@ -281,7 +281,7 @@ def close(name: str, trackers: str | None) -> None:
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         client.close_namespace(name)
     echo(f"only members and operators see names in {name!r}")
-    grant = f"'{APP} namespace grant {shlex.quote(name)} HOST --as reader'"
+    grant = quoted_command("namespace", "grant", name, "HOST", "--as", "reader")
     echo(with_typed_options(f"a host needs a role to keep their copies: {grant}"), err=True)
 
 
