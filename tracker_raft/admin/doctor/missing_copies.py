@@ -42,7 +42,7 @@ def _missing_hosts(client: TrackerClient, short: Shortfall) -> str:
         agents = [*client.agents()]
         live = {one.host for one in agents if one.state is AgentState.LIVE}
         if gone := sorted({one.host for one in agents} - live):
-            said.append(f"Start the agent on {first_few(gone)} again, or on another host")
+            said.append(f"Start the agent on {first_few(gone)} again")
         try:
             client.check_push(short.name, copies=short.wanted)
         except TooFewHosts as error:
