@@ -58,6 +58,18 @@ class Trackers:
         except Damaged as error:
             raise Broken(Promise.SOUND, error) from error
 
+    def upgrade(self):
+        self._apply([pack_operation(0, 0, 0, {"op": "raise_version", "version": NEWEST})])
+
+    def restore(self, saved):
+        """Become a new cluster that begins with the state of a backup."""
+        driver = self._driver
+        driver.index += 1000
+        self.machine = driver.machine = saved.for_new_cluster(driver.index)
+        self.load_snapshot()
+        (opened,) = self._apply([pack_operation(0, 0, 0, {"op": "open_session"})])
+        driver.session, driver.seq = opened["ok"]["session"], 0
+
     def tick(self):
         """End what has expired."""
         if self.machine.is_due(self._now_ms()):

@@ -1,0 +1,11 @@
+"""Searches for sequences of ordinary commands that lose data.
+
+* :mod:`oracle` states what must not be lost. It imports nothing of the product.
+* :mod:`commands` draws what users do, as a state machine of Hypothesis.
+* :mod:`world` runs those commands on a small :mod:`tests.sim.fleet`, and shows it to the oracle.
+* :mod:`jobs` runs the real ``push`` there.
+
+``python -m tests.sim.losses --help`` searches for longer.
+"""
+
+import tests.sim.fleet  # noqa: F401  # it makes the drivers importable

@@ -1,0 +1,48 @@
+"""Searches for a given time, and prints the shortest sequence that it has found for each fault."""
+
+import logging
+import os
+import time
+from collections import Counter
+
+import click
+from hypothesis import HealthCheck, Phase, seed, settings
+from hypothesis.stateful import run_state_machine_as_test
+
+from tests.sim.losses.commands import Commands
+
+
+@click.command(help=__doc__)
+@click.option("--minutes", default=20.0, show_default=True)
+@click.option("--first", default=1, show_default=True, help="The first seed.")
+@click.option("--shrink", is_flag=True, help="Reduce each sequence, which takes minutes.")
+def main(minutes, first, shrink):
+    os.environ["P2P_HASH_CACHE"] = "off"
+    logging.disable(logging.WARNING)
+    limits = settings(
+        max_examples=20,
+        stateful_step_count=20,
+        phases=[Phase.generate, *[Phase.shrink] * shrink],
+        deadline=None,
+        database=None,
+        report_multiple_bugs=False,
+        suppress_health_check=[*HealthCheck],
+    )
+    found, counts, number, until_s = {}, Counter(), first, time.monotonic() + 60 * minutes
+    while number == first or time.monotonic() < until_s:
+        try:
+            run_state_machine_as_test(seed(number)(lambda: Commands()), settings=limits)
+        except Exception as error:  # noqa: BLE001  # it is printed at the end
+            kind, steps = str(error).partition(":")[0], getattr(error, "__notes__", [])
+            story = "\n".join(
+                [f"seed {number}: {error!r}", *(" ".join(one.split()) for one in steps)]
+            )
+            found[kind] = min(found.get(kind, story), story, key=len)
+            counts[kind] += 1
+        number += 1
+    print(*found.values(), f"{number - first} seeds; failures: {dict(counts)}", sep="\n\n")
+    raise SystemExit(bool(found))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,117 @@
+"""Runs the real ``push`` on real files. Only its peer is modelled, which sends pieces by a call."""
+
+from contextlib import contextmanager, suppress
+from types import SimpleNamespace
+
+from faulty_disk import PowerCut
+
+from peer.pushing.request import PushRequest
+from peer.pushing.run import Push
+from tests.sim.fleet.trackers import Client
+from tests.sim.fleet.turns import Turns, wait_until
+from tracker_raft.errors import P2PError
+from tracker_raft.settings import NO_AGENT
+
+PATIENCE_S = 45.0
+
+
+class Connection(Client):
+    def __init__(self, fleet):
+        super().__init__(fleet.trackers)
+        self._clock, self._push_signer = fleet.now_s, None
+        self.before = lambda operation: None
+
+    def call(self, operation, **options):
+        self.before(operation)
+        return super().call(operation, **options)
+
+    def status(self, *_, **__):
+        return {"cluster_version": self._trackers.machine.version}
+
+
+class Job:
+    """One push, which stands still before the operation ``stands_at``."""
+
+    bytes_served = 0
+
+    def __init__(self, fleet, files, name, *, stands_at=None, **options):
+        self.fleet, self.files, self.peer = fleet, files, f"job{len(fleet.jobs)}"
+        self.request = PushRequest(fleet.write(files), name, **options)
+        self.stands_at, self.is_standing = stands_at, False
+        self.pushed = self.error = self.last_sent = None
+        self.has_ended = False
+        self.served = set()
+        self.sources = SimpleNamespace(peer=self.peer, service=self)
+        self.client = Connection(fleet)
+        self.client.before = self._before
+        self.turns = Turns(fleet.now_s)
+        self.turns.once(self.peer, self._run)
+
+    def _run(self):
+        push = Push(self, self.request, NO_AGENT)
+        push._cancel = SimpleNamespace(wait=self.let_pass, is_set=lambda: False)
+        push._limit_s = PATIENCE_S
+        try:
+            self.pushed = push.run()
+        except P2PError as error:
+            self.error = error
+        finally:
+            self.has_ended = True
+            with suppress(PowerCut):
+                push.close()
+
+    def _before(self, operation):
+        while operation.op == self.stands_at:
+            self.is_standing = True
+            self.let_pass(0.1)
+        self.is_standing, self.last_sent = False, operation
+
+    def let_pass(self, seconds):
+        until_s = self.fleet.now_s() + seconds
+        wait_until(lambda: self.fleet.now_s() >= until_s)
+
+    def kill(self):
+        self.client.is_off = self.has_ended = True
+        self.stands_at = None
+        self.turns.kill()
+
+    # -- as the peer of the push ------------------------------------------------------------------
+
+    def listen(self):
+        pass
+
+    def resolve(self, reference, *, fresh):
+        return SimpleNamespace(record=self.client.lookup(reference))
+
+    def list_files(self, content, **_):
+        return self.fleet.contents[content].manifest
+
+    def serve(self, scanned, on_withdrawn, holder):
+        self._join(scanned.manifest, complete=True)
+
+    @contextmanager
+    def serving_some(self, manifest, own, *, only_ends):
+        content = self._join(manifest, complete=False)
+        try:
+            yield SimpleNamespace(id=content, encoded=manifest.encode())
+        finally:
+            self.release(content, None)
+
+    def _join(self, manifest, complete):
+        self.served.add(content := self.fleet.learn(manifest).content)
+        self.client.join(self.peer, "127.0.0.1:1", content, complete=complete, lease_s=60)
+        return content
+
+    def release(self, content, holder):
+        self.served.discard(content)
+        with suppress(P2PError):
+            self.client.leave(self.peer, content)
+
+    # -- as a source ------------------------------------------------------------------------------
+
+    def offers(self, content, span=None):
+        files = self.fleet.contents[content].manifest.files
+        return span is None or files[span.file].path in self.files
+
+    def send(self, content, span):
+        return self.fleet.contents[content].piece(span)

@@ -1,0 +1,56 @@
+"""What must not be lost, written from docs/retention.md. A version is a pair (name, number)."""
+
+from collections import namedtuple
+
+Seen = namedtuple("Seen", "listed stored tagged serving")
+"""Sets of versions. ``stored`` ones are on some disk. ``serving`` ones are placed, are run by a
+host, or are where an undo would lead."""
+
+
+class Lost(AssertionError):
+    pass
+
+
+def require(holds, promise, versions):
+    if not holds:
+        raise Lost(f"{promise}: {sorted(versions)}")
+
+
+class Oracle:
+    def __init__(self):
+        self.before = Seen(set(), set(), set(), set())
+        self.keep = {None: 16}  # by name; None is the number of the cluster
+        self.removed = set()  # a user has removed these
+        self.outdated = set()  # a publication or a new number has pushed these out
+        self.cached = set()  # nobody has asked for copies of these
+        self.rotten = set()
+        self.backed_up = set()
+
+    def retention_applies(self, name, listed):
+        versions = sorted(one for one in listed | self.before.listed if one[0] == name)
+        self.outdated -= {*versions}
+        self.outdated.update(versions[: -self.keep.get(name, self.keep[None])])
+
+    def look(self, now, *, has_room, may_empty_caches):
+        before, self.before = self.before, now
+        dropped = before.listed - now.listed - self.removed
+        require(dropped <= self.outdated, "dropped, though nobody asked", dropped - self.outdated)
+        needed = dropped & (now.tagged | now.serving)
+        require(not needed, "dropped, though it is needed", needed)
+        gone = before.stored - now.stored - self.rotten - self.removed
+        saved = gone & self.backed_up
+        require(not (saved and has_room), "freed, though the backup needs it", saved)
+        gone &= now.listed
+        require(not gone & now.tagged, "a tagged version has lost its last copy", gone)
+        require(not gone & now.serving, "a served version or way back has lost its last copy", gone)
+        if may_empty_caches and not has_room:
+            gone -= self.cached
+        require(not gone, "a listed version has lost its last copy", gone)
+
+    def pushed(self, version, supplied, on_holders):
+        """``on_holders`` has the files as each holder has them on its disk."""
+        is_intact = on_holders and all(supplied.items() <= one.items() for one in on_holders)
+        require(is_intact, "called verified, though it is damaged", [version])
+
+    def kept_on(self, version, asked, chosen):
+        require(chosen <= asked, "its copies were moved to other hosts", [version])

@@ -1,0 +1,237 @@
+"""A small fleet on which commands run, and which the oracle looks at after every step."""
+
+import hashlib
+from contextlib import nullcontext, suppress
+from functools import partial
+from itertools import count
+from types import SimpleNamespace
+from unittest.mock import patch
+
+from peer.agent.dropped import DroppedVersions, dropped_among
+from peer.content.manifest import content_id
+from peer.files.scan import scan
+from peer.pushing import based, run
+from peer.store import arrivals
+from peer.store.files import file_key
+from tests.sim.fleet.host import Host
+from tests.sim.fleet.trackers import Trackers
+from tests.sim.fleet.versions import Version, read
+from tests.sim.fleet.world import PUBLISHER, Fleet
+from tests.sim.losses.jobs import PATIENCE_S, Connection, Job
+from tests.sim.losses.oracle import Oracle, Seen
+from tracker_raft.errors import P2PError
+from tracker_raft.machine import TrackerMachine
+from tracker_raft.protocol import commands
+
+BROKEN = "broken"
+"""No server can load a version that has this file."""
+
+
+class Server(Host):
+    def __init__(self, fleet, peer, places):
+        super().__init__(fleet, peer, zone=peer, places=places)
+        self.commands = SimpleNamespace(command_for=lambda _: "load", run=self._load)
+        self.runs = {}
+
+    def _load(self, switch, cancel):
+        if (switch.path / BROKEN).exists():
+            return "exit status 1"
+        self.runs[switch.name] = switch.name.partition("@")[0], switch.version
+        return None
+
+    def _start(self):
+        super()._start()
+        dropped = DroppedVersions(self.store, partial(dropped_among, self.client))
+        self._scope.every("agent-dropped", dropped.step)
+
+    def places_of(self, version):
+        """Where the format of the store puts each file of a version."""
+        manifest = version.manifest
+        keys = {one.path: file_key(one, manifest.piece_bytes).hex() for one in manifest.files}
+        return {path: f"{self.directory}/files/{key[:2]}/{key}" for path, key in keys.items()}
+
+
+class World(Fleet):
+    """``places`` has the number of versions that each host's store takes, or None for any."""
+
+    def __init__(self, directory, places, cluster_version):
+        super().__init__(directory)
+        self.trackers = Trackers(self.now_s, cluster_version)
+        self.trackers.after_write = self._after_write
+        self.operator, self.oracle = Connection(self), Oracle()
+        self.checks = SimpleNamespace(after_turn=lambda _: self.look(), always=lambda: None)
+        for at, room in enumerate(places):
+            self.hosts[f"h{at}"] = Server(self, f"h{at}", room)
+        self.jobs, self.names, self.saved = [], set(), None
+        self.tags, self.versions, self.asked_hosts = {}, {}, {}
+        self._has_room, self._is_collecting = not any(places), False
+        self._bytes, self._sources, self._looked = {}, count(), None
+
+    def __enter__(self):
+        clock, enter = SimpleNamespace(monotonic=self.now_s), self._patches.enter_context
+        enter(patch.object(run, "time", clock))
+        enter(patch.object(based, "turn", lambda *_: nullcontext()))
+        enter(patch.object(arrivals, "REHASHED_BYTES_MAX", 0))  # these versions count as large
+        super().__enter__()
+        self.run(2)
+        return self
+
+    def __exit__(self, *error):
+        self.kill_jobs()
+        super().__exit__(*error)
+
+    def step(self, *seconds):
+        super().step(*seconds)
+        for job in self.running():
+            job.turns.run()
+            self.look()
+            if job.pushed is not None:
+                self._acknowledged(job)
+
+    # -- files ------------------------------------------------------------------------------------
+
+    def write(self, files):
+        top = self.directory / f"source{next(self._sources)}"
+        top.mkdir(parents=True)
+        for path, data in files.items():
+            (top / path).parent.mkdir(parents=True, exist_ok=True)
+            (top / path).write_bytes(data)
+            self._bytes[hashlib.sha256(data).digest()] = data  # each file is one piece
+        return top
+
+    def learn(self, manifest):
+        files = {one.path: self._bytes[one.hashes] for one in manifest.files}
+        content = content_id(manifest.encode())
+        return self.contents.setdefault(content, Version(files, manifest, content))
+
+    def sources(self, content, asking):
+        jobs = (one for one in self.running() if content in one.served)
+        return [*super().sources(content, asking), *jobs]
+
+    # -- commands ---------------------------------------------------------------------------------
+
+    def running(self):
+        return [one for one in self.jobs if not one.has_ended]
+
+    def start(self, files, name, **options):
+        self.names.add(name.partition("@")[0])
+        self.jobs.append(job := Job(self, files, name, **options))
+        return self.advance(job)
+
+    def advance(self, job):
+        assert self.run(2 * PATIENCE_S, lambda: job.has_ended or job.is_standing)
+        return job
+
+    def kill_jobs(self):
+        for job in self.running():
+            job.kill()
+
+    def share(self, files, name, host):
+        """Share files for as long as a job on ``host`` needs to get them."""
+        self.names.add(name)
+        new = self.learn(scan(self.write(files)).manifest)
+        sizes = {"size": new.manifest.size, "manifest_bytes": len(new.manifest.encode())}
+        sizes["piece_bytes"] = new.manifest.piece_bytes
+        self.operator.publish(name, content=new.content, replace=True, **sizes)
+        self.operator.join(PUBLISHER, "127.0.0.1:1", new.content, complete=True, lease_s=60)
+        fetch = host.core.fetches.join(new.content, name)
+        self.run(4)
+        host.core.fetches.leave(fetch)
+        self.operator.leave(PUBLISHER, new.content)
+
+    def collect(self, host):
+        self._is_collecting = True
+        host.collect()
+        self.look()
+        self._is_collecting = False
+
+    def rot(self, host, version, path):
+        files = self.versions[version]
+        if read(place := host.places_of(files)[path]) == (data := files.files[path]):
+            host.disk.rot(place)
+            self.oracle.rotten |= {v for v, o in self.versions.items() if data in o.files.values()}
+
+    def back_up(self):
+        self.saved = [*self.trackers.machine.snapshot()], {**self.oracle.keep}, {**self.tags}
+        self.saved += (self.oracle.before.listed, {**self.asked_hosts}, {*self.oracle.cached})
+        self.operator.call(commands.NoteBackup(1))
+        is_current = self.trackers.machine.version > 7
+        self.oracle.backed_up = {*self.tags.values()} if is_current else set()
+
+    def restore(self):
+        self.kill_jobs()
+        state, keep, tags, listed, asked, cached = self.saved
+        self.trackers.restore(TrackerMachine.restore(state))
+        oracle, self.tags, self.asked_hosts = self.oracle, {**tags}, {**asked}
+        oracle.keep, oracle.outdated, oracle.removed = {**keep}, set(), set()
+        oracle.cached = {*cached}
+        self.versions = {one: self.versions[one] for one in listed}
+        oracle.before = Seen(listed, oracle.before.stored & listed, set(), set())
+        for host in self.hosts.values():
+            host.runs.clear()  # the numbers may mean other versions now
+
+    # -- what the oracle sees ---------------------------------------------------------------------
+
+    def _listed(self):
+        found = set()
+        for name in self.names:
+            with suppress(P2PError):
+                for one in self.operator.versions(name):
+                    found.add((name, one.version))
+                    self.versions[name, one.version] = self.contents[one.content]
+        return found
+
+    def _after_write(self, sent, reply):
+        """Pass on what the users have asked for, once the trackers have accepted it."""
+        oracle = self.oracle
+        job = next((one for one in self.running() if one.last_sent is sent), None)
+        if sent.op in ("tag", "untag"):
+            self.tags.pop((sent.name, sent.tag), None)
+            if sent.op == "tag":
+                self.tags[sent.name, sent.tag] = sent.name, reply["file"]["version"]
+        elif sent.op == "remove":
+            oracle.removed |= {(one["name"], one["version"]) for one in reply["removed"]}
+            self.tags = {tag: at for tag, at in self.tags.items() if at not in oracle.removed}
+        elif sent.op == "set_retention" and sent.versions_kept:
+            oracle.keep[None] = sent.versions_kept
+            for name in self.names if self.trackers.machine.version > 7 else ():
+                oracle.retention_applies(name, set())
+        elif sent.op == "publish" or (sent.op == "commit_stage" and reply["committed"]):
+            version = sent.name, reply["file"]["version"]
+            self.asked_hosts.pop(version, None)
+            (oracle.cached.discard if job else oracle.cached.add)(version)
+            if job is not None:
+                self.tags |= {(sent.name, tag): version for tag in sent.tags}
+                oracle.keep |= {sent.name: job.request.keep} if job.request.keep else {}
+            oracle.retention_applies(sent.name, {version})
+
+    def _acknowledged(self, job):
+        version = job.pushed.record.name, job.pushed.record.version
+        files = self.contents[job.pushed.record.content]
+        places = [self.hosts[one.peer].places_of(files) for one in job.pushed.holders]
+        self.oracle.pushed(version, job.files, [{p: read(o[p]) for p in o} for o in places])
+        if job.request.on:
+            self.asked_hosts[version] = {job.request.on.removeprefix("zone=")}
+
+    def look(self):
+        on_disks = {content for host in self.hosts.values() for content in host.listed()}
+        if self._looked == (moment := (self.trackers.index, on_disks)):
+            return
+        self._looked, listed, serving = moment, self._listed(), set()
+        for placed in self.operator.placements():
+            rollout, name = self.operator.rollout(placed.name), placed.name.partition("@")[0]
+            serving |= {(name, rollout.undo), (name, rollout.file and rollout.file.version)}
+            serving |= {host.runs.get(placed.name) for host in self.hosts.values()}
+        stored = {one for one, files in self.versions.items() if files.content in on_disks}
+        fetched = {c for host in self.hosts.values() for c in host.listed("incoming")}
+        is_for_published = any(self.versions[one].content in fetched for one in listed)
+        self.oracle.look(
+            Seen(listed, stored, {*self.tags.values()}, serving),
+            has_room=self._has_room and not self._is_collecting,
+            may_empty_caches=self._is_collecting or is_for_published,
+        )
+        pushing = {one.request.bare_name for one in self.running() if not one.request.base}
+        self.asked_hosts = {v: o for v, o in self.asked_hosts.items() if v[0] not in pushing}
+        for version in listed & self.asked_hosts.keys():
+            hosts = self.operator.copies("{}@v{}".format(*version)).hosts
+            self.oracle.kept_on(version, self.asked_hosts[version], {one.peer for one in hosts})
