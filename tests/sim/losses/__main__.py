@@ -21,7 +21,7 @@ def main(minutes, first, shrink):
     logging.disable(logging.WARNING)
     limits = settings(
         max_examples=20,
-        stateful_step_count=20,
+        stateful_step_count=12,
         phases=[Phase.generate, *[Phase.shrink] * shrink],
         deadline=None,
         database=None,

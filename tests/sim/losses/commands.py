@@ -18,6 +18,7 @@ from tracker_raft.versions import NEWEST
 of = st.sampled_from
 NAMES = of(["m", "m", "m", "d"])
 TAGS = of(["stable", "2.0"])
+TAG_LISTS = of([("stable",), ("stable",), ("stable", "2.0"), ()])
 REFERENCES = of(["m@stable", "m@stable", "m", "d@stable"])
 ANY = st.integers(0, 11)
 """Chooses one of the hosts, versions or files that exist by then."""
@@ -26,12 +27,12 @@ Push = namedtuple("Push", "name files tag keep copies on expect base end")
 PUSHES = st.tuples(
     NAMES,
     of(["new", "new", "new", "broken", "same", "edited"]),
-    of([("stable",), ("stable",), ("stable", "2.0"), ()]),
+    TAG_LISTS,
     of([None, 1, 2]),
     of([None, 1]),
     of([None] * 6 + ["zone=h0", "zone=h1"]),
     of([None] * 11 + [1]),
-    of([None] * 9 + [0, 1, -1]),
+    of([None] * 6 + [0, 1, -1]),
     of(["finish"] * 7 + ["stage", "copies", "commit_stage", "end_stage"]),
 )
 """The fields of a :class:`Push`."""
@@ -59,13 +60,20 @@ class Commands(RuleBasedStateMachine):
         places=of([2, 3, None]),
         version=of([NEWEST] * 3 + [7]),
         placed=of(["m@stable", "m@stable", "m", None]),
+        past=st.lists(st.tuples(of(["new", "new", "broken"]), TAG_LISTS), min_size=2, max_size=3),
+        keep=of([None, 1, 2]),
+        push=PUSHES,
     )
-    def set_up(self, hosts, places, version, placed):
+    def set_up(self, hosts, places, version, placed, past, keep, push):
+        """The fleet has had some releases, because an empty one has nothing to lose."""
         top = Path(tempfile.mkdtemp(dir=MEMORY))
         self.world = self._ends.enter_context(World(top, [places] * hosts, version))
         self.operator = self.world.operator
         if placed:
             self.place(placed, 1, None)
+        for files, tag in past:
+            self._start("m", files, None, "finish", tag=tag, keep=keep if version > 7 else None)
+        self.push([push])
 
     @contextmanager
     def _command(self):
