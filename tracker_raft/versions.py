@@ -106,6 +106,10 @@ BASES_SINCE: Final = 8
 SERVICE_SINCE: Final = 8
 """The first cluster version in which the limit of a rollout counts only hosts that have served."""
 
+REASONS_SINCE: Final = 9
+"""The first cluster version in which one table decides what may be deleted
+(:mod:`tracker_raft.protocol.reasons`), and holders hash their copies again for a push."""
+
 MEMBERS: Final = "members"
 """An entry with the cluster's configuration (:mod:`tracker_raft.raft.membership.configuration`),
 which is not an operation."""

@@ -27,7 +27,8 @@ The loop:
 * :mod:`assignments` waits for the trackers' assignments, and verifies their signatures.
 * :mod:`lagging` chooses the version that a slow host finishes, and is pure. :mod:`courses` turns
   that choice into duties.
-* :mod:`plan` chooses the next task for each duty, and what the store must keep. It is pure.
+* :mod:`plan` chooses the next task for each duty, and :mod:`protection` what counts as placed. Both
+  are pure.
 * :mod:`reconciler` observes the host, and carries out the plan.
 
 A host fetches:

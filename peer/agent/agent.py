@@ -115,7 +115,9 @@ class Agent:
             store.watch_removals(lambda _: fetcher.sources.service.close_idle_files())
             watch_reserve(store, self.scope, on_event)
             dropped = DroppedVersions(store, partial(dropped_among, trackers))
-            self.scope.every("agent-dropped", dropped.step)
+            ends.callback(store.loans.close)
+            ends.callback((freeing := self.scope.child()).close)
+            freeing.every("agent-dropped", dropped.step)
             self._ends = ends.pop_all()
 
     def start(self, bound: Origins | None = None, repos: Origins | None = None) -> None:

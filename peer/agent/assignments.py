@@ -175,7 +175,8 @@ class AssignmentWatch:
         for kept in found.kept:
             if kept.record is not None:
                 mark = ready_mark(kept.name, kept.record)
-                verdicts.append(self._verdict(Duty(kept.name, kept.record, False, mark), now_s))
+                duty = Duty(kept.name, kept.record, False, mark, check=kept.check)
+                verdicts.append(self._verdict(duty, now_s))
         self._verdicts = {(one.duty.reference, one.duty.is_placed): one for one in verdicts}
         hinted = (one for one in (*placed, *found.held) if one.turn.state or not one.fetch_only)
         return Assigned(

@@ -19,6 +19,7 @@ from typing import Final, NamedTuple
 
 from peer.agent.heartbeat import CALL_S, RETRY_S
 from peer.agent.interfaces import Transfers
+from peer.agent.plan import Check
 from peer.agent.reports import has_grown, to_report
 from peer.agent.serving import StoreServing
 from peer.agent.wakeups import Wakeups
@@ -27,6 +28,7 @@ from peer.tasks import Scope
 from peer.trackers import Trackers
 from tracker_raft.errors import Conflict, LocalError, NotFound, P2PError
 from tracker_raft.protocol.commands import ready_mark
+from tracker_raft.protocol.copies import CONTENTS_MAX
 
 LOOK_S: Final = 2.0
 """The loop polls the store and the swarms at this interval."""
@@ -49,6 +51,7 @@ class _Offer(NamedTuple):
     complete: Collection[str]
     awaited: Set[bytes]
     expects_more: bool = False
+    checked: Set[Check] = frozenset()
 
 
 class CopyReports:
@@ -78,6 +81,8 @@ class CopyReports:
         self._said: tuple[int, bytes] | None = None
         """The store's free bytes and the marks of the ready names, as last reported to the
         trackers."""
+        self._checked: frozenset[Check] = frozenset()
+        """The checks in the last report."""
         self._refused: frozenset[bytes] = frozenset()
         self._unlisted_s: dict[bytes, float] = {}
         """The time since which each content's swarm has not listed this host."""
@@ -98,6 +103,7 @@ class CopyReports:
         ready: Mapping[bytes, bytes],
         complete: Collection[str],
         awaited: Set[bytes],
+        checked: Set[Check] = frozenset(),
         *,
         expects_more: bool = False,
     ) -> None:
@@ -105,9 +111,10 @@ class CopyReports:
 
         ``ready`` maps marks to contents, and a mark is reported only while its content counts.
         ``complete`` has the ready names without a version. ``awaited`` contents are reported first.
+        ``checked`` has the passed checks that the trackers still ask for.
         ``expects_more`` says that tasks are about to end, and another call will follow.
         """
-        before, self._offer = self._offer, _Offer(ready, complete, awaited, expects_more)
+        before, self._offer = self._offer, _Offer(ready, complete, awaited, expects_more, checked)
         if self._offer != before:
             self._wakeups.copies.set()
 
@@ -158,7 +165,9 @@ class CopyReports:
         added, lost = to_report(self._counted, offered, offer.awaited)
         marks = {mark for mark, content in offer.ready.items() if content in held}
         ready = b"".join(sorted(marks.union(ready_mark(one, None) for one in offer.complete)))
-        is_same = said is not None and ready == said[1] and not added and not lost
+        checked = sorted(one for one in offer.checked if one[0] in held)[:CONTENTS_MAX]
+        has_checked = not self._checked.issuperset(checked) or (measures and bool(checked))
+        is_same = said is not None and ready == said[1] and not (added or lost or has_checked)
         if offer.expects_more and said is not None and not (is_same or lost or again):
             self._send_at_s = self._send_at_s or now_s + GATHER_S
             if now_s < self._send_at_s:
@@ -171,9 +180,9 @@ class CopyReports:
             return False
         revision, self._revision = self._revision, None  # unknown, if this fails
         self._revision, refused = self._trackers.report_copies(
-            self._peer, revision, added, lost, room, ready, deadline_s=CALL_S
+            self._peer, revision, added, lost, room, ready, checked=checked, deadline_s=CALL_S
         )
-        self._said = room, ready
+        self._said, self._checked = (room, ready), frozenset(checked)
         refused_now = refused if lost else refused | (self._refused & held).difference(added)
         if refused_now != self._refused:
             self._refused = refused_now

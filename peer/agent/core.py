@@ -65,14 +65,16 @@ class AgentCore:
     ) -> None:
         self.journal, self._commands = Journal(store.directory, store.disk), commands
         note_holder(store.directory, peer_id, store.disk)
-        store.guard_by(TrackerGuard(store.directory, trackers, store.disk))
+        store.guard_by(guard := TrackerGuard(store.directory, trackers, store.disk))
         self._store, self._trackers, self._transfers = store, trackers, transfers
         self._paths, self._peer, self._on_event = paths, peer_id, on_event
         self._scope = scope.child()
         self.wakeups = Wakeups()
         """The signals with which the agent's parts wake its loops."""
         self.serving = StoreServing(self._scope, store, transfers, self.wakeups)
-        self.fetches = Fetches(self._scope, store, trackers, transfers, self.serving, on_event)
+        self.fetches = Fetches(
+            self._scope, store, trackers, transfers, self.serving, guard, on_event
+        )
         self.heartbeat = Heartbeat(
             self._scope, peer_id, trackers, labels or {}, store.limit_bytes, host=host, run=run
         )

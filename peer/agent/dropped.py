@@ -6,17 +6,17 @@ Only the trackers' record of a drop counts as proof (:mod:`tracker_raft.machine.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Iterable
 from typing import Final
 
-from peer.store import ContentStore, StoredContent
+from peer.store import ContentStore
 from peer.store.local.bindings import Bindings
-from peer.store.local.versions import VersionPaths
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.calls.decode import read_reply
 from tracker_raft.client.transport.outages import reporting_outages
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import DROPPED_ASKED_MAX, ReadDropped
+from tracker_raft.protocol.reasons import Pressure, standing
 
 LOOK_S: Final = 4.0
 """The pause for each request of a look, while the store changes."""
@@ -24,20 +24,6 @@ IDLE_S: Final = 30.0
 """The same while the store does not change, because a policy may."""
 
 _log = logging.getLogger(__name__)
-
-
-def replaced(stored: Collection[StoredContent]) -> list[bytes]:
-    """Return the contents that this host can do without. The latest one of each name and tag stays,
-    because it is the base of the next delta, and the answer during an outage."""
-    by_use = sorted(stored, key=lambda one: (one.placed, one.used_s))
-    latest = {_moving(name): one.content for one in by_use for name in one.names}
-    needed = {*latest.values()}
-    return [o.content for o in stored if not (o.pinned or o.placed or o.content in needed)]
-
-
-def _moving(reference: str) -> str:
-    name, _, number = reference.partition("@v")
-    return name if number.isdigit() else reference
 
 
 def dropped_among(client: TrackerClient, contents: Iterable[bytes]) -> set[bytes]:
@@ -57,6 +43,7 @@ class DroppedVersions:
     def step(self, now_s: float) -> float:
         requests = 1
         try:
+            self._store.loans.receive(self._store.snapshot().stored)
             # A drop comes a moment after the next version arrives, so each change gets two looks.
             earlier, last = self._revisions
             self._revisions = last, self._store.revision()
@@ -71,12 +58,14 @@ class DroppedVersions:
     def _free(self) -> int:
         """Remove the dropped versions, and return the number of requests that this took."""
         store, stored = self._store, self._store.snapshot().stored
-        contents, paths = replaced(stored.values()), VersionPaths(store)
+        contents = [*stored]
         firsts = range(0, len(contents), DROPPED_ASKED_MAX)
         for first in firsts:
             asked = contents[first : first + DROPPED_ASKED_MAX]
-            if going := {o for o in self._ask(asked).intersection(asked) if not paths.is_lent(o)}:
-                gone = store.discard(going)
+            dropped = self._ask(asked).intersection(asked)
+            reasons = store.reasons(dropped).items() if dropped else ()
+            if going := [one for one, why in reasons if not standing(why, Pressure.DROPPED)]:
+                gone = store.free_dropped(going)
                 names = {name for content in gone for name in stored[content].names}
                 Bindings(store.directory, store.disk).forget(names, set(gone))
         return len(firsts)

@@ -9,22 +9,27 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
+from peer.agent.guard import TrackerGuard
 from peer.agent.interfaces import Transfers
 from peer.agent.serving import StoreServing
 from peer.agent.store_job import StoreJob
 from peer.content.manifest import Manifest
 from peer.progress import Fetched, Progress
 from peer.store import ContentStore
+from peer.store.refusal import NoRoom
 from peer.tasks import Jobs, Scope
 from peer.trackers import Trackers
 from peer.transfer.download.downloader import Cancelled
 from peer.transfer.protocol.replies import checked_record
-from tracker_raft.errors import LocalError, NotFound, P2PError
-from tracker_raft.protocol.commands import ContentId, FileRecord
-from tracker_raft.protocol.failure_phrases import NO_ROOM
+from tracker_raft.client.calls.decode import read_reply
+from tracker_raft.client.staying import ASK_S, in_the_way
+from tracker_raft.errors import NotFound, P2PError
+from tracker_raft.protocol.commands import ContentId, FileRecord, ReadInherited
+from tracker_raft.protocol.inherited import inherited_runs
 from tracker_raft.support.output.units import size
 
 FETCHES_MAX: Final = 64
@@ -52,6 +57,8 @@ class ContentFetch(StoreJob[Fetched]):
         self.hashing: Progress | None = None
         """The progress of hashing the files that the store already has. None means that no hashing
         runs."""
+        self.has_hashed = False
+        """Whether this fetch has hashed the files that the store had already."""
         self._work = work
 
     def run(self) -> Fetched:
@@ -74,15 +81,14 @@ class Fetches:
         trackers: Trackers,
         transfers: Transfers,
         serving: StoreServing,
+        guard: TrackerGuard,
         on_event: Callable[[str], object] = _log.info,
     ) -> None:
         """Prepare to fetch into ``store``. ``on_event`` receives a log line when a fetch begins,
         ends or fails."""
-        self.giving_way: Mapping[bytes, Collection[bytes]] = {}
-        """The last good versions that the fetch of each content may evict if there is no other
-        room."""
-        self.replacing: Mapping[bytes, Collection[bytes]] = {}
-        """The same for placed versions to which the host has not switched."""
+        self.standby: Mapping[bytes, Collection[bytes]] = {}
+        """This maps each assigned content to the placed ones that may give way to it."""
+        self._guard, self._cancel = guard, scope.cancel
         self._store, self._trackers, self._transfers = store, trackers, transfers
         self._serving, self._on_event = serving, on_event
         self._jobs: Jobs[bytes, ContentFetch] = Jobs(
@@ -174,27 +180,56 @@ class Fetches:
             done += count
             fetch.moment = fetch.hashing = Progress(done, manifest.size, 0, 0.0, "hashing")
 
-        reserve = partial(self._store.room_for, fetch.content, manifest, progress=hashed)
+        content, store = fetch.content, self._store
+        inherited = partial(self._inherited, content)
+        reserve = partial(store.room_for, content, manifest, progress=hashed, inherited=inherited)
         try:
-            missing = reserve()
-        except LocalError as error:
-            good = self.giving_way.get(fetch.content, ())
-            going = {*good, *self.replacing.get(fetch.content, ())}
-            if not going or NO_ROOM not in str(error):
-                raise
-            done = 0
-            missing = reserve(giving_way=going)
-            if any(one not in self._store.snapshot().stored for one in good):
-                self._on_event(
-                    f"{_title(fetch)}: removed the last good version to make room, so a rollback "
-                    f"must fetch it again. Raise the agent's --limit to keep it, or free disk "
-                    f"space"
-                )
+            try:
+                missing = reserve(guard=self._guard.making_room(content))
+            except NoRoom:
+                if (standby := self.standby.get(content)) is None:
+                    raise
+                done, here = 0, store.snapshot().stored.keys() & standby
+                guard = self._guard.making_room(content, is_last_resort=True)
+                missing = reserve(guard=guard, giving_way=standby)
+                if here - store.snapshot().stored.keys():
+                    self._on_event(
+                        f"{_title(fetch)}: removed the last good version or a waiting one to make "
+                        f"room, so a switch to it must fetch it again. Raise the agent's --limit "
+                        f"to keep it, or free disk space"
+                    )
+        except NoRoom as error:
+            raise self._with_reasons(error, fetch.name) from None
         finally:
             fetch.hashing = None
+        fetch.has_hashed = True
         if missing:
             self._on_event(f"{_title(fetch)}: fetching {size(manifest.size)}")
         return bool(missing)
+
+    def _with_reasons(self, error: NoRoom, reference: str) -> NoRoom:
+        with suppress(P2PError):
+            if text := in_the_way(self._guard.staying(self._store), reference.partition("@")[0]):
+                return NoRoom(f"{error.message}. {text}")
+        return error
+
+    def _inherited(self, content: bytes) -> list[range]:
+        """Ask which files of a content come from its base. Without an answer, none do."""
+        asked = ReadInherited(content)
+        with suppress(P2PError):
+            reply = self._trackers.call(asked, deadline_s=ASK_S)
+            return read_reply(asked, reply, lambda body: inherited_runs(body["inherited"]))
+        return []
+
+    def check_again(self, content: bytes) -> bool:
+        """Hash a stored content for a push, and return whether it is intact. If it is not, the
+        next fetch repairs it."""
+
+        def hashed(_count: int) -> None:
+            if self._cancel.is_set():
+                raise Cancelled("the agent is stopping")
+
+        return self._store.check_again(content, partial(self._inherited, content), hashed)
 
 
 def _title(fetch: ContentFetch) -> str:

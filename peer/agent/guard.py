@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from copy import copy
 from pathlib import Path
 from typing import Final
 
 from peer.agent.heartbeat import CALL_S, LEASE_S
 from peer.files.destination import explained
+from peer.store import ContentStore
 from peer.store.disk import DISK, Disk
 from peer.store.local.holder import HOLDER_NAME, holders_of
 from peer.trackers import Trackers
 from peer.transfer.announce.other_seeders import PEERS_ASKED
+from tracker_raft.client.staying import Staying, staying_on
 from tracker_raft.errors import LocalError, NotFound, UnknownOperation, Unsupported
 from tracker_raft.protocol.commands import AgentState, FileRecord
+from tracker_raft.protocol.reasons import in_order
 
 FORMER_S: Final = 2 * LEASE_S
 """How long the trackers may still count a store's copies under its former peer id too."""
@@ -48,18 +52,41 @@ class TrackerGuard:
         if not (holders := holders_of(directory, disk)):
             raise LocalError(f"{directory / HOLDER_NAME} names no agent")
         self._peer = holders[0]
+        self._room_for, self._is_last_resort = b"", False
+
+    def making_room(self, content: bytes, *, is_last_resort: bool = False) -> TrackerGuard:
+        """Return a guard that tells the trackers which content needs the room."""
+        guard = copy(self)
+        guard._room_for, guard._is_last_resort = content, is_last_resort
+        return guard
+
+    def staying(self, store: ContentStore) -> list[Staying]:
+        """Return the stored versions that the trackers know, with their reasons and the store's."""
+        here = store.snapshot()
+        own = store.reasons([*here.stored, *here.damaged])
+        found = staying_on(self._trackers, self._peer, own) if own else ()
+        return [o._replace(reasons=in_order([*own.get(o.content, ()), *o.reasons])) for o in found]
 
     def needed(self) -> Collection[bytes]:
         try:
-            return self._trackers.held_copies(self._peer, deadline_s=CALL_S).needed
+            return self._trackers.held_copies(
+                self._peer,
+                room_for=self._room_for,
+                last_resort=self._is_last_resort,
+                deadline_s=CALL_S,
+            ).needed
         except (NotFound, UnknownOperation):
             return ()
 
     def release(self, contents: Collection[bytes]) -> Collection[bytes]:
         try:
-            twice = self._counted_twice().intersection(contents)
-            asked = [content for content in contents if content not in twice]
-            return twice | self._trackers.release_copies(self._peer, asked, deadline_s=CALL_S)
+            return self._counted_twice().intersection(contents) or self._trackers.release_copies(
+                self._peer,
+                contents,
+                room_for=self._room_for,
+                last_resort=self._is_last_resort,
+                deadline_s=CALL_S,
+            )
         except (Unsupported, UnknownOperation):
             return [content for content in contents if self._seems_needed(content)]
 

@@ -1,4 +1,4 @@
-"""Decides what an agent does next for each duty, and what its store must keep.
+"""Decides what an agent does next for each duty.
 
 Assignments change, tasks fail and other processes change the store, in any order. So the agent
 follows no script. In each pass the reconciler describes the host as an :class:`Observed`, and
@@ -10,10 +10,7 @@ Rules
 * A placed name is ready once its link has switched. A kept version is ready once it is durable.
 * If a name needs a turn, the plan only fetches and prepares its version.
   :mod:`peer.agent.switching` decides the rest.
-* The store never evicts a placed version. The old version of a name counts as placed until the new
-  one is here, so jobs always have a version to use.
-* The last good version of a name stays until the next one is good. It gives way only to the version
-  that the host fetches for that name, and only if that cannot fit otherwise.
+* A version that a push wants checked is hashed again, unless its fetch has just done that.
 * A version that is no longer placed stays until the store needs its room. So a tag can move back
   without a fetch.
 * A failed task is retried after a growing pause, or at once when its cause may have gone.
@@ -61,6 +58,11 @@ SLOW_MAX: Final = 28
 """This many slow or silent fetches may run beside the others. Local programs need slots too."""
 WRITES_MAX: Final = 8
 """This many syncs, preparations and switches may run at once."""
+CHECKS_MAX: Final = 4
+"""This many stored versions are hashed at once. That takes long, so it delays no switch."""
+
+Check = tuple[bytes, int]
+"""A content, and the number under which a push wants it hashed again."""
 
 
 class Duty(NamedTuple):
@@ -78,11 +80,14 @@ class Duty(NamedTuple):
     has_link: bool = True
     """Whether the host moves a link to this version. It is false for a fetch-only placement beside
     a paced rollout, because no link may run ahead of that rollout."""
+    check: int = 0
+    """The number under which a push wants the stored files hashed again, or 0."""
 
 
 class Action(Enum):
     FETCH = auto()
     SYNC = auto()
+    CHECK = auto()
     PREPARE = auto()
     SWITCH = auto()
 
@@ -161,8 +166,12 @@ class Memory:
     unpublished: frozenset[bytes] = frozenset()
     """The trackers no longer know these damaged or lost contents, so only a pin gets one
     repaired."""
+    checked: frozenset[Check] = frozenset()
+    """This host has passed these checks, and the trackers still ask for them."""
 
-    def after_success(self, task: Task) -> Memory:
+    def after_success(self, task: Task, passed: Set[Check] = frozenset()) -> Memory:
+        if passed:
+            return replace(self, checked=self.checked | passed)
         if task.action is Action.SWITCH:
             return replace(self, switched={**self.switched, task.reference: task.mark})
         if task.action is Action.PREPARE:
@@ -227,6 +236,10 @@ def is_staged(record: FileRecord) -> bool:
     return time_of(record.signature) == STAGED_AT_MS
 
 
+def checks_of(duties: Iterable[Duty]) -> frozenset[Check]:
+    return frozenset((one.record.content, one.check) for one in duties if one.check)
+
+
 def preparation(duty: Duty) -> Task:
     return Task(Action.PREPARE, duty.record.content, duty.reference, duty.mark)
 
@@ -265,6 +278,7 @@ def _remember(seen: Observed) -> Memory:
         repairs=repairs,
         lost=lost,
         unpublished=unpublished,
+        checked=before.checked & checks_of(here),
     )
 
 
@@ -275,6 +289,8 @@ def _task_for(
     content = duty.record.content
     if content not in seen.stored:
         return Task(Action.FETCH, content)
+    if duty.check and (content, duty.check) not in seen.memory.checked:
+        return Task(Action.CHECK, content)
     if duty.is_placed and duty.mark in seen.held:
         return None if duty.mark in prepared else preparation(duty)
     if duty.is_placed and duty.has_link and duty.mark not in switched:
@@ -322,9 +338,13 @@ def _schedule(seen: Observed, into: PassPlan) -> None:
     again.sort(key=lambda task: seen.failures[task].retry_at_s)
     due = [*(task for task in waiting if task not in seen.failures), *again]
 
-    writing = [task for task in seen.running if task.action is not Action.FETCH]
+    checking = sum(task.action is Action.CHECK for task in seen.running)
+    into.begin += [t for t in due if t.action is Action.CHECK][: max(CHECKS_MAX - checking, 0)]
+
+    reads = Action.FETCH, Action.CHECK
+    writing = [task for task in seen.running if task.action not in reads]
     busy = {task.reference for task in writing if task.reference}  # one switch of a name at a time
-    writes = [t for t in due if t.action is not Action.FETCH and t.reference not in busy]
+    writes = [t for t in due if t.action not in reads and t.reference not in busy]
     into.begin += writes[: max(WRITES_MAX - len(writing), 0)]
 
     fetching = {t: one for t, one in seen.running.items() if one.moment and t in into.needed}
@@ -360,52 +380,6 @@ def _reports(
         elif failure is not None:
             failed[task.content] = failure.report(task.content)
     return [*failed.values(), *fetching]
-
-
-class StoredName(Protocol):
-    """Describes a content in the store. :class:`peer.store.StoredContent` implements it."""
-
-    @property
-    def names(self) -> Collection[str]: ...
-
-
-def to_keep(
-    assigned: Mapping[str, bytes], stored: Mapping[bytes, StoredName], before: Iterable[bytes]
-) -> set[bytes]:
-    """Return the contents that count as placed here. ``assigned`` maps each placed reference to its
-    content, and ``before`` has the contents that counted until now."""
-    missing = {name for name, content in assigned.items() if content not in stored}
-    old = {one for one in before if one in stored and missing.intersection(stored[one].names)}
-    return old.union(assigned.values())
-
-
-def replaced_by_pushes(duties: Sequence[Duty], used: Container[bytes]) -> dict[bytes, set[bytes]]:
-    """Map kept contents to the earlier placed versions of their names that this host has not
-    ``used``. Without their room, a small store could not take the fix of a halted release."""
-    unused = [
-        o.record for o in duties if o.is_placed and o.record.content not in used and o.has_link
-    ]
-    found = dict[bytes, set[bytes]]()
-    for kept in (one.record for one in duties if unused and not one.is_placed):
-        for placed in unused:
-            if placed.name == kept.name and placed.version < kept.version:
-                found.setdefault(kept.content, set()).add(placed.content)
-    return found
-
-
-def giving_way(
-    good: Mapping[str, bytes], assigned: Mapping[str, bytes], needed: Container[bytes]
-) -> dict[bytes, set[bytes]]:
-    """Map assigned contents to the last good ones whose room they may take. ``good`` and
-    ``assigned`` map references to contents. The ``needed`` contents stay for other reasons."""
-    successors = dict[bytes, set[bytes | None]]()
-    for reference, content in good.items():
-        successors.setdefault(content, set()).add(assigned.get(reference))
-    found = dict[bytes, set[bytes]]()
-    for content, (successor, *others) in successors.items():
-        if successor is not None and not others and content not in needed:
-            found.setdefault(successor, set()).add(content)
-    return found
 
 
 Plan = PassPlan  # its name up to release 0.6.0

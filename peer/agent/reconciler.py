@@ -30,6 +30,7 @@ from peer.agent.paths import PlacedPaths
 from peer.agent.plan import (
     LOCAL_RETRY_S,
     Action,
+    Check,
     Duty,
     Failure,
     Memory,
@@ -37,14 +38,13 @@ from peer.agent.plan import (
     PassPlan,
     Running,
     Task,
+    checks_of,
     delay_after,
     failure_after,
-    giving_way,
     plan,
     preparable,
-    replaced_by_pushes,
-    to_keep,
 )
+from peer.agent.protection import on_standby, to_keep
 from peer.agent.reports import failure_report, has_grown
 from peer.agent.serving import StoreServing
 from peer.agent.switches import Switches, Versions
@@ -78,6 +78,13 @@ class _Begun:
     done: Future[Any]
     at_s: float
     fetch: ContentFetch | None = None
+    checks: frozenset[Check] = frozenset()
+    """These checks were asked for before the task hashed anything."""
+
+    def passed(self) -> frozenset[Check]:
+        """Return the checks that the task has passed, once it has succeeded."""
+        has_hashed = self.done.result() if self.fetch is None else self.fetch.has_hashed
+        return self.checks if has_hashed else frozenset()
 
     def is_sourceless(self, now_s: float) -> bool:
         if self.fetch is None or not self.fetch.is_sourceless:
@@ -176,7 +183,7 @@ class Reconciler:
         self._memory = decided.memory
         with self._trying("protect the placed versions"):
             self._protect(assigned, snapshot)
-        self._act(decided, {one.mark: one for one in duties}, now_s)
+        self._act(decided, duties, now_s)
         self._report(assigned, decided)
         if decided.is_settled and not self._problems and parts.switches.is_idle:
             self._revision = snapshot.revision
@@ -189,7 +196,8 @@ class Reconciler:
         """Record the results of the tasks that have ended, and return those that succeeded."""
         succeeded = set[Task]()
         for task in [task for task, one in self._begun.items() if one.done.done()]:
-            error = self._begun[task].done.exception()
+            begun = self._begun[task]
+            error = begun.done.exception()
             is_delayed = error is not None and self._is_delayed(task, error, now_s)
             self._drop(task)
             if task.action is Action.SWITCH:
@@ -202,7 +210,7 @@ class Reconciler:
                 continue
             self._failures.pop(task, None)
             succeeded.add(task)
-            self._memory = self._memory.after_success(task)
+            self._memory = self._memory.after_success(task, begun.passed())
         if succeeded:
             self._wakeups.copies.set()
         return succeeded
@@ -339,25 +347,20 @@ class Reconciler:
         # A name that waits for a turn, or has a link, keeps its linked version. Its others may go.
         free = (one.reference for one in duties if one.mark not in switches.held)
         unlinked = {o: placed[o] for o in free if paths.current(o) not in snapshot.stored}
-        keep = to_keep(unlinked, snapshot.stored, before).union(placed.values())
-        used = {*paths.contents()}
+        used = to_keep(unlinked, snapshot.stored, before).union(paths.contents())
         used |= switches.contents()  # read this last: the journal changes before a link moves
         for origins in self._origins():
             used |= origins.contents()
-        keep |= used
+        used.update(one.record.content for one in duties if one.mark not in switches.held)
         good = {name: o.good for name, o in assigned.turns.items() if o.good in snapshot.stored}
-        used.update(
-            good.values(), (one.record.content for one in duties if one.mark not in switches.held)
-        )
-        self._parts.fetches.replacing = replaced_by_pushes(assigned.duties, used)
-        self._parts.fetches.giving_way = giving_way(good, placed, keep)
-        keep.update(good.values())
+        self._parts.fetches.standby = on_standby(assigned.duties, good, used)
+        keep = used.union(placed.values(), good.values())
         self._parts.store.assign(keep.union(one.record.content for one in assigned.duties))
         if keep != self._protected or "protect the placed versions" in self._problems:
             self._protected = keep
             self._parts.store.place(keep)
 
-    def _act(self, decided: PassPlan, duties: Mapping[bytes, Duty], now_s: float) -> None:
+    def _act(self, decided: PassPlan, duties: Sequence[Duty], now_s: float) -> None:
         self._failures = {t: one for t, one in self._failures.items() if t in decided.needed}
         for task in [t for t, one in self._begun.items() if one.fetch and t not in decided.needed]:
             self._drop(task)
@@ -378,17 +381,22 @@ class Reconciler:
                 self._begun[task] = begun
                 begun.done.add_done_callback(lambda _: self._wakeups.reconciler.set())
 
-    def _begin(self, task: Task, name: str, duties: Mapping[bytes, Duty], now_s: float) -> _Begun:
+    def _begin(self, task: Task, name: str, duties: Sequence[Duty], now_s: float) -> _Begun:
+        own = [one for one in duties if one.record.content == task.content]
+        fetches, records = self._parts.fetches, {one.mark: one.record for one in own}
         if task.action is Action.FETCH:
-            records = (one.record for one in duties.values() if one.record.content == task.content)
-            fetch = self._parts.fetches.join(task.content, name, next(records, None))
-            return _Begun(fetch.done, now_s, fetch)
+            checks = checks_of(() if fetches.is_running(task.content) else own)
+            fetch = fetches.join(task.content, name, own[0].record if own else None)
+            return _Begun(fetch.done, now_s, fetch, checks)
+        if task.action is Action.CHECK:
+            done = self._scope.spawn("agent-check", partial(fetches.check_again, task.content))
+            return _Begun(done, now_s, checks=checks_of(own))
         if task.action is Action.SYNC:
             work = partial(self._sync, task.content)
         elif task.action is Action.PREPARE:
-            work = partial(self._parts.paths.prepare, name, duties[task.mark].record)
+            work = partial(self._parts.paths.prepare, name, records[task.mark])
         else:
-            work = partial(self._switch, name, duties[task.mark].record)
+            work = partial(self._switch, name, records[task.mark])
         return _Begun(self._scope.spawn("agent-write", work), now_s)
 
     def _drop(self, task: Task) -> None:
@@ -427,7 +435,9 @@ class Reconciler:
         parts.serving.prefer(awaited)
         begun_s = max((one.at_s for one in self._begun.values()), default=-math.inf)
         expects_more = self._scope.now_s() - begun_s < LOOK_S
-        parts.copies.offer(decided.ready, complete, awaited, expects_more=expects_more)
+        parts.copies.offer(
+            decided.ready, complete, awaited, decided.memory.checked, expects_more=expects_more
+        )
         said = {one.content for one in decided.reports}
         switching = {o.content: o for o in parts.switches.reports if o.content not in said}.values()
         parts.heartbeat.say([*decided.reports, *switching, *reports])

@@ -355,6 +355,8 @@ def _as_json(pushed: Pushed) -> dict[str, Any]:
         "moved": dict(pushed.tags),
         "sent": pushed.bytes_sent,
         "advice": pushed.advice,
+        "unchecked": [one.peer for one in pushed.unchecked],
+        "inherited": pushed.inherited,
     }
 
 
@@ -362,7 +364,16 @@ def lines(pushed: Pushed) -> Iterator[str]:
     record, count = pushed.record, len(pushed.holders)
     copies = "1 copy" if count == 1 else f"{count} copies"
     where = "with the agent of this machine" if pushed.is_local else f"on {_hosts(pushed.holders)}"
-    yield f"{record.versioned}, {size(record.size)}: {copies} {where}, verified and synced"
+    state = "synced" if pushed.unchecked else "verified and synced"
+    yield f"{record.versioned}, {size(record.size)}: {copies} {where}, {state}"
+    if pushed.unchecked:
+        yield (
+            f"files that were on {_hosts(pushed.unchecked)} already may not have been hashed "
+            f"again; that needs release 0.8.0 there and on the trackers"
+        )
+    if pushed.inherited:
+        files = "1 file was" if pushed.inherited == 1 else f"{pushed.inherited:,} files were"
+        yield f"{files} inherited from the base, and not hashed again; 'store verify' does that"
     if 0 < pushed.bytes_sent < record.size:
         yield f"only {size(pushed.bytes_sent)} of it had to be sent"
     for tag, version in pushed.tags:

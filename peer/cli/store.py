@@ -14,6 +14,7 @@ import click
 
 from peer.cli.display import progress
 from peer.cli.options import default_store, store_option
+from peer.cli.store_reasons import explained_reasons, reasons_in
 from peer.store import ContentStore, Snapshot, StoredContent
 from peer.store.layout import StoreLayout
 from peer.store.local.bindings import Bindings
@@ -27,6 +28,7 @@ from tracker_raft.cli.selection import cluster_meant, settings_given, trackers_o
 from tracker_raft.cli.value_types import Parsed
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound
+from tracker_raft.protocol.reasons import Reason
 from tracker_raft.support.output.printing import echo, print_table
 from tracker_raft.support.output.units import duration, first_few, size
 from tracker_raft.support.system.stopping import stopped_by_signals
@@ -52,6 +54,7 @@ REASONS = {
     Stays.FITS: "the store has room; a lower --limit removes more",
 }
 
+_Reasons = Mapping[bytes, Sequence[Reason]]
 _Choice = Callable[[str, Sequence[StoredContent]], Sequence[StoredContent]]
 
 
@@ -135,39 +138,49 @@ def store() -> None: ...
 
 @store.command(short_help="List the stored versions.")
 @store_of_host_option
+@trackers_option
 @json_option
-def ls(store: Path | None, as_json: bool) -> None:
-    """List the stored versions, most recently used first."""
+def ls(store: Path | None, trackers: str | None, as_json: bool) -> None:
+    """List the stored versions, most recently used first, with their reasons to stay. If no tracker
+    answers, only the reasons of this host are shown."""
     opened = _open(store)
     stored, unfinished = opened.contents(), opened.unfinished()
     known, here = _Versions(opened), opened.snapshot()
+    reasons = reasons_in(opened, trackers)
     if as_json:
         emit_json(
             {
                 "directory": str(opened.directory),
                 "used_bytes": opened.used_bytes(),
-                "contents": [_json(one, known, here, whole=True) for one in stored]
-                + [_json(one, known, here, whole=False) for one in unfinished],
+                "contents": [_json(one, known, here, reasons, whole=True) for one in stored]
+                + [_json(one, known, here, reasons, whole=False) for one in unfinished],
             }
         )
         return
     now_s = time.time()
-    rows = [_row(one, known, now_s, "") for one in stored]
+    rows = [_row(one, known, reasons, now_s, "") for one in stored]
     for one in unfinished:
         state = "incomplete damaged" if one.content in here.damaged else "incomplete"
-        rows.append(_row(one, known, now_s, "base" if one.content in here.bases else state))
+        rows.append(
+            _row(one, known, reasons, now_s, "base" if one.content in here.bases else state)
+        )
     print_table(("content", "size", "used", "notes", "names"), rows)
     echo(f"{size(opened.used_bytes())} in {opened.directory}, equal files counted once")
 
 
-def _json(one: StoredContent, known: _Versions, here: Snapshot, *, whole: bool) -> dict[str, Any]:
+def _json(
+    one: StoredContent, known: _Versions, here: Snapshot, reasons: _Reasons, *, whole: bool
+) -> dict[str, Any]:
     versions = {"versions": known.versions(one), "current": known.current(one)}
+    versions["reasons"] = [*reasons.get(one.content, ())]
     damaged, base = one.content in here.damaged, one.content in here.bases
     return {**asdict(one), "complete": whole, "damaged": damaged, "base": base, **versions}
 
 
-def _row(one: StoredContent, known: _Versions, now_s: float, state: str) -> tuple[str, ...]:
-    marks = [state, "pinned" if one.pinned else "", "placed" if one.placed else ""]
+def _row(
+    one: StoredContent, known: _Versions, reasons: _Reasons, now_s: float, state: str
+) -> tuple[str, ...]:
+    marks = [state, *reasons.get(one.content, ())]
     return (
         one.content.hex()[:ID_CHARS],
         size(one.size),
@@ -257,17 +270,24 @@ def gc(limit: int | None, store: Path | None, trackers: str | None, as_json: boo
         shown = [known.shown(one) or one.content.hex()[:ID_CHARS] for one in evicted]
         count = "1 version" if len(evicted) == 1 else f"{len(evicted)} versions"
         echo(f"evicted {count}: {first_few(shown)}", err=True)
+    reasons = reasons_in(opened, trackers, ask=Stays.UNASKED not in staying.values())
     if as_json:
-        reasons = {content.hex(): why.value for content, why in staying.items()}
-        emit_json({"freed_bytes": freed, "used_bytes": opened.used_bytes(), "staying": reasons})
+        emit_json(
+            {
+                "freed_bytes": freed,
+                "used_bytes": opened.used_bytes(),
+                "staying": {content.hex(): why.value for content, why in staying.items()},
+                "reasons": {content.hex(): why for content, why in reasons.items()},
+            }
+        )
     else:
         echo(f"freed {size(freed)}; {size(opened.used_bytes())} remain in {opened.directory}")
-        _show_staying(opened, staying)
+        _show_staying(opened, staying, reasons)
     if excess is not None:
         raise excess
 
 
-def _show_staying(opened: ContentStore, staying: Mapping[bytes, Stays]) -> None:
+def _show_staying(opened: ContentStore, staying: Mapping[bytes, Stays], reasons: _Reasons) -> None:
     known = _Versions(opened)
     listed = sorted([*opened.contents(), *opened.unfinished()], key=lambda one: -one.size)
     for why, reason in REASONS.items():
@@ -275,9 +295,13 @@ def _show_staying(opened: ContentStore, staying: Mapping[bytes, Stays]) -> None:
             stay = "1 version stays" if len(these) == 1 else f"{len(these)} versions stay"
             echo(f"{stay}: {reason}")
             for one in these[:STAYING_SHOWN_MAX]:
-                echo(f"  {one.content.hex()[:ID_CHARS]}  {size(one.size)}  {known.shown(one)}")
+                row = f"  {one.content.hex()[:ID_CHARS]}  {size(one.size)}  {known.shown(one)}"
+                words = " ".join(reasons.get(one.content, ()))
+                echo(f"{row}  ({words})" if words else row)
             if len(these) > STAYING_SHOWN_MAX:
                 echo(f"  and {len(these) - STAYING_SHOWN_MAX} more")
+    for line in explained_reasons(reasons.values()):
+        echo(line)
 
 
 @store.command(short_help="Check stored files against their hashes.")

@@ -25,18 +25,19 @@ from peer.pushing.decisions import POLL_S
 from peer.pushing.interfaces import PushingPeer
 from peer.pushing.request import NotPushed, PushRequest
 from peer.pushing.restarts import takers
-from peer.pushing.staged import Transaction
+from peer.pushing.staged import Transaction, push_rules
 from peer.pushing.unstaged import Unstaged
 from peer.support.scratch import scratch_directory
 from peer.transfer.announce.some_files import SomeFiles
 from peer.transfer.origin.turns import turn
 from tracker_raft.client import VersionCopies
-from tracker_raft.client.calls.omitted import OMITTED
 from tracker_raft.errors import BadRequest, Conflict, LimitReached, NotFound
 from tracker_raft.protocol.batches import NewFile
 from tracker_raft.protocol.commands import FileRecord, split_reference
 from tracker_raft.protocol.failure_phrases import PUSHES_RUN
+from tracker_raft.protocol.inherited import inherited_text
 from tracker_raft.support.output.hints import quoted_command
+from tracker_raft.versions import REASONS_SINCE
 
 LARGE_BYTES: Final = 64 << 20
 TURN_S: Final = 60.0
@@ -55,6 +56,9 @@ class BasedRelease:
     if the push must end. The files are served until :meth:`close`."""
 
     left = Transaction.left
+    commits_keep = True
+    inherited = 0
+    """The number of files that the version has from its base."""
 
     def __init__(
         self, peer: PushingPeer, request: PushRequest, pause: Callable[[float], object]
@@ -125,15 +129,20 @@ class BasedRelease:
             self._await_turn()
         request, manifest = self._request, self._merged()
         base, (reference, _) = self._base.record, self._expected
-        self._await_holder(base)
+        self._require_holder(base)
+        own = {one.path for one in self._own.manifest.files}
+        inherited = inherited_text((one.path not in own, one.size) for one in manifest.files)
+        self.inherited = sum(one.path not in own for one in manifest.files)
         self._serving.close()
         attempt: Transaction | Unstaged
         is_same = manifest == self._base.manifest and request.meta in ({}, base.meta)
         if is_same and self._followed and self._expected[1] == base.version:  # as in a repeat
             others = [tag for tag in request.tags if f"{request.name}@{tag}" != reference]
-            attempt = Unstaged(self._client, replace(request, tag=others), base)
+            attempt = Unstaged(self._client, replace(request, tag=others), base, inherited)
         else:
-            attempt = Transaction(self._client, replace(request, anew=True), base, self._expected)
+            attempt = Transaction(
+                self._client, replace(request, anew=True), base, self._expected, inherited
+            )
         served = self._serve(manifest)
         file = NewFile(
             request.name, served.id, manifest.size, len(served.encoded), self.piece_bytes
@@ -203,24 +212,18 @@ class BasedRelease:
             return self._client.lookup(self._followed).version
         return 0
 
-    def _await_holder(self, base: FileRecord) -> None:
-        """Have an agent fetch the base, unless one that may take this push holds it."""
-        on, client = self._request.on, self._client
-        able, found = (
-            {o.peer for o in takers([*client.agents()], on)},
-            client.copies(base.versioned),
-        )
-        if not able.isdisjoint(found.holders):
+    def _require_holder(self, base: FileRecord) -> None:
+        """Refuse if no agent could complete the version. From cluster version 9 on, the agents that
+        are chosen for a push fetch its base themselves."""
+        client = self._client
+        if push_rules(client, self._request.name) >= REASONS_SINCE:
             return
-        found = client.keep(base.versioned, max(found.wanted, 1), on or OMITTED, or_fewer=True)
-        while able.isdisjoint(found.holders):
-            if found.obstacle:
-                raise NotPushed(
-                    f"no agent could get the base {base.versioned}: {found.obstacle}; nothing was "
-                    f"published. Start an agent that holds it, or push all files without --base"
-                )
-            self._pause(POLL_S)
-            found = client.copies(base.versioned)
+        able = {one.peer for one in takers([*client.agents()], self._request.on)}
+        if able.isdisjoint(client.copies(base.versioned).holders):
+            raise NotPushed(
+                f"no agent that may take this push holds its base; nothing was published. Run "
+                f"{quoted_command('preheat', base.versioned)} first, or upgrade the trackers"
+            )
 
     def commit(self) -> tuple[FileRecord, dict[str, int], str] | None:
         try:
@@ -231,7 +234,7 @@ class BasedRelease:
                 return None
             raise
         self._turn.close()
-        self.is_created = attempt.is_created
+        self.is_created, self.commits_keep = attempt.is_created, attempt.commits_keep
         self.is_newest = attempt.is_newest or self._followed == self._request.name
         record, before, warning = done
         tag = self._followed.partition("@")[2]

@@ -39,11 +39,12 @@ WHEN_WRITTEN: Final = "Push again when no program writes to the files"
 MORE_HOSTS: Final = "Start 'p2p-cluster agent' on more hosts, or ask for fewer copies (--copies)"
 MORE_ROOM: Final = (
     "Make room with 'p2p-cluster rm NAME@vN', 'unplace NAME' or 'retention --versions N', or run "
-    "agents with a larger --limit, a smaller --reserve or more disk. 'push --keep 1' drops this "
-    "name's older versions from now on, and a larger number drops fewer. Tagged ones stay: free "
-    "those with 'p2p-cluster untag NAME@TAG' first"
+    "agents with a larger --limit, a smaller --reserve or more disk. Once a push has room, its "
+    "--keep N drops this name's older versions from then on. Tagged ones stay: free those with "
+    "'p2p-cluster untag NAME@TAG' first"
 )
 REACHABLE: Final = "The hosts must be able to reach this machine: see --listen and --advertise"
+NO_BASE: Final = "Start an agent that holds the base, or push all files without --base"
 SEE_HOSTS: Final = "Run 'p2p-cluster doctor' on these hosts, and push again once they are repaired"
 ADMIT: Final = "The hosts must first accept this signer: 'p2p-cluster trust --help' says how"
 

@@ -2,32 +2,68 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from typing import Final
 
-from tracker_raft.client import TrackerClient
+from tracker_raft.client import RolloutHost, TrackerClient
 from tracker_raft.client.calls.decode import count_of, read_reply
-from tracker_raft.errors import NotFound, P2PError, UnknownOperation, Unsupported
-from tracker_raft.protocol.commands import ROOMS_MAX, FileRecord, RetentionOf, SetOwnRetention
+from tracker_raft.client.staying import in_the_way, staying_on
+from tracker_raft.errors import NotFound, P2PError, Unsupported
+from tracker_raft.protocol.commands import (
+    OWN_KEPT_MAX,
+    ROOMS_MAX,
+    FileRecord,
+    RetentionOf,
+    SetOwnRetention,
+)
+from tracker_raft.protocol.failure_phrases import lacks_room
 from tracker_raft.support.output.units import size
 
 ASK_S: Final = 2.0
+HOSTS_ASKED: Final = 3
 BESIDE: Final = 3
 """An advised number leaves room for the version that arrives, and for two good ones."""
 
 
-def set_own_retention(client: TrackerClient, name: str, keep: int) -> bool:
-    """Apply ``keep`` to a name at once. Return False if the name does not exist yet."""
+def keep_unsupported() -> Unsupported:
+    return Unsupported(
+        "--keep needs release 0.7.0 on all trackers; nothing was published. Until then use "
+        "'p2p-cluster retention --versions 3'"
+    )
+
+
+def widen_retention(client: TrackerClient, name: str, keep: int) -> None:
+    """Keep a commit at cluster version 8 from dropping what ``keep`` retains."""
+    asked = RetentionOf(name, ())
+    with suppress(NotFound):
+        kept = read_reply(asked, client.call(asked), lambda body: count_of(body, "versions_kept"))
+        if kept < keep:
+            client.call(
+                SetOwnRetention(name, min(max(keep, len(client.versions(name))), OWN_KEPT_MAX))
+            )
+
+
+def set_after_push(client: TrackerClient, record: FileRecord, keep: int) -> str:
+    """Apply ``keep`` after a push whose commit could not, unless that would drop its version.
+    Return a warning or empty text. Raises nothing, because the version is published."""
     try:
-        client.call(SetOwnRetention(name, keep))
-    except NotFound:
-        return False
-    except (UnknownOperation, Unsupported):
-        raise Unsupported(
-            "--keep needs release 0.7.0 on all trackers; nothing was published. Until then use "
-            "'p2p-cluster retention --versions 3'"
-        ) from None
-    return True
+        kept = client.versions(record.name)
+        staying = *(one.version for one in kept[-keep:]), *dict(kept[-1].tags).values()
+        if record.version not in staying:
+            return f"--keep {keep} is not set, because it would drop {record.versioned}"
+        client.call(SetOwnRetention(record.name, keep))
+    except P2PError as error:
+        return f"--keep may not be set; give it to the next push too ({error})"
+    return ""
+
+
+def taking_the_room(client: TrackerClient, name: str, hosts: Iterable[RolloutHost]) -> str:
+    """Say which versions fill the hosts that have no room, or return empty text."""
+    full = [one.peer for one in hosts if lacks_room(one.message)][:HOSTS_ASKED]
+    with suppress(P2PError):
+        return in_the_way([one for peer in full for one in staying_on(client, peer, ())], name)
+    return ""
 
 
 def fitting(slots: Sequence[int], copies: int) -> int:

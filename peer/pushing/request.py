@@ -67,6 +67,11 @@ class Pushed(AsJson):
     """The rollout of each placed name that the push has moved, if it waited for them."""
     advice: str = ""
     """Advice on how to get a base for deltas if this push lacked one, and otherwise empty text."""
+    unchecked: tuple[RolloutHost, ...] = ()
+    """The :attr:`holders` that may not have hashed the files that they had already. Their agents or
+    the trackers are older than release 0.8.0."""
+    inherited: int = 0
+    """The number of files from the base that were not hashed again, and keep their date."""
 
     @property
     def version(self) -> int:

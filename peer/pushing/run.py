@@ -24,7 +24,9 @@ from peer.pushing.based import BasedRelease
 from peer.pushing.decisions import (
     ADMIT,
     MORE_TIME,
+    NO_BASE,
     POLL_S,
+    REACHABLE,
     WHEN_WRITTEN,
     Decision,
     Step,
@@ -34,13 +36,20 @@ from peer.pushing.decisions import (
     too_few,
 )
 from peer.pushing.interfaces import PushingPeer
-from peer.pushing.keeping import misfit, set_own_retention
+from peer.pushing.keeping import (
+    keep_unsupported,
+    misfit,
+    set_after_push,
+    taking_the_room,
+    widen_retention,
+)
 from peer.pushing.left_base import BYTES_MIN, LeftBase
 from peer.pushing.request import NOTHING, NotPushed, NotRolledOut, Pushed, PushRequest
 from peer.pushing.restarts import Remedy, Shortage, expected, is_worth_waiting, takers
-from peer.pushing.staged import Transaction
+from peer.pushing.staged import Transaction, push_rules
 from peer.pushing.undoing import Undoing, check_cluster
 from peer.pushing.unstaged import Unstaged
+from peer.store.arrivals import REHASHED_BYTES_MAX
 from peer.support.agent_socket.connection import AgentFailed, LocalAgent
 from peer.support.agent_socket.location import sockets_of
 from peer.support.scratch import scratch_directory
@@ -75,7 +84,7 @@ from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.last_resort import always_heard
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.cancel import interrupting
-from tracker_raft.versions import WIDE_TAGS_SINCE
+from tracker_raft.versions import REASONS_SINCE, WIDE_TAGS_SINCE
 
 RETRY_S: Final = 1.0
 """The pause before a call is repeated that the trackers have not answered."""
@@ -96,6 +105,8 @@ class Release(Protocol):
     """Whether the commit has made this version the newest of its name."""
     is_created: bool
     """Whether the commit has created the version, which did not exist before."""
+    commits_keep: bool
+    """Whether the commit carries the retention, which trackers apply from cluster version 9 on."""
 
     @property
     def what(self) -> str:
@@ -159,6 +170,8 @@ class Push:
         self._served: bytes | None = None
         self._based: BasedRelease | None = None
         self._trouble = Trouble(_log, "push")
+        self._keeps_apart = False
+        """Whether the trackers are too old to set the retention in the commit."""
         self._misfit = ""
         self._signer_refusal = ""
         """Why hosts are expected to refuse the signer, with the cure."""
@@ -196,6 +209,7 @@ class Push:
                 self._patiently(lambda: rollouts.check_placed(self._client, request))
             self._patiently(self._find_agents)
             self._patiently(lambda: self._with_hosts(release.check))
+            self._patiently(lambda: self._with_hosts(self._check_keep))
             # A version that exists keeps its signature.
             doubt = self._patiently(self._check_signer) if version is None else ""
             listing = list_path(request.path, request.follow_links, request.selection)
@@ -207,8 +221,6 @@ class Push:
         file, change = self._serve(listing, version, on_hashed)
         placed: set[str] = set()
         try:
-            # This may free the room, but must not drop an old version that is pushed again.
-            is_kept = version is None and self._patiently(self._keep)
             first = self._patiently(lambda: self._begin(release, file))
             if self._base is not None:
                 self._base.begin(agent_fetches=any(one.peer == self._local for one in first.hosts))
@@ -248,23 +260,26 @@ class Push:
         tags = tuple((tag, before.get(tag, 0)) for tag in request.tags)
         tag, former = tags[0] if tags else (None, 0)
         sent = self._peer.bytes_served - served
-        warnings = warning or doubt, self._retention_warning(record, len(holders), is_kept)
+        warnings = warning or doubt, self._retention_warning(release, record, len(holders))
         warning = ". ".join(filter(None, warnings))
         pushed = Pushed(record, holders, failed, is_local, tag, former, warning, sent, tags)
-        return replace(pushed, advice=self._leave_base(sent))
+        unchecked = tuple(one for one in holders if one.peer not in found.checked)
+        is_large = record.size > REHASHED_BYTES_MAX
+        inherited = self._based.inherited if self._based and is_large else 0
+        advice = self._leave_base(sent)
+        return replace(pushed, advice=advice, unchecked=unchecked, inherited=inherited)
 
-    def _keep(self) -> bool:
-        """Set the name's retention if the push has one. Return False if the name is new."""
-        name, keep = self._request.bare_name, self._request.keep
-        return keep is None or set_own_retention(self._client, name, keep)
+    def _check_keep(self) -> None:
+        if self._request.keep:
+            if not (version := push_rules(self._client, self._request.bare_name)):
+                raise keep_unsupported()
+            self._keeps_apart = version < REASONS_SINCE
 
-    def _retention_warning(self, record: FileRecord, copies: int, is_kept: bool) -> str:
+    def _retention_warning(self, release: Release, record: FileRecord, copies: int) -> str:
+        keep, is_due = self._request.keep, self._keeps_apart or not release.commits_keep
         with self._until_late():
-            try:
-                if not is_kept:
-                    self._keep()
-            except P2PError as error:
-                return f"--keep may not be set; give it to the next push too ({error})"
+            if keep and is_due and (warning := set_after_push(self._client, record, keep)):
+                return warning
             if self._based is not None:  # its versions share most of their files
                 return ""
             agents = [one.peer for one in takers(self._agents, self._request.on)]
@@ -310,6 +325,8 @@ class Push:
         return {one.name for one in self._client.placements(self._request.bare_name)}
 
     def _commit(self, release: Release) -> tuple[FileRecord, dict[str, int], str] | None:
+        if self._keeps_apart and self._request.keep:
+            widen_retention(self._client, self._request.bare_name, self._request.keep)
         try:
             return release.commit()
         except OutcomeUnknown as error:
@@ -659,6 +676,10 @@ class Push:
     def _failure(self, release: Release, found: VersionCopies, decision: Decision) -> NotPushed:
         admit = self._signer_refusal or ADMIT
         cure = decision.cure.replace(ADMIT, admit[0].upper() + admit[1:])
+        if self._based is not None:
+            cure = cure.replace(REACHABLE, f"{NO_BASE}. {REACHABLE}")
+        if staying := taking_the_room(self._client, self._request.bare_name, found.hosts):
+            cure = f"{staying}. {cure}"
         return NotPushed(not_held(found, decision._replace(cure=cure), release.what, release.left))
 
     def _is_late(self) -> bool:

@@ -11,9 +11,17 @@ from peer.pushing.request import COPIES, PushRequest
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.calls.staging import Staged
-from tracker_raft.errors import NotFound, OutcomeUnknown, P2PError, Unavailable
+from tracker_raft.errors import (
+    NotFound,
+    OutcomeUnknown,
+    P2PError,
+    Unavailable,
+    UnknownOperation,
+    Unsupported,
+)
 from tracker_raft.protocol.commands import FileRecord, NewFile
 from tracker_raft.protocol.staging import CheckPush, bases_unsupported, unexpected
+from tracker_raft.versions import BASES_SINCE
 
 ASK_S: Final = 5.0
 ABORT_S: Final = 2.0
@@ -21,11 +29,21 @@ ABORT_S: Final = 2.0
 _log = logging.getLogger(__name__)
 
 
+def push_rules(client: TrackerClient, name: str) -> int:
+    """Return the cluster version, or 0 if it is below that of ``--base``. Older trackers ignore the
+    fields that they do not know, so a push must ask. Raises the refusals of ``check_push``."""
+    with suppress(UnknownOperation, Unsupported):
+        found = client.call(CheckPush(name, or_fewer=True, base=bytes(32))).body
+        return int(found.get("cluster_version", BASES_SINCE)) if found.get("bases") else 0
+    return 0
+
+
 class Transaction:
     """Stages a push's version at the trackers, and publishes it with one commit. It implements
     :class:`~peer.pushing.run.Release`, and needs cluster version 5."""
 
     left = "nothing was published"
+    commits_keep = True
 
     def __init__(
         self,
@@ -33,6 +51,7 @@ class Transaction:
         request: PushRequest,
         base: FileRecord | None = None,
         expected: tuple[str, int] | None = None,
+        inherited: str = "",
     ) -> None:
         self._base, (self._expects, self._expected) = base, expected or request.expected
         self._client, self._request, self.what = client, request, request.name
@@ -42,6 +61,7 @@ class Transaction:
             "or_fewer": request.copies is None,
             **({} if request.on is None else {"on": request.on}),
         }
+        self._inherited, self._keep = inherited, request.keep or 0
         self._staged: Staged | None = None
         self._renew_at_s = 0.0
         self._is_void = False
@@ -49,8 +69,7 @@ class Transaction:
         self.is_created = False
 
     def check(self) -> None:
-        probe = CheckPush(self._request.name, or_fewer=True, base=bytes(32))
-        if (self._base or self._expects) and not self._client.call(probe).body.get("bases"):
+        if (self._base or self._expects) and not push_rules(self._client, self._request.name):
             raise bases_unsupported()  # such trackers would ignore the condition
         if self._base is None:
             self._wish["began"] = self._client.check_push(self._request.name, **self._wish)
@@ -63,6 +82,8 @@ class Transaction:
             "piece_bytes": file.piece_bytes,
             "apart": apart,
             "meta": self._request.meta,
+            "keep": self._keep,
+            "inherited": self._inherited,
             **({"base": self._base.content} if self._base else {}),
         }
         if self._expects:
@@ -111,7 +132,9 @@ class Transaction:
         assert self._staged is not None
         try:
             condition: dict[str, Any] = {"expects": self._expects, "expected": self._expected}
-            done = self._client.commit_stage(self._staged, **(condition if self._expects else {}))
+            done = self._client.commit_stage(
+                self._staged, keep=self._keep, **(condition if self._expects else {})
+            )
         except NotFound:  # its lease has ended, or it needs another number
             self._is_void = True
             return None

@@ -19,9 +19,16 @@ class Unstaged:
     """A :class:`~peer.pushing.run.Release` that publishes first, and moves the tags once the copies
     exist. ``version`` is given if it exists already."""
 
+    commits_keep = False
+
     def __init__(
-        self, client: TrackerClient, request: PushRequest, version: FileRecord | None
+        self,
+        client: TrackerClient,
+        request: PushRequest,
+        version: FileRecord | None,
+        inherited: str = "",
     ) -> None:
+        self._inherited = inherited
         self._client, self._request, self._record = client, request, version
         self._at_start: dict[str, int] = {}
         self.is_newest = self.is_created = version is None
@@ -64,6 +71,8 @@ class Unstaged:
             OMITTED if request.on is None else request.on,
             apart=apart,
             or_fewer=request.copies is None,
+            check=True,
+            inherited=self._inherited,
         )
 
     def poll(self, now_s: float) -> VersionCopies:

@@ -28,8 +28,9 @@ Modules, in reading order
 -------------------------
 1. :mod:`.layout` describes what is on disk and how it is locked. :mod:`.store` has
    :class:`.store.ContentStore`, which joins the modules below.
-2. :mod:`.files` computes the keys, and :mod:`.eviction` decides which contents go.
-   :mod:`.reserve` reads the setting, and :mod:`.refusal` says why there is no room. All are pure.
+2. :mod:`.files` computes the keys. :mod:`.reasons` lists why a content stays, and :mod:`.eviction`
+   chooses among the others. :mod:`.reserve` reads the setting, and :mod:`.refusal` says why there
+   is no room. All are pure.
 3. :mod:`.disk` is the one way to the disk, and :mod:`.under_way` lists the calls that wait for it.
 4. :mod:`.inventory` reads what is stored, :mod:`.catalog` keeps that in memory, and :mod:`.pieces`
    finds the parts that a fetch can reuse.
@@ -42,6 +43,7 @@ Modules, in reading order
    stored files again, :mod:`.upkeep` does so in the background, and :mod:`.file_times` marks their
    modification times.
 8. :mod:`.local` gives programs stable paths to stored versions, without a tracker or the agent.
+   :mod:`.lending` records who may still read them.
 """
 
 from peer.store.catalog import Snapshot as Snapshot

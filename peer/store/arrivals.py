@@ -4,11 +4,11 @@ ones."""
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Collection, Container
+from collections.abc import Callable, Collection, Container, Sequence
 from pathlib import Path
 from typing import Final
 
-from peer.content.manifest import Kind, Manifest, content_id
+from peer.content.manifest import Kind, Manifest, content_id, parents_of
 from peer.files import failpoints
 from peer.files.destination import part_path
 from peer.files.partial import current_umask
@@ -19,12 +19,15 @@ from peer.store.files import ContentFiles, files_of
 from peer.store.integrity import Integrity
 from peer.store.inventory import Inventory
 from peer.store.layout import ContentDirectory, StoreLayout
-from peer.store.room import Room
+from peer.store.room import Occasion, Room
 from peer.store.verification import stored_mode
 from tracker_raft.errors import LocalError
 
 REHASHED_BYTES_MAX: Final = 256 << 20
-"""Up to this size, all files that a new version shares with stored ones are hashed again."""
+"""Up to this size, even the files that a version inherits from its base are hashed again."""
+
+Inherited = Callable[[], Sequence[range]]
+"""Returns the numbers of the files that a version has from its base, and not from its push."""
 
 
 class Arrivals:
@@ -64,7 +67,8 @@ class Arrivals:
         replaces: bytes,
         progress: Callable[[int], object],
         limit_bytes: int | None,
-        giving_way: Container[bytes],
+        occasion: Occasion,
+        inherited: Inherited,
     ) -> int:
         encoded = manifest.encode()
         self._inventory.remember(content_id(encoded), manifest)
@@ -72,10 +76,11 @@ class Arrivals:
         entry = self._layout.incoming(content)
         if content in self._fetches or self._integrity.find(content) is not None:
             return self._inventory.missing_bytes(new)
-        self._check_present(entry, manifest, new, progress)
+        self._check_present(entry, manifest, new, progress, inherited)
+        directories = len(parents_of([one.path for one in manifest.files]))
         with self._changes.of(content):
             self._changes.demote([self._layout.stored(content)])
-            self._room.make(content, replaces, new, limit_bytes, giving_way)
+            self._room.make(content, replaces, new, limit_bytes, occasion, directories)
             self._disk.mkdir(entry.path, exist_ok=True)
             entry.set_base(False)
             missing = self._open(entry, encoded)
@@ -130,20 +135,41 @@ class Arrivals:
         with self._changes.of(content):
             self._take_arrived(self._layout.incoming(content))
 
-    def _verified_lately(self, content: bytes, new: ContentFiles) -> Collection[bytes]:
-        """Return the unmodified files that a large version takes over from a verified one. It takes
-        over the date too, so that the upkeep hashes them on time."""
-        others = self._catalog.having(new.by_key) if new.size > REHASHED_BYTES_MAX else ()
+    def _inherited_keys(self, manifest: Manifest, inherited: Inherited) -> set[bytes]:
+        """Return the files that need no hashing: those of a large version that its push has not
+        supplied under any path."""
+        if manifest.size <= REHASHED_BYTES_MAX:
+            return set()
+        keys = self._inventory.keys(manifest)
+        numbers = {at for run in inherited() for at in range(len(keys))[run.start : run.stop]}
+        return {*keys}.difference(key for at, key in enumerate(keys) if at not in numbers)
+
+    def check_again(
+        self, manifest: Manifest, inherited: Inherited, progress: Callable[[int], object]
+    ) -> bool:
+        return self._check(manifest, self._inherited_keys(manifest, inherited), progress)
+
+    def _check(
+        self, manifest: Manifest, skipped: Container[bytes], progress: Callable[[int], object]
+    ) -> bool:
+        pairs = zip(manifest.files, self._inventory.keys(manifest), strict=True)
+        files = (PublishedFile(one, manifest.piece_bytes) for one, k in pairs if k not in skipped)
+        return self._integrity.check(files, progress)
+
+    def _verified_lately(self, content: bytes, inherited: set[bytes]) -> Collection[bytes]:
+        """Return the unmodified files among ``inherited`` that a verified version has. The new one
+        takes over its date, so that the upkeep hashes them on time."""
+        others = self._catalog.having(inherited)
         donor = max(
             (o for o in others if o.durable),
-            key=lambda o: len(o.files.by_key.keys() & new.by_key.keys()),
+            key=lambda o: len(o.files.by_key.keys() & inherited),
             default=None,
         )
         if donor is None or (verified_s := donor.entry.verified_s()) <= 0:
             return ()
         self._inherited_s[content] = verified_s
         return self._inventory.present(
-            {k: n for k, n in donor.files.by_key.items() if k in new.by_key}
+            {k: n for k, n in donor.files.by_key.items() if k in inherited}
         )
 
     def _check_present(
@@ -152,16 +178,16 @@ class Arrivals:
         manifest: Manifest,
         new: ContentFiles,
         progress: Callable[[int], object],
+        inherited: Inherited = tuple,
     ) -> None:
         """Hash the files of a content that are here already."""
-        keys = self._inventory.keys(manifest)
         with self._changes.of():
             self._take_arrived(entry)
         if absent := self._layout.absent(new.by_key):  # other contents may have lost them
             self._changes.take_out(dict.fromkeys(absent))
-        skipped = {*absent, *self._verified_lately(entry.content, new)}
-        files = (one for one, key in zip(manifest.files, keys, strict=True) if key not in skipped)
-        self._integrity.check((PublishedFile(one, manifest.piece_bytes) for one in files), progress)
+        if len(absent) < len(new.by_key):
+            dated = self._verified_lately(entry.content, self._inherited_keys(manifest, inherited))
+            self._check(manifest, {*absent, *dated}, progress)
 
     def _open(self, entry: ContentDirectory, encoded: bytes) -> int:
         """Write the manifest, which reserves the room. Returns the bytes that are missing."""

@@ -1,4 +1,4 @@
-"""Decides which contents leave the store. Pure.
+"""Chooses which of the contents that may go leave the store. Pure.
 
 Bases go first, then what was used longest ago. A content that would free nothing, because others
 have the same files, stays. So does one that the cluster needs, or of which the trackers cannot be
@@ -10,10 +10,13 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from tracker_raft.errors import P2PError
 from tracker_raft.support.structs import dataclass
+
+RECORD_INODES: Final = 2
+"""Beside its files, each content takes at least a directory and a manifest."""
 
 FileSizes = Mapping[bytes, int]
 """The different files of a content (:mod:`peer.store.files`), with their sizes."""
@@ -27,7 +30,7 @@ class Holding:
     files: FileSizes
     used_s: float
     kept: bool
-    """Whether the content must stay because it is pinned, placed here or in use."""
+    """Whether the content has a reason to stay that this eviction may not override."""
     whole: bool = True
     """Whether all files of the content are here."""
     damaged: bool = False
@@ -169,14 +172,43 @@ def to_relieve(
     return to_free(these, {}, space, linked)
 
 
-def to_unlink(holdings: Sequence[Holding], files: int) -> list[Holding]:
-    """Choose the contents that were used longest ago, and have about this many ``files``."""
-    going = []
-    for one in sorted(holdings, key=lambda one: (not one.base, one.used_s, one.content)):
-        if files > 0 and not one.kept:
-            going.append(one)
-            files -= len(one.files) + 2  # its directory and its manifest
-    return going
+def to_unlink(
+    holdings: Sequence[Holding], files: int, least: int = 0, staying: Iterable[bytes] = ()
+) -> list[Holding] | None:
+    """Choose the contents that were used longest ago, and free this many ``files``, or as many as
+    they can. None means that they cannot free ``least``. The files ``staying`` are not freed."""
+    others = dict.fromkeys(staying, 1)
+    counted = [
+        replace(one, files={**dict.fromkeys(one.files, 1), b"/" + one.content: RECORD_INODES})
+        for one in holdings
+    ]
+    total = bytes_of([others, *(one.files for one in counted)])
+    kept = bytes_of([others, *(one.files for one in counted if one.kept)])
+    if total - kept < least:
+        return None
+    by_content = {one.content: one for one in holdings}
+    going = to_evict(counted, others, max(total - files, kept))
+    return [by_content[one.content] for one in going or ()]
+
+
+class Inodes(NamedTuple):
+    """How many inodes a disk lacks for a new content."""
+
+    wanted: int = 0
+    least: int = 0
+
+
+def to_fit(
+    holdings: Sequence[Holding], new: FileSizes, space: Space, linked: FileSizes, short: Inodes
+) -> list[Holding] | None:
+    """Choose the contents to evict so that ``new`` has both its inodes and its bytes. None means
+    that it cannot have both."""
+    first = to_unlink(holdings, *short, [*new, *linked]) if short.wanted else []
+    if first is None:
+        return None
+    gone = {one.content for one in first}
+    more = to_free([one for one in holdings if one.content not in gone], new, space, linked)
+    return None if more is None else first + more
 
 
 def to_collect(holdings: Sequence[Holding], space: Space, linked: FileSizes) -> list[Holding]:
@@ -196,8 +228,8 @@ class CopyGuard(Protocol):
         """Contents that :meth:`release` would refuse now; it may refuse others too."""
 
     def release(self, contents: Collection[bytes]) -> Collection[bytes]:
-        """Ask to evict ``contents``, and return those that must stay. The cluster must stop
-        counting on the others."""
+        """Ask to evict ``contents``, and return those that must stay. If none must, the cluster
+        has stopped counting on them."""
 
 
 class Consent(NamedTuple):
@@ -216,19 +248,20 @@ def with_consent(
 ) -> Consent:
     """Run ``plan`` until it evicts only contents that ``guard`` releases, and return the result. A
     content that was never whole needs no consent."""
-    needed, released, problem = set[bytes](), set[bytes](), None
+    needed, problem = set[bytes](), None
     while True:
         going = plan(
             [replace(one, kept=True) if one.content in needed else one for one in holdings]
         )
-        asked = {one.content for one in going or () if one.needs_consent} - released
+        asked = {one.content for one in going or () if one.needs_consent}
         if guard is None or not asked:
             return Consent(going, frozenset(needed), problem)
         try:
             refused = asked.intersection(guard.release(asked))
-            released |= asked - refused
-            if refused and not needed:  # else each of thousands would take a request
+            if not refused:
+                return Consent(going, frozenset(needed))
+            if not needed:  # else each of thousands would take a request
                 refused.update(guard.needed())
         except P2PError as error:
             refused, problem = {one.content for one in holdings if one.needs_consent}, error
-        needed |= refused - released
+        needed |= refused

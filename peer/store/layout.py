@@ -9,6 +9,7 @@
         manifest             the time of its last use is that of this file
         names                the names it was asked for by, one in a line
         pinned               exists if it is pinned
+        lent                 exists if a job has asked for its path (:mod:`peer.store.lending`)
         verifying            the piece that a verification has reached
         verified             when all of it was verified last, and whether it was synced
     incoming/ID/             a content of which files are missing, otherwise as above
@@ -21,6 +22,7 @@
     holder                   under which peer id trackers count its copies (:mod:`peer.agent.guard`)
     switches/                the agent's journal (:mod:`peer.store.local.journal`)
     links/                   the last versions of each link (:mod:`peer.store.local.link_history`)
+    lending                  a named pipe to the running agent
     lock                     its time advances with each change
 
 Rules

@@ -20,6 +20,13 @@ class NoRoom(LocalError):
     would not help."""
 
 
+def too_few_inodes(place: Path, files: int) -> NoRoom:
+    return NoRoom(
+        f"{NO_ROOM} for {files:,} files: the disk of {place} has too few inodes beside what must "
+        f"stay. Delete files there, or give the agent a --store on a disk with more inodes"
+    )
+
+
 def refusal(
     place: Path,
     new: ContentFiles,

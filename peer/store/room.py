@@ -23,10 +23,12 @@ from peer.store.eviction import (
     Consent,
     CopyGuard,
     Holding,
+    Inodes,
     Space,
     bytes_of,
     to_collect,
     to_evict,
+    to_fit,
     to_free,
     to_relieve,
     to_unlink,
@@ -35,10 +37,12 @@ from peer.store.eviction import (
 from peer.store.files import ContentFiles, file_keys
 from peer.store.inventory import Inventory
 from peer.store.layout import StoreLayout
+from peer.store.reasons import HostFacts, reasons_of
 from peer.store.refusal import NoRoom as NoRoom
-from peer.store.refusal import refusal
+from peer.store.refusal import refusal, too_few_inodes
 from peer.store.reserve import Reserve, rounding_bytes
 from tracker_raft.errors import LocalError, P2PError
+from tracker_raft.protocol.reasons import Pressure, Reason, standing
 
 RECENT_S: Final = 10.0
 """How long after its last use a content is spared by the periodic check of free space, so that its
@@ -56,11 +60,15 @@ older."""
 
 SPARE_INODES: Final = 64
 """The inodes that stay free for the store's own records, and for the start of the next fetch."""
+FETCH_INODES: Final = 8
+"""The inodes that one fetch takes beside the files and directories of its content."""
+SHARDS: Final = 256
+"""The number of directories over which the stored files are spread."""
 _NOTHING = ContentFiles(0, {})
 
 
 class Stays(StrEnum):
-    """The reason why garbage collection kept a content."""
+    """The first obstacle that garbage collection met at a content."""
 
     PINNED = "pinned"
     PLACED = "placed"
@@ -79,6 +87,18 @@ class Collected(NamedTuple):
     staying: Mapping[bytes, Stays]
     excess: LocalError | None
     """The error that explains why the store is still above its limit, if it is."""
+
+
+class Occasion(NamedTuple):
+    """Why contents are to go, and what the caller knows about them."""
+
+    pressure: Pressure = Pressure.ROOM
+    facts: HostFacts = HostFacts()
+    guard: CopyGuard | None = None
+    """This guard is asked in place of the store's own."""
+
+
+FOR_ROOM: Final = Occasion()
 
 
 class _Tally:
@@ -145,19 +165,19 @@ class Room:
         replaces: bytes,
         new: ContentFiles,
         limit_bytes: int | None,
-        giving_way: Container[bytes] = (),
+        occasion: Occasion = FOR_ROOM,
+        directories: int = 0,
     ) -> None:
         """Remove what was used longest ago until the disk has room for ``new``, the files of
-        ``content``, which take the place of those of ``replaces``. The contents that are
-        ``giving_way`` do not count as placed.
+        ``content``, which take the place of those of ``replaces``.
 
         Raises :class:`NoRoom` with the numbers if too much must be kept.
         """
-        self.free_inodes(2 * len(new.by_key), (content, replaces))  # a link may take one too
+        inodes = self._short_inodes(content, new, directories, are_here=bool(replaces))
         reserve = self.reserve_bytes()
         with_rounding = reserve and reserve + rounding_bytes(new.by_key.values())
         self._borrowers.discard(content)
-        if self._fits_easily(new, limit_bytes, with_rounding):
+        if not inodes.wanted and self._fits_easily(new, limit_bytes, with_rounding):
             return
         # A refusal would not protect the reserve from what has its space already.
         unwritten = [] if replaces else self._unwritten(content, new)
@@ -166,16 +186,19 @@ class Room:
         lent = self._lent_bytes() if content in self.assigned else 0
         tally = _Tally()
         while True:
-            held = [o for o in self._holdings(giving_way) if o.content not in (content, replaces)]
+            held = [o for o in self._holdings(occasion) if o.content not in (content, replaces)]
             space = Space(self._possible_bytes(new), limit_bytes, reserve + rounding, is_firm, lent)
             looked, linked = dict[bytes, Holding](), dict[bytes, int]()
-            decide = partial(to_free, new=new.by_key, space=space, linked=linked)
-            plan = partial(self._plan, decide, looked, linked, giving_way)
-            consent = with_consent(held, plan, self.guard)
+            decide = partial(to_fit, new=new.by_key, space=space, linked=linked, short=inodes)
+            plan = partial(self._plan, decide, looked, linked, occasion)
+            consent = with_consent(held, plan, occasion.guard or self.guard)
             if consent.going is None:
                 if space.short_bytes(held, new.by_key) > 0 and self._removes_strays(new):
                     continue
                 held, top = [looked.get(one.content, one) for one in held], self._layout.top
+                left = [replace(o, kept=True) if o.content in consent.needed else o for o in held]
+                if inodes.least and to_free(left, new.by_key, space, linked) is not None:
+                    raise too_few_inodes(top, len(new.by_key))
                 raise refusal(top, new, space, held, consent, linked, tally.unfreed_bytes)
             short = space.short_bytes(held, new.by_key)
             if not consent.going:
@@ -184,6 +207,7 @@ class Room:
                     self._borrowers.add(content)
                 return
             self._evict(consent.going, short, tally)
+            inodes = Inodes()
             if self._fits_easily(new, limit_bytes, with_rounding):
                 return  # else only a new plan can tell
 
@@ -197,22 +221,39 @@ class Room:
         free = self._layout.disk.free_inodes(self._layout.top)
         return 0 if free is None else max(0, count + SPARE_INODES - free)
 
-    def free_inodes(self, count: int = 0, staying: Container[bytes] = ()) -> None:
-        """Evict what was used longest ago until the disk takes ``count`` more files."""
-        while short := self.lacks_inodes(count):
-            held = [one for one in self._holdings() if one.content not in staying]
-            plan = partial(self._plan, partial(to_unlink, files=short), {}, {}, ())
-            going = with_consent(held, plan, self.guard).going
+    def _short_inodes(
+        self, content: bytes, new: ContentFiles, directories: int, *, are_here: bool
+    ) -> Inodes:
+        if not (wanted := self.lacks_inodes(2 * len(new.by_key) + directories)):
+            return Inodes()  # twice, because a link may take an inode too
+        files = 0 if are_here else len(self._unwritten(content, new))
+        needed = files + min(files, SHARDS) + directories + FETCH_INODES
+        return Inodes(wanted, files and self.lacks_inodes(needed - SPARE_INODES))
+
+    def free_inodes(self) -> None:
+        """Evict what was used longest ago until the disk has its spare inodes."""
+        while short := self.lacks_inodes():
+            plan = partial(self._plan, partial(to_unlink, files=short), {}, {}, FOR_ROOM)
+            going = with_consent(self._holdings(), plan, self.guard).going
             if not going or not self._remove(going):
                 return
 
-    def discard(self, contents: Iterable[bytes]) -> list[bytes]:
+    def discard(self, contents: Iterable[bytes], occasion: Occasion) -> list[bytes]:
         """Remove those of ``contents`` that may be evicted, and return them."""
         known = filter(None, map(self._catalog.get, sorted(contents)))
-        held = [*self._look(self._holding(one, ()) for one in known).values()]
+        held = [*self._look((self._holding(one, occasion) for one in known), occasion).values()]
         consent = with_consent(held, lambda these: [o for o in these if not o.kept], self.guard)
         self._remove(going := consent.going or ())
         return [one.content for one in going if self._catalog.get(one.content) is None]
+
+    def reasons(self, contents: Iterable[bytes], facts: HostFacts) -> dict[bytes, list[Reason]]:
+        known = {o.described.content: o for o in map(self._catalog.get, contents) if o is not None}
+        with self._lock:
+            self._in_use.update(known)
+        return {content: self._reasons(one, facts) for content, one in known.items()}
+
+    def _reasons(self, known: Known, facts: HostFacts) -> list[Reason]:
+        return reasons_of(known.described, facts, is_used=self._is_used(known))
 
     def _unwritten(self, content: bytes, new: ContentFiles) -> list[int]:
         """Return the sizes of the files that are not here. A damaged file counts as here, and all
@@ -253,7 +294,7 @@ class Room:
             now_s, linked = self._now_s(), dict[bytes, int]()
             recent_s = (now_s, now_s) if all_or_nothing else (now_s - RECENT_S, now_s + RECENT_S)
             decide = partial(to_relieve, space=space, linked=linked, recent_s=recent_s)
-            plan = partial(self._plan, decide, {}, linked, ())
+            plan = partial(self._plan, decide, {}, linked, FOR_ROOM)
             if not (going := with_consent(held, plan, self.guard).going):
                 break
             self._evict(going, space.short_bytes(held, {}), tally)
@@ -302,7 +343,7 @@ class Room:
         decide: Callable[[Sequence[Holding]], list[Holding] | None],
         looked: dict[bytes, Holding],
         linked: dict[bytes, int],
-        giving_way: Container[bytes],
+        occasion: Occasion,
         holdings: Sequence[Holding],
     ) -> list[Holding] | None:
         """Return the contents that ``decide`` evicts, after confirming the state of each on disk.
@@ -319,7 +360,7 @@ class Room:
             if ahead:
                 others = (one for one in now if not one.kept and one.content not in looked)
                 unread += sorted(others, key=lambda one: one.used_s)[: len(unread) + ahead]
-            read = self._look({one.content: one for one in unread}.values(), giving_way)
+            read = self._look({one.content: one for one in unread}.values(), occasion)
             links = self._linked(read.values())
             looked.update(read)
             linked.update(links)
@@ -328,7 +369,7 @@ class Room:
             ahead = 2 * ahead or 1
 
     def _look(
-        self, holdings: Iterable[Holding], giving_way: Container[bytes] = ()
+        self, holdings: Iterable[Holding], occasion: Occasion = FOR_ROOM
     ) -> dict[bytes, Holding]:
         """Read the state of these contents from disk again. One that has left the store counts as
         kept, because evicting it frees nothing."""
@@ -338,16 +379,16 @@ class Room:
             self._in_use.update(found)
         for content in found:
             if (known := self._catalog.get(content)) is not None:
-                found[content] = self._holding(known, giving_way)
+                found[content] = self._holding(known, occasion)
         return found
 
-    def _holdings(self, giving_way: Container[bytes] = ()) -> list[Holding]:
+    def _holdings(self, occasion: Occasion = FOR_ROOM) -> list[Holding]:
         """Everything that takes space, as far as the catalog knows."""
-        return [self._holding(known, giving_way) for known in self._catalog.all()]
+        return [self._holding(known, occasion) for known in self._catalog.all()]
 
-    def _holding(self, known: Known, giving_way: Container[bytes]) -> Holding:
+    def _holding(self, known: Known, occasion: Occasion) -> Holding:
         one = known.described
-        kept = one.pinned or (one.placed and one.content not in giving_way) or self._is_used(known)
+        kept = bool(standing(self._reasons(known, occasion.facts), occasion.pressure))
         spared = one.content in self._borrowers and abs(self._now_s() - one.used_s) < BORROWED_S
         state = known.whole, known.damaged, known.base, spared
         return Holding(one.content, known.files.by_key, one.used_s, kept, *state)
@@ -405,10 +446,8 @@ class Room:
 
     def _why(self, known: Known, consent: Consent, *, is_over: bool) -> Stays:
         one = known.described
-        if one.pinned or one.placed:
-            return Stays.PINNED if one.pinned else Stays.PLACED
-        if self._is_used(known):
-            return Stays.IN_USE
+        if own := self._reasons(known, FOR_ROOM.facts):
+            return Stays(own[0])
         if one.content in consent.needed:
             return Stays.NEEDED if consent.problem is None else Stays.UNASKED
         if is_over:
@@ -421,7 +460,7 @@ class Room:
         with self._lock:
             in_use = [*self._in_use]
         known = (*self._catalog.special(), *map(self._catalog.get, in_use))
-        holdings = [self._holding(one, ()) for one in known if one]
+        holdings = [self._holding(one, FOR_ROOM) for one in known if one]
         reserve = self.reserve_bytes() - self._lent_bytes() if self._reserve.is_firm else 0
         space = Space(self._recent_possible_bytes() - reserve, limit_bytes)
         return max(0, space.bytes_max - bytes_of(one.files for one in holdings if one.kept))

@@ -16,7 +16,7 @@ from typing import Final
 from peer.content.manifest import Kind, Manifest
 from peer.files.destination import explained
 from peer.files.scan import Scanned
-from peer.store.arrivals import Arrivals
+from peer.store.arrivals import Arrivals, Inherited
 from peer.store.arriving import ArrivingTree
 from peer.store.bases import Bases
 from peer.store.catalog import Catalog, Snapshot
@@ -28,11 +28,14 @@ from peer.store.eviction import CopyGuard
 from peer.store.integrity import Integrity
 from peer.store.inventory import Inventory, StoredContent
 from peer.store.layout import ContentDirectory, StoreLayout
+from peer.store.lending import Loans
 from peer.store.pieces import StoredPieces
+from peer.store.reasons import HostFacts, latest_of
 from peer.store.refusal import NoRoom
 from peer.store.reserve import Reserve, reserve_of
-from peer.store.room import Collected, Room
+from peer.store.room import FOR_ROOM, Collected, Occasion, Room
 from tracker_raft.errors import LocalError, NotFound
+from tracker_raft.protocol.reasons import Pressure, Reason
 
 SYNC_BATCH: Final = 128
 """The number of contents that are synced together. Each takes a descriptor meanwhile."""
@@ -89,6 +92,8 @@ class ContentStore:
             lambda: self.limit_bytes,
         )
         """The versions that this machine has pushed, kept so that the next push can send deltas."""
+        self.loans = Loans(layout)
+        """Contains the contents whose paths are lent to jobs."""
         self.pieces = StoredPieces(layout, inventory, catalog)
         """Finds the files and pieces that are already here, so that a fetch neither downloads nor
         writes them again."""
@@ -303,22 +308,27 @@ class ContentStore:
         progress: Callable[[int], object] = lambda count: None,
         *,
         giving_way: Collection[bytes] = (),
+        guard: CopyGuard | None = None,
+        inherited: Inherited = tuple,
     ) -> int:
         """Make room for a content, and reserve it until :meth:`adopt` or :meth:`give_up`. The least
         recently used contents are removed if necessary. ``replaces`` is a content whose files will
         become those of this one, so that both need the same room. The contents in ``giving_way``
-        may be removed although they are placed.
+        may be removed although they are placed. ``guard`` is asked in place of the store's own.
 
         Files of it that are here already are hashed, with ``progress`` as in :meth:`check`.
+        ``inherited`` returns the numbers of those that may keep their date in a large version.
 
         Returns the bytes of the files that are not here. With 0 there is nothing to fetch. Raises
         :class:`LocalError` with the numbers if there is too little room; nothing is reserved then.
         """
+        pressure = Pressure.NEXT_PUSH if giving_way else Pressure.PUSH
+        occasion = Occasion(pressure, HostFacts(standby=giving_way), guard)
         with explained(f"make room in the store {self.directory}"):
             while True:
                 try:
                     return self._arrivals.reserve(
-                        content, manifest, replaces, progress, self.limit_bytes, giving_way
+                        content, manifest, replaces, progress, self.limit_bytes, occasion, inherited
                     )
                 except NoRoom as error:  # here, neither store is locked
                     other, short = self._neighbour, error.short_bytes
@@ -400,7 +410,22 @@ class ContentStore:
         """Remove these contents unless they are pinned, placed, in use or refused by the guard.
         Return those that went."""
         with self._changes.of():
-            return self._room.discard(contents)
+            return self._room.discard(contents, FOR_ROOM)
+
+    def free_dropped(self, contents: Collection[bytes]) -> list[bytes]:
+        """Remove these contents, which retention has dropped, unless they have a reason to stay.
+        Return those that went."""
+        with self._changes.of():
+            self.loans.receive(self._catalog.snapshot().stored)
+            return self._room.discard(contents, Occasion(Pressure.DROPPED, self._facts()))
+
+    def reasons(self, contents: Iterable[bytes]) -> dict[bytes, list[Reason]]:
+        """Return the store's own reasons why each of these contents stays."""
+        with self._reading():
+            return self._room.reasons(contents, self._facts())
+
+    def _facts(self) -> HostFacts:
+        return HostFacts((), self.loans, latest_of(self._catalog.snapshot().stored.values()))
 
     def assign(self, contents: Collection[bytes]) -> None:
         """Let these contents, and no others, use the reserve down to its floor."""
@@ -477,6 +502,16 @@ class ContentStore:
         and may raise to stop."""
         with explained(f"verify the store {self.directory}"):
             return self._integrity.check(files, progress)
+
+    def check_again(
+        self, content: bytes, inherited: Inherited, progress: Callable[[int], object]
+    ) -> bool:
+        """:meth:`check` the files of a stored content that :meth:`room_for` would hash. Return
+        whether it is here and intact."""
+        if (found := self.find(content)) is None:
+            return False
+        with explained(f"verify the store {self.directory}"):
+            return self._arrivals.check_again(found.manifest, inherited, progress)
 
     def make_durable(self, content: bytes) -> bool:
         """Make a content survive a power cut: its data, its manifest and their directories. Return

@@ -244,6 +244,8 @@ class Assignment(AsJson):
     fallback: FileRecord | None = None
     """The last good version, with the tag's signature of that time. Only a host that runs no
     version gets it, while the rollout cannot go on."""
+    check: int = 0
+    """The number under which a push wants the stored files hashed again, or 0."""
 
 
 @dataclass(frozen=True, slots=True)

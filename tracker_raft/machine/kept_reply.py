@@ -17,7 +17,7 @@ from tracker_raft.machine.names.record import NewName
 from tracker_raft.machine.operations import parse
 from tracker_raft.protocol.commands import Operation, Publish
 from tracker_raft.protocol.entries import Body
-from tracker_raft.versions import NEWEST
+from tracker_raft.versions import NEWEST, REASONS_SINCE
 
 Reply = bytes | tuple[str, str]
 """A stored reply: the msgpack of the ``ok`` map, or the pair (error code, text)."""
@@ -63,9 +63,17 @@ def is_same(body: Body, mark: int, answer: dict[str, Any]) -> bool:
     except P2PError:
         return mark == UNREADABLE
     if mark:
-        return mark == mark_of(operation)
+        return mark == mark_of(operation) or mark == _mark_at(body, REASONS_SINCE - 1)
     file = answer["ok"]["file"]
     return isinstance(operation, Publish) and (operation.name, operation.content) == (
         file["name"],
         file["content"],
     )
+
+
+def _mark_at(body: Body, version: int) -> int:
+    """Return the mark of an operation that first ran at ``version``, without its later fields."""
+    try:
+        return mark_of(parse(body, version))
+    except P2PError:
+        return 0

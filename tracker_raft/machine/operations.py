@@ -28,7 +28,14 @@ from tracker_raft.protocol.files import UNDO_FIELDS
 from tracker_raft.protocol.meta import META_FIELDS
 from tracker_raft.protocol.releases import RELEASE_FIELDS
 from tracker_raft.protocol.wide_tags import check_logged_tags
-from tracker_raft.versions import META_SINCE, NEWEST, RAISE_VERSION, RELEASES_SINCE, beyond
+from tracker_raft.versions import (
+    META_SINCE,
+    NEWEST,
+    RAISE_VERSION,
+    REASONS_SINCE,
+    RELEASES_SINCE,
+    beyond,
+)
 
 _LOGGED: Final = {op: cls for op, cls in DECLARED.items() if cls.declared.since is not None}
 OUTSIDE_SESSIONS: Final = (
@@ -45,6 +52,15 @@ ROW_OPERATIONS: Final = frozenset({Publish.op})
 """Names of the operations that may be arrays. Any other array stops the node."""
 WIDE: Final = (PublishMany.op, CommitStage.op, SetOwnRetention.op)
 """The names of the operations that may take several positions in an entry (:func:`width`)."""
+_FIELDS_9: Final = {
+    "stage": ("keep", "inherited"),
+    "commit_stage": ("keep",),
+    "keep": ("check", "inherited"),
+    "report_copies": ("can_check", "checked"),
+    "release_copies": ("room_for", "last_resort"),
+    "note_backup": ("index",),
+}
+"""The fields that cluster version 9 adds to each operation. Earlier releases ignore them."""
 
 
 def width(body: Body) -> int:
@@ -97,6 +113,8 @@ def parse(body: Body, version: int) -> Operation:
     if version < RELEASES_SINCE:
         later = *RELEASE_FIELDS, *UNDO_FIELDS
         body = {key: value for key, value in body.items() if key not in later}
+    if version < REASONS_SINCE:
+        body = {key: value for key, value in body.items() if key not in _FIELDS_9.get(op, ())}
     operation = _LOGGED[op].from_wire(body)
     check_logged_tags(operation, version)
     check_labels_allowed(operation, version)

@@ -23,7 +23,7 @@ from typing import Any, Final, NamedTuple
 from tracker_raft.errors import Conflict, LimitReached, NotFound, Outdated
 from tracker_raft.machine.names import record as naming
 from tracker_raft.machine.names.about import about_of
-from tracker_raft.machine.names.attempts import NEWEST, Attempt, Step
+from tracker_raft.machine.names.attempts import BASE_NAMES_MAX, NEWEST, Attempt, Step
 from tracker_raft.machine.names.record import VersionHistory
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.part import TimedPart
@@ -179,6 +179,8 @@ class PushTable(TimedPart):
             won_order=present.won_order if present else 0,
             kept=kept,
             meta=wanted.meta,
+            keep=wanted.keep,
+            base=wanted.base if self._registry.has_reasons else b"",
         )
         try:
             _require_turn(name, history, version, wanted.tags, lost)
@@ -188,7 +190,8 @@ class PushTable(TimedPart):
         self._attempts.put(attempt)
         is_needed = not wanted.or_fewer and sum(one != wanted.apart for one in able) < wanted.copies
         apart = "" if is_needed else wanted.apart
-        keep = ops.KeepVersion(versioned, wanted.copies, wanted.on, apart, wanted.or_fewer)
+        check = self._registry.has_reasons, wanted.inherited
+        keep = ops.KeepVersion(versioned, wanted.copies, wanted.on, apart, wanted.or_fewer, *check)
         self._copies.demand(keep, able, wanted.base)
         file = self._registry.by_name_or_staged(versioned).to_wire()
         return {"file": file, "retry": earlier is not None, "created": not history.has(version)}
@@ -259,7 +262,10 @@ class PushTable(TimedPart):
             naming.require_signed(f"{name}@{one.tag}", one.pointer, number, after_ms)
         if not self._copies.is_complete(attempt.versioned):
             return {"committed": False}
-        registry.release(name, version if is_new else None, tags, actor)
+        keep = wanted.keep if is_newest else 0  # else it could drop the version that it publishes
+        registry.release(name, version if is_new else None, tags, actor, keep)
+        self._copies.checks.close(attempt.versioned)
+        self._release_base(attempt)
         self._won(attempt, [*wanted.tags, *[NEWEST] * is_newest])
         self._copies.follow_names(now_ms)
         return {
@@ -303,11 +309,16 @@ class PushTable(TimedPart):
         attempts.put(attempt._replace(pushes=(), until_ms=until_ms, kept=None))
         if attempt.is_running:
             self._copies.ask_again(attempt.versioned, attempt.kept, now_ms)
+            self._release_base(attempt)
         idle = [one for one in attempts.of_name(attempt.name) if not one.pushes]
         if len(idle) > REMEMBERED_PER_NAME_MAX:
             attempts.drop(*min(idle, key=lambda one: (one.until_ms, one.order))[:2])
         if len(attempts.remembered) > REMEMBERED_MAX:
             attempts.drop(*attempts.remembered[0][1:])
+
+    def _release_base(self, attempt: Attempt) -> None:
+        for name in self._registry.names_of(attempt.base, BASE_NAMES_MAX) if attempt.base else ():
+            self._registry.overdue.review(name)
 
     def forget(self, name: str) -> None:
         """Forget the ended pushes of a removed name, whose version numbers begin again. Pushes with

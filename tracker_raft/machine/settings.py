@@ -2,7 +2,7 @@
 
 Those of :data:`KEYS` are the retention policy. ``identity`` is 1 while identity is offered, and 2
 once it is required (:mod:`tracker_raft.identity.protection`). ``backup_made_s`` is the Unix time of
-the last backup that a client noted.
+the last backup that a client noted. Other parts keep single numbers here too, under their own keys.
 
 Unset ones are absent. So a cluster without settings has the same state hash and snapshot as one of
 a release before settings. Names are those of the wire, where unseeded contents are ``unsourced``.
@@ -63,7 +63,7 @@ class ReplicatedSettings(StatePart):
         present = self.identity
         if _MODES.index(mode) not in (_MODES.index(present), _MODES.index(present) + 1):
             raise Conflict(f"identity is {present}, so it cannot become {mode}; nothing was done")
-        self._set(IDENTITY, _MODES.index(mode))
+        self.put(IDENTITY, _MODES.index(mode))
 
     @property
     def backup_made_s(self) -> int:
@@ -74,17 +74,20 @@ class ReplicatedSettings(StatePart):
     def note_backup(self, made_s: int) -> None:
         """Record the time of a backup, even if it is earlier than the stored one. Otherwise one
         wrong clock would hide that later backups are missing."""
-        self._set(BACKUP, made_s)
+        self.put(BACKUP, made_s)
 
     def change(self, wanted: SetRetention) -> dict[str, Any]:
         """Apply ``wanted`` and return the whole policy (:meth:`shown`)."""
         for key in KEYS:
             value = getattr(wanted, key)
             if value is not None:
-                self._set(key, value)
+                self.put(key, value)
         return self.shown()
 
-    def _set(self, key: str, value: int) -> None:
+    def get(self, key: str) -> int:
+        return self._values.get(key, 0)
+
+    def put(self, key: str, value: int) -> None:
         before = self._values.get(key, 0)
         if before == value:
             return
@@ -118,7 +121,7 @@ class ReplicatedSettings(StatePart):
     def load(self, rows: Iterable[tuple[str, int]]) -> None:
         """Load rows of a snapshot."""
         for key, value in rows:
-            self._set(key, value)
+            self.put(key, value)
 
 
 def _check_setting(key: str, value: int) -> None:

@@ -75,6 +75,7 @@ class Tables:
             self.placements,
             self.origins,
             self.publishers,
+            self.registry.backed_up,
         )
         """All parts of the state, in the order in which they expire and are written to a snapshot.
         That order is part of the format."""

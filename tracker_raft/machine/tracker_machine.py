@@ -73,6 +73,7 @@ from tracker_raft.versions import (
     OLDEST,
     OWN_RETENTION_SINCE,
     RAISE_VERSION,
+    REASONS_SINCE,
     RELEASES_SINCE,
     ROLLOUTS_SINCE,
     SERVICE_SINCE,
@@ -160,6 +161,10 @@ class TrackerMachine:
         tables.audit.end_entry(index, time_ms)
         tables.sweep.run(time_ms, (index, end))
         self.placements.end_entry(time_ms)
+        while self._registry.overdue.to_review:
+            place = max((index, end), (changes.place[0], changes.place[1] + 1))
+            if self._registry.drop_overdue(place):
+                self.placements.end_entry(time_ms)
         changes.trim()
         if self._changed and (len(changes) != kept or changes.horizon != horizon):
             self._changed()
@@ -280,6 +285,8 @@ class TrackerMachine:
             self.placements.copies.reconsider(self.time_ms)
         if before < SERVICE_SINCE <= asked:
             self.placements.rollouts.current.review_after_upgrade()
+        if before < REASONS_SINCE <= asked:
+            self._tables.sweep.begin(self.time_ms)
         return {"version": self.version}
 
     def _is_at(self, version: int) -> None:
@@ -299,6 +306,7 @@ class TrackerMachine:
         if version >= SERVICE_SINCE:
             self.placements.rollouts.current.count_service()
         self._registry.trims = version >= OWN_RETENTION_SINCE
+        self._registry.has_reasons = version >= REASONS_SINCE
         if version >= IMAGES_SINCE:
             self._tables.namespaces.line_of = self._tables.access.line_of
             self._tables.access.on_other_line = self._tables.namespaces.line_changed
@@ -340,7 +348,10 @@ class TrackerMachine:
             if table.carried is not None:
                 rows = (row for _, row in table.after(None) if row is not None)
                 machine._by_kind[kind].load(table.carried(rows))
-        machine._tables.sweep.begin(machine.time_ms)
+        if self.version >= REASONS_SINCE:
+            machine._registry.backed_up.note(index)
+        if self.version != OWN_RETENTION_SINCE:  # its sweep drops versions, and waits for the rise
+            machine._tables.sweep.begin(machine.time_ms)
         return machine
 
     # -- reads ------------------------------------------------------------------------------------

@@ -1,4 +1,4 @@
-"""The operation that records a backup. Pure."""
+"""The operations that record a backup. Pure."""
 
 from __future__ import annotations
 
@@ -12,6 +12,11 @@ from tracker_raft.protocol.operation import (
 from tracker_raft.protocol.roles import OPERATOR
 
 
+@write("begin_backup", since=9, role=OPERATOR, names=None, phrase=None)
+class BeginBackup(Operation):
+    """Announce a backup, so that the stores keep what its tags will need. Reply: ``{}``."""
+
+
 @write("note_backup", since=3, role=OPERATOR, names=None, phrase="made a backup")
 class NoteBackup(Operation):
     """Record that a client has a complete backup of this cluster, verified and on its disk.
@@ -22,8 +27,11 @@ class NoteBackup(Operation):
     made_s: int
     """The Unix time of the backup, by the clock of the machine that made it. Logical time would
     stand still in a cluster without writes."""
+    index: int = 0
+    """The last log entry that the backup includes. 0 means the one before this operation."""
 
     def __post_init__(self) -> None:
+        check_int("index", self.index, 0, INTEGER_MAX)
         check_int("made_s", self.made_s, 1, INTEGER_MAX)
 
     def audit(self, ok: Reply) -> AuditRows:

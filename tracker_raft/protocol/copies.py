@@ -26,6 +26,7 @@ from tracker_raft.protocol.fields import (
     check_text,
     split_reference,
 )
+from tracker_raft.protocol.inherited import inherited_runs
 from tracker_raft.protocol.operation import AuditRows, Operation, Reply, read, write
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.roles import OPERATOR, PUBLISHER, READER
@@ -65,6 +66,12 @@ def _check_after(value: object) -> None:
         check_content("after", value)
 
 
+def _check_purpose(room_for: object, last_resort: object) -> None:
+    if room_for != b"":
+        check_content("room_for", room_for)
+    check_bool("last_resort", last_resort)
+
+
 @write("register_agent", since=4, role=READER, names=None, phrase=None)
 class RegisterAgent(ReportAgent):
     """Register an agent that reports its copies. The agent begins each lease with this form of
@@ -100,12 +107,24 @@ class ReportCopies(Operation):
     ready: bytes = b""
     """The joined hashes (:func:`ready_mark`) of the placed names that are ready for jobs on the
     agent's host."""
+    can_check: bool = False
+    """Whether the agent hashes a stored version again when its assignment has a ``check``."""
+    checked: tuple[tuple[bytes, int], ...] = ()
+    """The checks that the agent has passed, as pairs of a content id and the check's number."""
 
     def __post_init__(self) -> None:
         check_peer(self.peer)
         check_int("revision", self.revision, 0, INTEGER_MAX)
         _check_contents("held", self.held)
         _check_contents("lost", self.lost)
+        check_bool("can_check", self.can_check)
+        if not isinstance(self.checked, tuple) or len(self.checked) > CONTENTS_MAX:
+            raise BadRequest(f"checked is {brief(self.checked)}, expected up to {CONTENTS_MAX}")
+        for pair in self.checked:
+            if not isinstance(pair, tuple) or len(pair) != 2:
+                raise BadRequest(f"a check is {brief(pair)}, expected content and number")
+            check_content("checked", pair[0])
+            check_int("checked", pair[1], 1, INTEGER_MAX)
         check_int("room_bytes", self.room_bytes, 0, INTEGER_MAX)
         size = len(self.ready) if isinstance(self.ready, bytes) else -1
         if not 0 <= size <= READY_MAX * READY_MARK_BYTES or size % READY_MARK_BYTES:
@@ -146,10 +165,15 @@ class ReleaseCopies(Operation):
 
     peer: str
     contents: tuple[bytes, ...]
+    room_for: bytes = b""
+    """The content that needs the room. With it, no copy ends unless all of them may."""
+    last_resort: bool = False
+    """Whether the agent has found no room among the copies that give way to any content."""
 
     def __post_init__(self) -> None:
         check_peer(self.peer)
         _check_contents("contents", self.contents)
+        _check_purpose(self.room_for, self.last_resort)
 
 
 @read("held_copies", role=READER)
@@ -162,10 +186,41 @@ class ReadHeldCopies(Operation):
 
     peer: str
     after: bytes = b""
+    room_for: bytes = b""
+    last_resort: bool = False
+    """Both are as in ``release_copies``."""
 
     def __post_init__(self) -> None:
         check_peer(self.peer)
         _check_after(self.after)
+        _check_purpose(self.room_for, self.last_resort)
+
+
+@read("reasons", role=READER)
+class ReadReasons(Operation):
+    """Read why these contents stay on ``agent``, or without any, why its first copies do.
+
+    Reply: ``{"copies": [{"content", "name", "reasons": [text...]}...]}``. ``name`` is ``NAME@vN``,
+    or empty if it is unpublished. :mod:`tracker_raft.protocol.reasons` has the words.
+    """
+
+    agent: str
+    contents: tuple[bytes, ...] = ()
+
+    def __post_init__(self) -> None:
+        check_peer(self.agent)
+        _check_contents("contents", self.contents)
+
+
+@read("inherited", role=READER)
+class ReadInherited(Operation):
+    """Read which files of a content came from its base. Reply: ``{"inherited": text}``, as in
+    :mod:`tracker_raft.protocol.inherited`."""
+
+    content: bytes
+
+    def __post_init__(self) -> None:
+        check_content("content", self.content)
 
 
 @read("needed_copies", role=OPERATOR)
@@ -201,6 +256,9 @@ class KeepVersion(Operation):
     or_fewer: bool = False
     """Whether fewer copies suffice while too few agents can be chosen, as long as each of those
     agents has one."""
+    check: bool = False
+    """Whether the chosen agents must hash their copies again, except the ``inherited`` files."""
+    inherited: str = ""
 
     def __post_init__(self) -> None:
         split_reference(self.name)
@@ -208,6 +266,8 @@ class KeepVersion(Operation):
         check_labels("on", self.on)
         check_text("apart", self.apart, LABEL_BYTES_MAX)
         check_bool("or_fewer", self.or_fewer)
+        check_bool("check", self.check)
+        inherited_runs(self.inherited)
 
     def audit(self, ok: Reply) -> AuditRows:
         yield 0, self.name, f"{self.copies} copies on {self.on or 'any hosts'}"
@@ -220,6 +280,7 @@ class ReadCopies(Operation):
     Reply: ``{"file": FileRecord, "wanted": int, "held": int, "hosts": [...], "holders": [peer...],
     "apart": text}``. ``wanted`` is 0 unless it is kept. ``hosts``: the agents chosen for that, as
     in ``rollout``; ``held`` of them hold it. ``holders``: the first 100 agents that hold it.
+    ``checked``, if there are any: those of the ``held`` that hash their copies again for a push.
     """
 
     name: str

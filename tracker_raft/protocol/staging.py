@@ -23,8 +23,10 @@ from tracker_raft.protocol.fields import (
     split_reference,
 )
 from tracker_raft.protocol.files import Publish
+from tracker_raft.protocol.inherited import inherited_runs
 from tracker_raft.protocol.meta import check_meta_text
 from tracker_raft.protocol.operation import AuditRows, Operation, Reply, read, write
+from tracker_raft.protocol.retention import OWN_KEPT_MAX
 from tracker_raft.protocol.roles import PUBLISHER
 from tracker_raft.protocol.signatures import check_signature, time_of
 
@@ -131,8 +133,14 @@ class Stage(Operation):
     """The metadata of the version as ``KEY=VALUE`` lines, as in ``publish``."""
     base: bytes = b""
     """The content on which the version builds. The agents that hold it get the copies."""
+    keep: int = 0
+    """The retention that the commit will set. Until then it only tells which copies are surplus."""
+    inherited: str = ""
+    """The files that come from ``base`` (:mod:`tracker_raft.protocol.inherited`)."""
 
     def __post_init__(self) -> None:
+        check_int("keep", self.keep, 0, OWN_KEPT_MAX)
+        inherited_runs(self.inherited)
         if self.base != b"":
             check_content("base", self.base)
         _check_push(self.name, self.content, self.push)
@@ -204,8 +212,11 @@ class CommitStage(Operation):
     """The name, or one of its tags, that must be at the version ``expected``, or at this one."""
     expected: int = 0
     """0 expects that there is no such reference."""
+    keep: int = 0
+    """The retention that the name gets if the version becomes its newest. 0 changes nothing."""
 
     def __post_init__(self) -> None:
+        check_int("keep", self.keep, 0, OWN_KEPT_MAX)
         check_int("expected", self.expected, 0, INTEGER_MAX)
         if self.expects != "" and split_reference(self.expects)[0] != self.name:
             raise BadRequest(f"expects is {brief(self.expects)}, expected the name or a tag of it")

@@ -42,9 +42,6 @@ from tracker_raft.errors import LocalError, NotFound
 from tracker_raft.protocol.commands import parse_content_hex
 
 LINKED: Final = "linked"
-LENT: Final = "lent"
-LENT_S: Final = 86_400.0
-"""How long a job may read a path that it has asked for, although retention drops the version."""
 SYNCED_ENTRIES_MAX: Final = 16
 """A path with up to this many files and directories is synced entry by entry."""
 WATCHED_FILES_MAX: Final = 256
@@ -88,19 +85,8 @@ class VersionPaths:
         used now. ``lends`` is for a caller that holds no lock on it. Raises :class:`NotFound`."""
         place = self._place(content)
         self._provide(content, place)
-        self.touch(content)
-        with suppress(OSError):
-            if lends and not self._disk.exists(mark := self._layout.stored(content).path / LENT):
-                self._disk.replace(mark, b"", sync=False)
+        (self._store.loans.lend if lends else self.touch)(content)
         return place
-
-    def is_lent(self, content: bytes) -> bool:
-        """Whether a job has asked for the path of a content, and may still read it."""
-        entry = self._layout.stored(content)
-        with suppress(OSError):
-            age_s = self._disk.now_ns() / 10**9 - entry.used_s()
-            return age_s < LENT_S and self._disk.exists(entry.path / LENT)
-        return False
 
     def touch(self, content: bytes) -> None:
         """Record that the content was used now, if the disk allows. This raises nothing."""

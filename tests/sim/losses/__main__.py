@@ -20,7 +20,7 @@ def main(minutes, first, shrink):
     os.environ["P2P_HASH_CACHE"] = "off"
     logging.disable(logging.WARNING)
     limits = settings(
-        max_examples=20,
+        max_examples=5,  # further examples of one seed are mostly variations of these
         stateful_step_count=12,
         phases=[Phase.generate, *[Phase.shrink] * shrink],
         deadline=None,

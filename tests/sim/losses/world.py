@@ -13,6 +13,7 @@ from peer.files.scan import scan
 from peer.pushing import based, run
 from peer.store import arrivals
 from peer.store.files import file_key
+from peer.store.lending import Loans
 from tests.sim.fleet.host import Host
 from tests.sim.fleet.trackers import Trackers
 from tests.sim.fleet.versions import Version, read
@@ -71,6 +72,7 @@ class World(Fleet):
         clock, enter = SimpleNamespace(monotonic=self.now_s), self._patches.enter_context
         enter(patch.object(run, "time", clock))
         enter(patch.object(based, "turn", lambda *_: nullcontext()))
+        enter(patch.object(Loans, "receive"))  # the simulated disk has no pipes
         enter(patch.object(arrivals, "REHASHED_BYTES_MAX", 0))  # these versions count as large
         super().__enter__()
         self.run(2)

@@ -13,6 +13,7 @@ The cluster then records when the backup was made. So its ``status`` shows if th
 
 from __future__ import annotations
 
+import contextlib
 import fcntl
 import hashlib
 import logging
@@ -96,6 +97,8 @@ def take_backup(
             f"--force"
         )
     index = client.list(limit=1, deadline_s=min(deadline_s, client.config.deadline_s)).index
+    with contextlib.suppress(P2PError):  # a cluster that takes no writes moves no tag either
+        client.call(commands.BeginBackup(), deadline_s=min(deadline_s, NOTE_S))
     with _part_file(path) as (part, file):
         head, sha256 = _fetch(client._requester, index, file, deadline)
         if check is not None:
@@ -108,7 +111,7 @@ def take_backup(
 def _note(client: TrackerClient, head: BackupHead) -> None:
     """Record the backup in the cluster. It is good all the same if that fails."""
     try:
-        client.call(commands.NoteBackup(int(head.made_s)), deadline_s=NOTE_S)
+        client.call(commands.NoteBackup(int(head.made_s), head.index), deadline_s=NOTE_S)
     except (Unsupported, UnknownOperation):
         log.debug("a cluster of this version does not record its backups")
     except P2PError as error:

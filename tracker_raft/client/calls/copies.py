@@ -45,6 +45,8 @@ class VersionCopies(AsJson):
     holders: tuple[str, ...]
     """The peer ids of the first 100 agents that hold the version, chosen or not."""
     apart: str = ""
+    checked: tuple[str, ...] = ()
+    """The peer ids of those that are :attr:`held`, and that hash their copies again for a push."""
 
     @property
     def is_complete(self) -> bool:
@@ -120,6 +122,8 @@ class CopyCalls:
         *,
         apart: str = "",
         or_fewer: bool = False,
+        check: bool = False,
+        inherited: str = "",
         deadline_s: Duration | None = None,
     ) -> VersionCopies:
         """Tell agents to keep copies of one version for as long as it exists.
@@ -135,6 +139,9 @@ class CopyCalls:
             apart: The peer id of an agent that gets a copy only if no other agent can.
             or_fewer: Require only as many copies as there are agents now, and at least one. Agents
                 that join later get the other copies.
+            check: Have the agents hash the copies that they hold already, before those count
+                again. Trackers before cluster version 9 ignore it.
+            inherited: The numbers of the files that a check may skip, as runs such as ``0-3,5-9``.
             deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
                 the default of the client.
 
@@ -152,7 +159,7 @@ class CopyCalls:
         """
         name = reference_of(name)
         selector = ordered_selector(narrowing("on", on, "for any agents"))
-        operation = commands.KeepVersion(name, copies, selector, apart, or_fewer)
+        operation = commands.KeepVersion(name, copies, selector, apart, or_fewer, check, inherited)
         return read_reply(operation, self.call(operation, deadline_s=deadline_s), _copies)
 
     def copies(self, name: Reference, *, deadline_s: Duration | None = None) -> VersionCopies:
@@ -248,12 +255,19 @@ class CopyCalls:
 
     # -- for agents -------------------------------------------------------------------------------
 
-    def held_copies(self, peer: str, *, deadline_s: Duration | None = None) -> HeldCopies:
+    def held_copies(
+        self,
+        peer: str,
+        *,
+        room_for: bytes = b"",
+        last_resort: bool = False,
+        deadline_s: Duration | None = None,
+    ) -> HeldCopies:
         """Return the copies that the trackers count for ``peer``, an agent of this user. Raises
         :class:`NotFound` unless it is registered."""
 
         def make(after: str = "") -> commands.ReadHeldCopies:
-            return commands.ReadHeldCopies(peer, bytes.fromhex(after))
+            return commands.ReadHeldCopies(peer, bytes.fromhex(after), room_for, last_resort)
 
         call = partial(self.call, deadline_s=deadline_s)
         found = [*pages(call, make, "copies", _held, lambda row: (row[0].hex(),))]
@@ -273,17 +287,18 @@ class CopyCalls:
         room_bytes: Size,
         ready: bytes,
         *,
+        checked: Sequence[tuple[bytes, int]] | None = None,
         deadline_s: Duration | None = None,
     ) -> tuple[int, frozenset[bytes]]:
         """Report the contents that agent ``peer`` has gained (``held``) and ``lost`` since
-        ``revision``.
+        ``revision``. ``checked`` has the checks that it has passed, if it can check.
 
         Return the next revision, and the contents of ``held`` that were refused because of a limit.
         Raises :class:`Conflict` if the trackers have another revision, and :class:`NotFound`.
         """
         room_bytes = in_bytes(room_bytes)
-        fields = tuple(held), tuple(lost), room_bytes, ready
-        operation = commands.ReportCopies(peer, revision, *fields)
+        fields = tuple(held), tuple(lost), room_bytes, ready, checked is not None
+        operation = commands.ReportCopies(peer, revision, *fields, tuple(checked or ()))
         return read_reply(
             operation,
             self.call(operation, deadline_s=deadline_s),
@@ -301,13 +316,19 @@ class CopyCalls:
         self.call(operation, deadline_s=deadline_s)
 
     def release_copies(
-        self, peer: str, contents: Collection[bytes], *, deadline_s: Duration | None = None
+        self,
+        peer: str,
+        contents: Collection[bytes],
+        *,
+        room_for: bytes = b"",
+        last_resort: bool = False,
+        deadline_s: Duration | None = None,
     ) -> frozenset[bytes]:
         """Ask whether an agent may evict these contents. Returns those that must stay."""
         asked, needed = sorted(contents), set[bytes]()
         for start in range(0, len(asked), commands.CONTENTS_MAX):
             some = tuple(asked[start : start + commands.CONTENTS_MAX])
-            operation = commands.ReleaseCopies(peer, some)
+            operation = commands.ReleaseCopies(peer, some, room_for, last_resort)
             reply = self.call(operation, deadline_s=deadline_s)
             needed |= read_reply(operation, reply, lambda body: _contents(body["needed"]))
         return frozenset(needed)
@@ -325,6 +346,7 @@ def _copies(body: dict[str, Any]) -> VersionCopies:
         tuple(map(rollout_host, body["hosts"])),
         tuple(map(commands.check_peer, body["holders"])),
         str(body["apart"]),
+        tuple(map(commands.check_peer, body.get("checked", ()))),
     )
 
 

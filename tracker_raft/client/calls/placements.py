@@ -467,6 +467,7 @@ def _assignment(row: dict[str, Any]) -> Assignment:
         turn_of(row.get("turn", {})),
         fetch_only=row.get("fetch_only") is True,
         fallback=FileRecord.from_wire(row["fallback"]) if "fallback" in row else None,
+        check=count_of(row, "check") if "check" in row else 0,
     )
 
 

@@ -131,6 +131,8 @@ class StagingCalls:
         began: int = 0,
         meta: Meta | None = None,
         base: bytes = b"",
+        inherited: str = "",
+        keep: int = 0,
         lease_s: Duration = STAGE_LEASE_MS / 1000,
         deadline_s: Duration | None = None,
     ) -> Staged:
@@ -153,7 +155,9 @@ class StagingCalls:
         wish = _tags(tags), copies, _selector(on), apart, or_fewer, anew, began
         fields = (name, content_bytes(content), push, *numbers, *wish, lease_ms)
         given = checked_meta(meta)
-        plain = commands.Stage(*fields, meta=meta_text(given), base=bytes(base))
+        plain = commands.Stage(
+            *fields, meta=meta_text(given), base=bytes(base), keep=keep, inherited=inherited
+        )
         if given:
             self.require_meta(given, deadline_s=deadline.rest())
 
@@ -186,10 +190,11 @@ class StagingCalls:
         *,
         expects: str = "",
         expected: int = 0,
+        keep: int = 0,
         deadline_s: Duration | None = None,
     ) -> Committed | None:
         """Publish the staged version and move its tags, in one step. Return None if copies are
-        still missing.
+        still missing. From cluster version 9 on, ``keep`` sets the retention in the same step.
 
         Raises :class:`Conflict` if a later push has one of the tags, :class:`NotFound` if the
         lease has ended or the version needs another number, :class:`Forbidden` and
@@ -202,6 +207,7 @@ class StagingCalls:
             meta=meta_text(staged.meta),
             expects=expects,
             expected=expected,
+            keep=keep,
         )
 
         def signed(signer: PushSigner) -> Operation:

@@ -127,6 +127,9 @@ class SteeringCalls:
         before = 0 if found.file is None else found.file.version
         gives_up = found.release.number if unless_complete and found.release else 0
         if isinstance(tag, str):
+            if is_good(found):  # else it names a failed version, and any way out is better
+                way_back = self.copies(f"{bare}@v{found.undo}", deadline_s=deadline_s)
+                self._require_source(way_back, deadline_s)
             warning = self.tag_warning(bare, tag, found.undo, deadline_s=deadline_s)
             back = commands.Tag(bare, tag, found.undo, before, gives_up=gives_up)
             with _unless_changed(name):
@@ -134,6 +137,16 @@ class SteeringCalls:
         else:
             file, warning = self._publish_again(found, before, gives_up, deadline_s)
         return Undone(name, file, before, found.undo, is_good(found), warning, found.release)
+
+    def _require_source(self, kept: VersionCopies, deadline_s: Duration | None) -> None:
+        good = kept.file
+        if not (
+            kept.holders or good.origin or self.peers(good.content, deadline_s=deadline_s).total
+        ):
+            raise Conflict(
+                f"no host has the files of {good.versioned}, so nothing was done. Start an agent "
+                f"that has them, or run {quoted_command('push', 'PATH', '--name', good.versioned)}"
+            )
 
     def _publish_again(
         self, found: Rollout, newest: int, gives_up: int, deadline_s: Duration | None
@@ -143,11 +156,7 @@ class SteeringCalls:
         name, version = found.name, found.undo
         kept = self.copies(f"{name}@v{version}", deadline_s=deadline_s)
         good = kept.file
-        if not kept.holders and not self.peers(good.content, deadline_s=deadline_s).total:
-            raise Conflict(
-                f"no host has the files of {good.versioned}, so nothing was done. Start an agent "
-                f"that has them, or run {quoted_command('push', 'PATH', '--name', name)}"
-            )
+        self._require_source(kept, deadline_s)
         refusal = self.signer_refusal(name, deadline_s=deadline_s)
         warnings = [f"some hosts may refuse this version: {refusal}"] if refusal else []
         present = self.lookup(name, deadline_s=deadline_s)

@@ -15,8 +15,16 @@ def close_session(op: ops.CloseSession, tables: Tables, call: Call) -> Reply:
 
 
 @handler
+def begin_backup(op: ops.BeginBackup, tables: Tables, call: Call) -> Reply:
+    tables.registry.backed_up.begin()
+    return {}
+
+
+@handler
 def note_backup(op: ops.NoteBackup, tables: Tables, call: Call) -> Reply:
     tables.settings.note_backup(op.made_s)
+    if (registry := tables.registry).has_reasons:
+        registry.backed_up.note(min(op.index or registry.index, registry.index - 1))
     return {}
 
 

@@ -116,6 +116,19 @@ def held_copies(op: ops.ReadHeldCopies, tables: Tables, call: Call) -> Reply:
 
 
 @handler
+def reasons(op: ops.ReadReasons, tables: Tables, call: Call) -> Reply:
+    return tables.placements.copies.reasons(op, tables.namespaces.view(call.actor))
+
+
+@handler
+def inherited(op: ops.ReadInherited, tables: Tables, call: Call) -> Reply:
+    sees, registry = tables.namespaces.view(call.actor), tables.registry
+    if sees is None or registry.is_seen(op.content, sees) or registry.staged_with(op.content, sees):
+        return {"inherited": tables.placements.copies.checks.inherited(op.content)}
+    return {"inherited": ""}
+
+
+@handler
 def needed_copies(op: ops.ReadNeededCopies, tables: Tables, call: Call) -> Reply:
     return tables.placements.copies.needed(op)
 

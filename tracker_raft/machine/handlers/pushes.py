@@ -14,7 +14,9 @@ def check_push(op: ops.CheckPush, tables: Tables, call: Call) -> Reply:
     tables.namespaces.check(call.actor, (op.name,))
     version = tables.pushes.check(op, call.actor, call.now_ms).version
     found = {"version": version, "began": tables.pushes.next_order(op.name, call.now_ms)}
-    return {**found, "bases": True} if op.base and tables.version >= BASES_SINCE else found
+    if op.base and tables.version >= BASES_SINCE:
+        found |= {"bases": True, "cluster_version": tables.version}
+    return found
 
 
 @handler

@@ -2,7 +2,8 @@
 
 * :mod:`.registry` is the table of names. Read it first.
 * :mod:`.record` packs the versions and tags of one name into bytes.
-* :mod:`.retention` decides which versions stay, and remembers the dropped ones.
+* :mod:`.reasons` lists why a version stays. :mod:`.overdue` remembers those that go when their
+  reasons end, :mod:`.retention` the dropped ones, and :mod:`.backed_up` those of the last backup.
 * :mod:`.about` has the time, the publisher and the metadata of a version.
 * :mod:`.name_index` keeps the names sorted, and :mod:`.content_index` finds those of a content.
 * :mod:`.publishing` runs adjacent publishes of an entry together.

@@ -33,6 +33,8 @@ from tracker_raft.protocol.signatures import version_of
 NEWEST: Final = ""
 """The entry that stands for the bare name, and so for the newest version, in a list of tags."""
 
+BASE_NAMES_MAX: Final = 16
+"""This many names of a base are searched for one under which an agent may fetch it."""
 AttemptKey = tuple[str, bytes]
 Kept = tuple[str, int, int, str]
 """The copies that are requested for a kept version: (on, copies, least, apart)."""
@@ -79,6 +81,10 @@ class Attempt(NamedTuple):
     """The copies that were requested for this version before the push took its lease."""
     meta: str = ""
     """The metadata of the push that last staged this content. :attr:`signature` covers it."""
+    keep: int = 0
+    """The retention that the push will give its name, or 0."""
+    base: bytes = b""
+    """The content on which the push builds, from cluster version 9 on."""
 
     @property
     def versioned(self) -> str:
@@ -99,7 +105,8 @@ class Attempt(NamedTuple):
 
     @property
     def row(self) -> Row:
-        return self.name, self.content, msgpack.packb(self[2:] if self.meta else self[2:-1])
+        unused = 0 if self.keep or self.base else 2 if self.meta else 3
+        return self.name, self.content, msgpack.packb(self[2 : len(self) - unused])
 
 
 class Attempts:
@@ -116,6 +123,8 @@ class Attempts:
         self._by_name: dict[str, dict[bytes, Attempt]] = {}
         self._running: dict[bytes, dict[str, None]] = {}
         """The names under which each content is being pushed."""
+        self.bases: dict[bytes, set[AttemptKey]] = {}
+        """The running pushes that build on each content. Callers only read it."""
 
     def __bool__(self) -> bool:
         return bool(self._by_name)
@@ -144,6 +153,9 @@ class Attempts:
         """Return the running pushes of ``content``, sorted by name."""
         return [self._rows[name, content] for name in sorted(self._running.get(content, ()))]
 
+    def building_on(self, base: bytes) -> list[Attempt]:
+        return [self._rows[key] for key in sorted(self.bases.get(base, ()))]
+
     def put(self, one: Attempt) -> None:
         self.drop(one.name, one.content)
         self._rows[one.name, one.content] = one
@@ -151,6 +163,8 @@ class Attempts:
         (self.leases if one.pushes else self.remembered).add((one.until_ms, one.name, one.content))
         if one.is_running:
             self._running.setdefault(one.content, {})[one.name] = None
+            if one.base:
+                self.bases.setdefault(one.base, set()).add((one.name, one.content))
         self._digest.add("push", *one.row)
 
     def drop(self, name: str, content: bytes) -> None:
@@ -164,6 +178,10 @@ class Attempts:
             del self._running[content][name]
             if not self._running[content]:
                 del self._running[content]
+            if one.base:
+                self.bases[one.base].remove((name, content))
+                if not self.bases[one.base]:
+                    del self.bases[one.base]
         self._digest.remove("push", *one.row)
 
     def table(self) -> Table:
@@ -189,6 +207,7 @@ def _check_attempt(name: str, content: bytes, packed: bytes) -> None:
     one = _unpack(name, content, packed)
     numbers = one.size, one.manifest_bytes, one.piece_bytes
     Stage(name, content, 1, *numbers, lease_ms=one.lease_ms, signature=one.signature, meta=one.meta)
+    Stage(name, content, 1, base=one.base, keep=one.keep)
     check_int("version", one.version, 1, VERSION_MAX)
     check_int("step", one.step, min(Step), max(Step))
     row_checks.numbers(one.order, one.won_order, one.until_ms)

@@ -4,7 +4,7 @@ Rules
 -----
 * A name has versions 1, 2, 3..., of which the newest ``versions_per_name_max`` are kept. A number
   is never reused while the name exists. Removing the last version removes the name.
-* A new version drops those that retention does not keep (:mod:`~machine.names.retention`).
+* A new version drops those that have no reason to stay (:mod:`~machine.names.reasons`).
 * Publishing the newest content again changes nothing, unless it comes with other metadata. That,
   like other content, makes the next version and needs ``replace``.
 * The content id determines size, manifest length and piece length. A publish with the same id and
@@ -24,7 +24,7 @@ and the order of Python strings are the same.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from itertools import islice, repeat
 from operator import itemgetter
@@ -40,10 +40,13 @@ from tracker_raft.machine.names import record as naming
 from tracker_raft.machine.names.about import About, about_of, meta_in
 from tracker_raft.machine.names.about import to_wire as about_to_wire
 from tracker_raft.machine.names.attempts import Attempts
+from tracker_raft.machine.names.backed_up import BackedUp
 from tracker_raft.machine.names.checks import check_files
 from tracker_raft.machine.names.content_index import ContentIndex
 from tracker_raft.machine.names.history import ChangeHistory
 from tracker_raft.machine.names.name_index import NameIndex
+from tracker_raft.machine.names.overdue import Overdue
+from tracker_raft.machine.names.reasons import Uses, version_reasons
 from tracker_raft.machine.names.record import (
     ACCOUNT_AT,
     UNSIGNED,
@@ -55,7 +58,7 @@ from tracker_raft.machine.names.record import (
     row_of,
     versions_to_keep,
 )
-from tracker_raft.machine.names.retention import TRIMMED_MAX, DroppedContents, staying
+from tracker_raft.machine.names.retention import TRIMMED_MAX, DroppedContents
 from tracker_raft.machine.part import StatePart
 from tracker_raft.machine.settings import ReplicatedSettings
 from tracker_raft.machine.snapshot.digest import Digest
@@ -77,6 +80,7 @@ from tracker_raft.protocol.commands import (
     split_reference,
     split_version,
 )
+from tracker_raft.protocol.reasons import Pressure, Reason, standing
 from tracker_raft.protocol.records import TAGS_MAX
 from tracker_raft.protocol.signatures import are_for_first_versions, time_of
 
@@ -119,8 +123,11 @@ class Registry(StatePart):
         self.wall_ms = 0
         """The Unix time of the current entry. If it is 0, new versions record no time or
         publisher."""
-        self.spared: Callable[[str], Collection[int]] = lambda name: ()
-        """The versions of a name that only an explicit removal may take away."""
+        self.used_by_rollouts: Callable[[str], Uses] = lambda name: ()
+        self.has_reasons = False
+        """Whether deletions follow the rules of cluster version 9."""
+        self.overdue = Overdue(digest)
+        self.backed_up = BackedUp(digest, settings)
         self.trims = False
         """Whether retention follows the rules of cluster version 8."""
         self._dropped = DroppedContents(digest)
@@ -171,6 +178,7 @@ class Registry(StatePart):
         version = Version.of(history.highest + 1, file, account.id)
         stay = self._staying(wanted.name, history, version.version)
         self._replace(wanted.name, history, version.version, [*stay, version], drops=self.trims)
+        self._note_overdue(wanted.name)
         return {"file": version.record(wanted.name, history.tags).to_wire(), "created": True}
 
     def about(self, actor: Actor | None, meta: str = "") -> About:
@@ -193,17 +201,66 @@ class Registry(StatePart):
     def versions_kept(self, history: VersionHistory) -> int:
         return history.keep or self._settings.versions_kept or self.versions_max
 
-    def surplus(self, name: str) -> list[Version]:
-        """Return the versions of ``name`` that its retention does not keep."""
+    @property
+    def index(self) -> int:
+        """The index of the log entry whose operation runs."""
+        return self._changes.place[0]
+
+    def uses(self, name: str) -> Uses:
+        yield from self.used_by_rollouts(name)
+        if bases := self.attempts.bases:
+            kept = self.versions_of(name)
+            yield from ((one.version, Reason.BASE) for one in kept if one.content in bases)
+
+    def _may_go(self, name: str, pressure: Pressure, newest: int | None = None) -> set[int]:
+        """Return the versions of ``name`` that have no reason to stay under ``pressure``."""
+        history = self.history(name)
+        newest = self.versions_kept(history) if newest is None else newest
+        reasons = version_reasons(history, newest, self.uses(name))
+        return {version for version, why in reasons.items() if not standing(why, pressure)}
+
+    def _outdated(self, name: str) -> set[int]:
+        """Return the versions that neither a tag nor the number of versions retains."""
         history = self.history(name)
         if len(history.kept) <= (newest := self.versions_kept(history)):
-            return []
-        left = {one.version for one in staying(history, newest, self.spared(name))}
-        return [one for one in history.kept if one.version not in left][:TRIMMED_MAX]
+            return set()
+        return {version for version, why in version_reasons(history, newest, ()).items() if not why}
+
+    def _note_overdue(self, name: str) -> None:
+        if self.has_reasons:
+            self.overdue.put(name, self._outdated(name))
+            self.overdue.review(name)
+
+    def overdue_versions(self, name: str) -> set[int]:
+        noted = self.overdue.of(name)
+        return noted and noted & self._outdated(name)
+
+    def drop_overdue(self, place: Place) -> int:
+        """Drop the overdue versions whose reasons have ended in this entry, each as a change from
+        ``place`` on. Return how many went."""
+        due, self.overdue.to_review, count = self.overdue.to_review, {}, 0
+        for name, evicted in sorted(due.items()):
+            self.overdue.put(name, overdue := self.overdue_versions(name))
+            kept, going = self.versions_of(name), self._may_go(name, Pressure.RETENTION)
+            if gave_way := {one.version for one in kept if one.content in evicted}:
+                going |= gave_way & self._may_go(name, Pressure.NEXT_RELEASE)
+            versions = [one for one in kept if one.version in going and one.version in overdue]
+            count += len(self._drop(name, versions, (place[0], place[1] + count)))
+        return count
+
+    def surplus(self, name: str) -> list[Version]:
+        """Return the versions of ``name`` that its retention does not keep."""
+        going = self._outdated(name) and self._may_go(name, Pressure.RETENTION)
+        return [one for one in self.versions_of(name) if one.version in going][:TRIMMED_MAX]
 
     def trim(self, name: str, place: Place) -> list[int]:
         """Drop the surplus versions, each as a change from ``place`` on. Return their numbers."""
-        going = {one.version: one for one in self.surplus(name)}
+        dropped = self._drop(name, self.surplus(name), place)
+        self._note_overdue(name)
+        return dropped
+
+    def _drop(self, name: str, versions: Sequence[Version], place: Place) -> list[int]:
+        going = {one.version: one for one in versions}
         if going:
             history, self._changes.place = self.history(name), place
             left = [one for one in history.kept if one.version not in going]
@@ -222,8 +279,11 @@ class Registry(StatePart):
         return {"changed": is_changed, "dropped": self.trim(name, self._changes.place)}
 
     def is_dropped(self, content: bytes) -> bool:
-        """Whether retention has dropped a content, and it is not published or pushed again."""
+        """Whether retention has dropped a content, and it is not published or pushed again. What
+        the latest backup needs does not count, because stores free what does."""
         if content not in self._dropped:
+            return False
+        if standing([Reason.BACKUP] * self.backed_up.needs(content), Pressure.DROPPED):
             return False
         return not self.names_of(content, 1) and not self.staged_with(content)
 
@@ -283,17 +343,27 @@ class Registry(StatePart):
             )
 
     def release(
-        self, name: str, version: Version | None, tags: Sequence[Tag], actor: Actor | None
+        self,
+        name: str,
+        version: Version | None,
+        tags: Sequence[Tag],
+        actor: Actor | None,
+        keep: int = 0,
     ) -> None:
         """Add a staged version and move tags, which the caller has checked. Each change has a log
-        position of its own."""
+        position of its own. ``keep`` becomes the name's retention when the entry ends."""
         index, position = self._changes.place
+        if keep and (history := self.history(name)).kept:  # the former number must drop nothing
+            self._pack_again(name, history._replace(keep=len(history.kept) + 1))
         if version is not None:
             about = self.about(actor, meta_in(version.about))
             self._add(name, version._replace(account=self._account_of(actor).id, about=about))
         for at, tag in enumerate(tags, position + 1):
             self._changes.place = index, at
             self.tag(tag)
+        if keep:
+            self._pack_again(name, self.history(name)._replace(keep=keep))
+            self._note_overdue(name)
 
     def _staying(self, name: str, history: VersionHistory, version: int) -> Sequence[Version]:
         """Return the versions that stay when ``version`` is added. If it is not the newest, it
@@ -302,12 +372,16 @@ class Registry(StatePart):
         is_newest = not history.kept or history.kept[-1].version < version
         if self.trims:
             newest = self.versions_kept(history) - 1 if is_newest else len(history.kept)
-            return staying(history, newest, self.spared(name))
+            if len(history.kept) <= newest:
+                return history.kept
+            going = self._may_go(name, Pressure.RETENTION, newest)
+            return [one for one in history.kept if one.version not in going]
+        spared = {version for version, _ in self.uses(name)}
         if is_newest:
-            return versions_to_keep(name, history, kept_max, wanted, self.spared(name))
+            return versions_to_keep(name, history, kept_max, wanted, spared)
         older = history._replace(kept=history.kept[:-1])
         return [
-            *versions_to_keep(name, older, kept_max - 1, 0, self.spared(name)),
+            *versions_to_keep(name, older, kept_max - 1, 0, spared),
             history.kept[-1],
         ]
 
@@ -322,6 +396,8 @@ class Registry(StatePart):
             self._names.add(name)
             self._count += 1
         self._replace(name, history, max(history.highest, version.version), after, drops=self.trims)
+        if after[-1] is version:
+            self._note_overdue(name)
 
     def homes(self, names: Sequence[str]) -> Homes | None:
         """Return the table shard of each of these distinct names, for :meth:`bind`. None means that
@@ -480,14 +556,14 @@ class Registry(StatePart):
         return {"removed": history.to_wire(name, removed)}
 
     def take_away(self, name: str, versions: Sequence[int], place: Place) -> int:
-        """Remove these versions, unless they are tagged or spared; returns the number of changes.
+        """Remove these unseeded versions if they may go, and return the number of changes.
 
         Each is a change of its own from ``place`` on. If no version is left, there is one change.
         """
         index, position = place
         history = self.history(name)
-        needed = {*self.spared(name), *(version for _, version in history.tags)}
-        going = [version for version in versions if version not in needed]
+        may_go = self._may_go(name, Pressure.UNSEEDED)
+        going = [version for version in versions if version in may_go]
         if len(going) == len(history.kept):
             self._changes.place = place
             self._replace(name, history, history.highest, [])
@@ -519,6 +595,8 @@ class Registry(StatePart):
         tags = tuple(sorted({**dict(history.tags), tag: record.version}.items()))
         left = history._replace(tags=tags).with_pointers({tag: wanted.pointer})
         self._pack_again(name, left)
+        self._note_move(f"{name}@{tag}", history.find(before))
+        self.overdue.put(name, self.overdue.of(name) - {record.version})
         self._changes.tagged(TAGGED, history.kept[-1].version, record, tag)
         return {"file": replace(record, tags=tags).to_wire(), "before": before, "changed": True}
 
@@ -530,8 +608,13 @@ class Registry(StatePart):
         naming.require_expected(wanted, record.version)
         tags = tuple(pair for pair in history.tags if pair[0] != tag)
         self._pack_again(name, history._replace(tags=tags).with_pointers({}))
+        self._note_move(f"{name}@{tag}", history.find(record.version))
         self._changes.tagged(UNTAGGED, history.kept[-1].version, record, tag)
         return {"file": replace(record, tags=tags).to_wire()}
+
+    def _note_move(self, reference: str, former: Version | None) -> None:
+        if self.has_reasons and former is not None:
+            self.backed_up.moved(reference, former.content, self.index)
 
     def _pack_again(self, name: str, history: VersionHistory) -> None:
         """Store the history of ``name``, which must be bound."""
@@ -567,6 +650,10 @@ class Registry(StatePart):
             del self._files[name]
             self._count -= 1
             self._names.remove(name)
+        if before and after and before[-1].version != after[-1].version:
+            self._note_move(name, before[-1])
+        if overdue := self.overdue.of(name):
+            self.overdue.put(name, overdue.intersection(one.version for one in after))
         self._recount(before, after)
         self._changes.note(name, before, after)
         self.versions += len(after) - len(before)
@@ -732,9 +819,8 @@ class Registry(StatePart):
         """Describe the snapshot table ``files``: (name, packed versions and tags), sorted by
         name."""
         rows = "files", "file", itemgetter(1), self._rows_after
-        return Table(
-            *rows, check_files, self.load, all_rows, self._many_after
-        ), self._dropped.table()
+        files = Table(*rows, check_files, self.load, all_rows, self._many_after)
+        return files, self._dropped.table(), self.overdue.table()
 
     def _rows_after(self, name: str | None) -> Iterator[tuple[str, Row]]:
         for found in self._names.after(name):

@@ -1,19 +1,17 @@
-"""Decides which versions retention drops from cluster version 8 on, and remembers them. Pure.
+"""Remembers the contents that retention has dropped, from cluster version 8 on. Pure.
 
-A name keeps its newest versions, all tagged ones, and those that rollouts need. A store frees a
-version only on the proof in :class:`DroppedContents`. That the trackers do not know a version
-proves nothing, because they may be new, or restored from an old backup.
+A store frees a version only on the proof in :class:`DroppedContents`. That the trackers do not know
+a version proves nothing, because they may be new, or restored from an old backup.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from operator import itemgetter
 from typing import Final
 
 from sortedcontainers import SortedDict
 
-from tracker_raft.machine.names.record import Version, VersionHistory
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Row, Table
@@ -22,12 +20,6 @@ TRIMMED_MAX: Final = 1_000
 """The most versions of a name that one change of the retention drops."""
 DROPPED_MAX: Final = 16_384
 """The number of dropped contents that are remembered. Stores evict older ones for room."""
-
-
-def staying(history: VersionHistory, newest: int, spared: Collection[int]) -> list[Version]:
-    """Return the ``newest`` versions of a name, and the tagged and ``spared`` ones before them."""
-    first, needed = len(history.kept) - newest, {*spared, *(one for _, one in history.tags)}
-    return [one for at, one in enumerate(history.kept) if at >= first or one.version in needed]
 
 
 class DroppedContents:

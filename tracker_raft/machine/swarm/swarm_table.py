@@ -336,6 +336,11 @@ class SwarmTable(TimedPart):
         complete = self._swarms.irange(content + _COMPLETE, content + _PARTIAL)
         return next(complete, None) is not None
 
+    def seeders(self, content: bytes) -> Iterator[str]:
+        """Yield the peers that have all of ``content``."""
+        for key in self._swarms.irange(content + _COMPLETE, content + _PARTIAL):
+            yield self._record(key).peer
+
     def size_of(self, content: bytes) -> SwarmSize:
         """How many peers serve ``content``."""
         total = self._sizes.get(content) or 0

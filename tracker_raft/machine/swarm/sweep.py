@@ -9,8 +9,8 @@ Rules
   between passes (:func:`_gap_ms`) and the duration of a pass, never early.
 * Removing an expired version is a change of its own, after those of the entry's operations.
   Versions with a tag stay.
-* From cluster version 8 on, a pass also drops the versions that retention does not keep, and a
-  changed number of versions begins one.
+* Setting the number of versions begins a pass that also drops the versions beyond it. No other pass
+  does, so an upgrade or a restore drops nothing. At cluster version 8, every pass did.
 * The state of a pass is replicated: it is in the digest and in snapshots. Without such a policy
   there is none.
 """
@@ -39,6 +39,7 @@ SLICE_REMOVALS: Final = 64
 SLICE_GAP_MS: Final = 100
 PASS_GAP_MIN_MS: Final = 1_000
 PASS_GAP_MAX_MS: Final = 60_000
+_TRIMMING: Final = "trimming"
 
 
 class Sweep(TimedPart):
@@ -71,6 +72,7 @@ class Sweep(TimedPart):
     def trim_all(self, now_ms: int) -> dict[str, Any]:
         """Begin a pass at the first name. Return the first versions that it drops, for a reply."""
         self._move("", now_ms)
+        self._settings.put(_TRIMMING, int(self._registry.has_reasons))
         names = self._registry.names_after("", SLICE_NAMES)
         going = (f"{name}@v{one.version}" for name in names for one in self._registry.surplus(name))
         dropped = [*islice(going, SLICE_REMOVALS)]
@@ -81,23 +83,28 @@ class Sweep(TimedPart):
     def _wanted(self) -> bool:
         return bool(self._settings.unseeded_after_ms or self._settings.remove_unseeded_after_ms)
 
+    @property
+    def _trims(self) -> bool:
+        registry = self._registry
+        return bool(self._settings.get(_TRIMMING)) if registry.has_reasons else registry.trims
+
     def run(self, now_ms: int, place: Place) -> None:
         """Run a slice of the sweep if it is due. ``place`` is the log position of its first
         change."""
         if self.due_ms is None or now_ms < self.due_ms:
             return
-        if self._wanted or (self._registry.trims and not self._unseeded):
+        if self._wanted or (self._trims and not self._unseeded):
             self._slice(now_ms, place)
             return
         self._unseeded.forget_some(SLICE_NAMES)
-        self._move("", now_ms + SLICE_GAP_MS if self._unseeded or self._registry.trims else None)
+        self._move("", now_ms + SLICE_GAP_MS if self._unseeded or self._trims else None)
 
     def _slice(self, now_ms: int, place: Place) -> None:
         index, position = place
         removed = 0
         names = self._registry.names_after(self._after, SLICE_NAMES)
         for name in names:
-            if self._registry.trims:
+            if self._trims:
                 removed += len(self._registry.trim(name, (index, position + removed)))
             if self._wanted:
                 removed += self._look(name, now_ms, (index, position + removed))
@@ -107,6 +114,7 @@ class Sweep(TimedPart):
         if len(names) == SLICE_NAMES:
             self._move(names[-1], now_ms + SLICE_GAP_MS)
         else:
+            self._settings.put(_TRIMMING, 0)
             self._move("", now_ms + _gap_ms(self._settings) if self._wanted else None)
 
     def _look(self, name: str, now_ms: int, place: Place) -> int:

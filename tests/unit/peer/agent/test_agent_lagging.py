@@ -8,7 +8,6 @@ from switched_server import HAS, Server
 from virtual_runner import Pending
 
 from peer.agent.lagging import Course, Seen, next_course
-from peer.agent.plan import giving_way
 from peer.agent.reconciler import SOURCELESS_S
 from peer.store import ContentStore
 from peer.transfer.download.downloader import Cancelled

@@ -38,7 +38,8 @@ Modules, in reading order
 * :mod:`.pressure` makes kept versions give way to placed ones on a full host.
 * :mod:`.servers` lists what this package asks the rollouts.
 * :mod:`.eviction` decides whether an agent may evict a copy.
+* :mod:`.checks` has the holders hash their copies again for a push.
 * :mod:`.hosts_for` checks before a push that enough hosts can take the version.
 * :mod:`.replies` and :mod:`.fetching` build the replies that show copies and their progress.
-* :mod:`.legacy` has the rules of cluster version 4, by which old logs replay.
+* :mod:`.legacy` and :mod:`.eviction8` have earlier rules, by which old logs replay.
 """

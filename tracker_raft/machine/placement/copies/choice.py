@@ -108,10 +108,12 @@ class Choice:
     def fails(self, demand: Demand, peer: str) -> bool:
         """Whether a failure of an agent calls for another one. A placed name can fail beside an
         intact copy, when its signer is refused or its path cannot be switched."""
-        if not self._reports_failure(peer, demand.content):
+        state, agent = self._state, self._agents.live(peer)
+        if agent is None or not state.failures.has(agent, state.next_content(demand, agent)):
             return False
         if demand.is_kept:
-            return not self._eligibility.holds(peer, demand.content)
+            holds = self._eligibility.holds(peer, demand.content)
+            return not holds or state.checks.owes(demand, peer)
         return not (peer in demand.chosen and self._state.runs(demand, peer))
 
     def _reports_failure(self, peer: str, content: bytes) -> bool:

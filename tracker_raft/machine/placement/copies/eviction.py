@@ -1,33 +1,28 @@
-"""Decides whether an agent may evict a copy. Pure.
+"""Decides whether an agent may evict a copy, from cluster version 9 on. Pure.
 
-Agents that free their disks on their own could all drop the same version. So each one asks first,
-and may evict a copy unless it is *needed*. A copy is needed in these cases:
-
-* Its host must keep it until the successor of that host runs the reference.
-* Its agent is chosen for it, or too few other agents hold it for a demand.
-* It is the last copy of a version that is tagged, placed, running, or the last good one.
-
-A version that has halted, and that no host runs, is not needed while its fix is pushed. The version
-before the last good one is not needed once the next is released, or cannot be pushed beside it.
-
-Copies on a draining host are needed like any others, but they allow no other agent to evict.
+Agents that free their disks on their own could all drop the same version, so each one asks first.
+This module only gathers the facts and names the pressure. :mod:`~machine.names.reasons` turns the
+facts into reasons, and the table of :mod:`tracker_raft.protocol.reasons` decides.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
-from itertools import islice
+from collections.abc import Iterator
 from typing import Final, NamedTuple
 
+from tracker_raft.machine.names.reasons import Copy, copy_reasons, version_reasons
 from tracker_raft.machine.placement.copies.state import CopyState
-from tracker_raft.protocol.fields import split_reference
+from tracker_raft.protocol.hashed_files import MIRROR_NAMESPACE
+from tracker_raft.protocol.reasons import Pressure, Reason, standing
+from tracker_raft.protocol.records import FileRecord
 
 NAMES_MAX: Final = 16
-"""This many names of a content are searched for tags. A content with more counts as tagged."""
+"""This many names of a content are searched for reasons. A content with more counts as tagged."""
+_PLANNED: Final = frozenset({Reason.KEPT, Reason.SURPLUS, Reason.HANDOVER})
 
 
 class Need(NamedTuple):
-    """The reason why a copy must stay."""
+    """The version for which a copy must stay."""
 
     name: str
     """The version, as ``NAME@vN``."""
@@ -35,80 +30,95 @@ class Need(NamedTuple):
     """Whether the trackers replace the copy on their own when its host is drained."""
 
 
+class Purpose(NamedTuple):
+    """What an agent makes room for."""
+
+    content: bytes = b""
+    is_last_resort: bool = False
+
+
+ANY_PURPOSE: Final = Purpose()
+
+
 class Eviction:
-    """Decides whether an agent may evict a copy. ``placed`` returns the placed references of a
-    name."""
+    def __init__(self, state: CopyState) -> None:
+        self._state, self._registry = state, state.registry
 
-    def __init__(self, state: CopyState, placed: Callable[[str], Iterable[str]]) -> None:
-        self._state = state
-        self._placed = placed
-
-    def need(self, peer: str, content: bytes) -> Need | None:
+    def need(self, peer: str, content: bytes, purpose: Purpose) -> Need | None:
         """Return why ``peer`` must keep its copy, or None if it may evict it."""
-        state = self._state
-        if running := state.servers.handing_over(peer, content):
-            return Need(running, is_planned=True)
-        if self._gives_way_to_a_fix(content) or self._gives_way_to_the_next(peer, content):
-            return None
+        needs = [
+            Need(version, is_planned=not _PLANNED.isdisjoint(left))
+            for version, reasons in self.reasons(peer, content, purpose.content).items()
+            if (left := standing(reasons, self._pressure(version.partition("@")[0], purpose)))
+        ]
+        return max(needs, key=lambda one: one.is_planned, default=None)
+
+    def _pressure(self, name: str, purpose: Purpose) -> Pressure:
+        registry, arriving = self._registry, purpose.content
+        pushes = registry.attempts.running_with(arriving)
+        if purpose.is_last_resort and self._state.servers.is_released(name, arriving):
+            return Pressure.NEXT_RELEASE
+        if purpose.is_last_resort and any(one.name == name for one in pushes):
+            return Pressure.NEXT_PUSH
+        is_unpublished = arriving and not registry.names_of(arriving, 1)
+        is_for_push = pushes or is_unpublished or registry.attempts.building_on(arriving)
+        return Pressure.PUSH if is_for_push else Pressure.ROOM
+
+    def reasons(self, peer: str, content: bytes, arriving: bytes = b"") -> dict[str, set[Reason]]:
+        """Return the reasons of a copy for each ``NAME@vN`` that has its content. Those of a
+        content without a version are under the empty name."""
+        state, registry = self._state, self._registry
         demands = state.demands.of_content(content)
-        others = self._count_others(peer, content, max((one.least for one in demands), default=1))
-        for demand in demands:
-            if peer in demand.chosen or others < demand.least:
-                record = state.registry.by_name_or_staged(demand.name)
-                return Need(record.versioned, is_planned=True)
-        name = "" if others else self._protected_version(content)
-        return Need(name, is_planned=False) if name else None
-
-    def _gives_way_to_a_fix(self, content: bytes) -> bool:
-        registry = self._state.registry
-        names = [*registry.names_of(content, 2)]
-        if len(names) != 1 or not (halted := self._state.servers.halted(names[0], content)):
-            return False
-        history, placed = registry.history(names[0]), {*self._placed(names[0])}
-        version, *equal = (one.version for one in history.kept if one.content == content)
-        named = {f"{names[0]}@{tag}" for tag, at in history.tags if at == version}
-        named |= {f"{names[0]}@v{version}", *names[: history.kept[-1].version == version]}
-        fixes = (
-            o for o in registry.attempts.of_name(names[0]) if o.is_running and o.version > version
+        others = state.count_others(peer, content, max((o.least for o in demands), default=1))
+        asking = (one.name for one in demands if peer in one.chosen or others < one.least)
+        asked = {registry.by_name_or_staged(one).versioned: None for one in asking}
+        host = Copy(
+            is_last=not others,
+            is_handed_over=bool(state.servers.handing_over(peer, content)),
+            is_built_on=any(peer in one.chosen for one in state.built_on(content)),
+            is_backed_up=registry.backed_up.needs(content),
         )
-        return not equal and named & placed <= {*halted} and any(fixes)
-
-    def _gives_way_to_the_next(self, peer: str, content: bytes) -> bool:
-        state, registry = self._state, self._state.registry
-        names = [*registry.names_of(content, 2)]
-        if len(names) != 1 or not (ways := state.servers.only_ways_back(names[0])):
-            return False
-        history, demands = registry.history(names[0]), state.demands.of_content(content)
-        own, *equal = (one for one in history.kept if one.content == content)
-        by_policy = history.kept[-registry.versions_kept(history) :] if demands else ()
-        is_tagged = any(at == own.version for _, at in history.tags)
-        if equal or is_tagged or own in by_policy or own.version not in ways:
-            return False
-        if not ways[own.version]:
-            return True
-        is_pushed = any(one.is_running for one in registry.attempts.of_name(names[0]))
-        is_counted = any(peer in one.chosen for one in demands)
-        return is_pushed and state.pressure.spare_bytes(peer) < (0 if is_counted else own.size)
-
-    def _count_others(self, peer: str, content: bytes, enough: int) -> int:
-        agents = self._state.agents
-        others = (agents.live(one) for one in self._state.demands.counted(content) if one != peer)
-        staying = (one for one in others if one is not None and not agents.is_draining(one))
-        return len([*islice(staying, enough)])
-
-    def _protected_version(self, content: bytes) -> str:
-        """Return a version with this content whose last copy must stay, or an empty text."""
-        registry = self._state.registry
+        # Staged versions, and those of further names, have only these facts.
+        found = {one: copy_reasons(host._replace(is_asked_for=True), ()) for one in asked}
         for count, name in enumerate(registry.names_of(content, NAMES_MAX + 1)):
+            for version, copy, reasons in self._versions(name, content, arriving, host, peer):
+                reasons |= {Reason.TAGGED} if count == NAMES_MAX else set()
+                found[version] = copy_reasons(copy._replace(is_asked_for=version in asked), reasons)
+        return found or {"": copy_reasons(host, ())}
+
+    def shown(self, peer: str, content: bytes) -> Iterator[tuple[str, set[Reason]]]:
+        """Yield the reasons of a copy with all those of its version, which somebody may give up."""
+        registry = self._registry
+        for versioned, reasons in self.reasons(peer, content).items():
+            name, _, number = versioned.partition("@v")
             history = registry.history(name)
-            records, tags = history.kept, dict(history.tags)
-            meant: list[int | None] = [*tags.values(), *self._state.servers.spared(name)]
-            for reference in self._placed(name):
-                which = split_reference(reference)[1]
-                meant.append(tags.get(which) if isinstance(which, str) else which)
-                if which is None:
-                    meant.append(records[-1].version)
-            for record in records:
-                if record.content == content and (record.version in meant or count == NAMES_MAX):
-                    return f"{name}@v{record.version}"
-        return ""
+            found = version_reasons(history, registry.versions_kept(history), registry.uses(name))
+            own = found.get(int(number or 0))
+            yield ("", reasons) if own is None else (versioned, reasons | own)
+
+    def _versions(
+        self, name: str, content: bytes, arriving: bytes, host: Copy, peer: str
+    ) -> Iterator[tuple[str, Copy, set[Reason]]]:
+        registry, history = self._registry, self._registry.history(name)
+        newest = later = registry.versions_kept(history)
+        if (push := registry.attempts.get(name, arriving)) is not None and push.is_running:
+            later = (push.keep or newest) - (not history.has(push.version))
+        # Only the last copy has the reasons of its version, and those of a rollout are costly.
+        now = version_reasons(history, newest, registry.uses(name) if host.is_last else ())
+        then, overdue = version_reasons(history, later, ()), registry.overdue_versions(name)
+        for one in (o.record(name, ()) for o in history.kept if o.content == content):
+            is_settled = registry.attempts.running(name, one.version) is None
+            copy = host._replace(
+                has_halted=is_settled and self._state.servers.has_halted(name, one.version),
+                is_outdated=is_settled and not then[one.version],
+                is_overdue=is_settled and one.version in overdue,
+                is_only_source=host.is_last and not self._has_other_source(one, peer),
+            )
+            yield one.versioned, copy, now[one.version]
+
+    def _has_other_source(self, record: FileRecord, peer: str) -> bool:
+        """Whether an origin or a sharing program has a version. Agents count by their copies."""
+        if record.origin or record.name.startswith(f"{MIRROR_NAMESPACE}/"):
+            return True
+        seeders = self._state.swarm.seeders(record.content)
+        return any(one != peer and self._state.agents.get(one) is None for one in seeders)

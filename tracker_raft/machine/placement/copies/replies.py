@@ -43,16 +43,20 @@ def copies_of(state: CopyState, rules: Rules, name: str) -> dict[str, Any]:
     agents = [*filter(None, map(state.agents.live, chosen(state, rules, demand)))]
     if len(agents) > HOSTS_SHOWN:
         agents.sort(key=lambda one: state.failures.has(one, content))
+    confirmed = state.checks.confirmed(demand)
+    checked = nsmallest(PEERS_SHOWN, filter(state.checks.is_able, confirmed))
+    working = ((one, state.next_content(demand, one)) for one in agents[:HOSTS_SHOWN])
     return {
         "file": record.to_wire(),
         "wanted": demand.least,
-        "held": len(demand.holding),
+        "held": len(confirmed),
         "hosts": [
-            progress_of(one, content, one.peer in demand.holding, state.swarm, state.failures)
-            for one in agents[:HOSTS_SHOWN]
+            progress_of(one, fetched, one.peer in confirmed, state.swarm, state.failures)
+            for one, fetched in working
         ],
         "holders": nsmallest(PEERS_SHOWN, state.demands.counted(content)),
         "apart": demand.apart,
+        **({"checked": checked} if checked else {}),
     }
 
 

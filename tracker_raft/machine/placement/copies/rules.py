@@ -142,13 +142,22 @@ class CurrentRules:
 
     def _seeder_changed(self, peer: str, content: bytes) -> None:
         state = self._state
+        self._base_changed(content)
         if state.demands.recount(peer, content):
             self._dirty[content] = None
             if peer in state.holders.of(content) and not state.demands.counts(peer, content):
                 self._withdrawn[peer] = None
 
     def _mark_dirty(self, contents: Iterable[bytes]) -> None:
-        self._dirty.update(dict.fromkeys(contents))
+        for content in contents:
+            self._dirty[content] = None
+            self._base_changed(content)
+
+    def _base_changed(self, content: bytes) -> None:
+        for demand in self._state.built_on(content):
+            self._dirty[demand.content] = None
+            for peer in demand.chosen:
+                self._state.wake(peer)
 
     def _repair_dirty(self, now_ms: int) -> None:
         """Repair the demands whose contents this entry has affected.
@@ -162,7 +171,8 @@ class CurrentRules:
                 if work >= SLICE_AGENTS:
                     self._state.repairs.begin(now_ms)
                     return
-                work += 1 if demand.is_met and demand.is_kept else self.repair(demand)
+                is_done = demand.is_met and not self._state.checks.number(demand.name)
+                work += 1 if is_done and demand.is_kept else self.repair(demand)
 
     def _measure_pressure(self, peer: str, now_ms: int) -> None:
         agent = self._state.agents.live(peer)

@@ -32,6 +32,16 @@ class Servers:
         successor runs. The text is empty if there is no such version."""
         return ""
 
+    def is_released(self, name: str, content: bytes) -> bool:
+        """Whether a placed reference of ``name`` names this content."""
+        return False
+
+    def has_halted(self, name: str, version: int) -> bool:
+        """Whether the release of a version has halted, and no other reference is at it."""
+        return False
+
+    # -- only for the rules up to cluster version 8 -----------------------------------------------
+
     def spared(self, name: str) -> Collection[int]:
         """The numbers of the running and the last good versions of a name."""
         return ()

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from itertools import islice
 
 from tracker_raft.machine.access.namespaces import NamespaceTable
+from tracker_raft.machine.names.attempts import BASE_NAMES_MAX
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.placement.agents.holders import HolderTable
-from tracker_raft.machine.placement.agents.table import AgentTable
+from tracker_raft.machine.placement.agents.table import AgentRow, AgentTable
+from tracker_raft.machine.placement.copies.checks import Checks
 from tracker_raft.machine.placement.copies.conditions import Absences, Failures
-from tracker_raft.machine.placement.copies.demands import Demand, DemandTable
+from tracker_raft.machine.placement.copies.demands import KEPT, Demand, DemandTable
 from tracker_raft.machine.placement.copies.eligibility import Eligibility
 from tracker_raft.machine.placement.copies.passes import Passes
 from tracker_raft.machine.placement.copies.pressure import Pressure
@@ -17,6 +20,8 @@ from tracker_raft.machine.placement.copies.servers import Servers
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
+from tracker_raft.protocol.agents import FetchState
+from tracker_raft.protocol.records import FileRecord
 
 
 class CopyState:
@@ -44,6 +49,8 @@ class CopyState:
         self.holders = HolderTable(digest)
         self.demands = DemandTable(digest, registry, self.holders, swarm, wake)
         self.eligibility = Eligibility(agents, self.holders, self.demands, swarm, namespaces)
+        self.checks = Checks(digest, self.demands, wake)
+        self._namespaces = namespaces
         self.away = Absences(digest)
         self.failures = Failures(digest)
         self.pressure = Pressure(digest, self.holders, self.demands, self.failures, placed_on)
@@ -54,7 +61,41 @@ class CopyState:
 
     def tables(self) -> tuple[Table, ...]:
         parts = self.repairs, self.reviews, self.away, self.failures, self.pressure
-        return *self.holders.tables(), *self.demands.tables(), *(one.table() for one in parts)
+        first = *self.holders.tables(), *self.demands.tables()
+        return *first, *(one.table() for one in parts), *self.checks.tables()
+
+    def count_others(self, peer: str, content: bytes, enough: int) -> int:
+        """Count the copies on other agents that are not draining, up to ``enough``."""
+        others = (self.agents.live(one) for one in self.demands.counted(content) if one != peer)
+        staying = (one for one in others if one is not None and not self.agents.is_draining(one))
+        return len([*islice(staying, enough)])
+
+    def built_on(self, base: bytes) -> list[Demand]:
+        """Return the demands of the running pushes that have this content as their base."""
+        pushes = self.registry.attempts.building_on(base)
+        return [*filter(None, (self.demands.all.get((one.versioned, KEPT)) for one in pushes))]
+
+    def base_first(self, demand: Demand, agent: AgentRow) -> FileRecord | None:
+        """Return the base that an agent must fetch before a pushed version. Its publisher has only
+        the new files, so one of the chosen agents needs the others."""
+        registry, counts = self.registry, self.demands.counts
+        push = registry.attempts.get(demand.name.partition("@")[0], demand.content)
+        if push is None or not (demand.is_kept and push.is_running and push.base):
+            return None
+        said = self.failures.report_of(agent, push.base)
+        has_begun = said is not None and said.state == FetchState.FETCHING
+        sources = [agent.peer] if has_begun else demand.chosen
+        if any(counts(peer, push.base) or counts(peer, push.content) for peer in sources):
+            return None
+        names = registry.names_of(push.base, BASE_NAMES_MAX)
+        seen = (name for name in names if self._namespaces.sees(agent.about.actor, name))
+        records = (one for name in seen for one in registry.records_of(name))
+        return next((one for one in records if one.content == push.base), None)
+
+    def next_content(self, demand: Demand, agent: AgentRow) -> bytes:
+        """Return the content that an agent works on for a demand."""
+        base = self.base_first(demand, agent)
+        return demand.content if base is None else bytes(base.content)
 
     def is_limited(self, demand: Demand) -> bool:
         """Whether a demand is a placement whose reference has a concurrency limit."""

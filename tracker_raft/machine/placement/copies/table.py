@@ -20,7 +20,14 @@ from tracker_raft.machine.placement.agents.holders import Holder
 from tracker_raft.machine.placement.agents.table import AgentRow, AgentTable
 from tracker_raft.machine.placement.copies import replies
 from tracker_raft.machine.placement.copies.demands import KEPT, Demand
-from tracker_raft.machine.placement.copies.eviction import Eviction, Need
+from tracker_raft.machine.placement.copies.eviction import (
+    ANY_PURPOSE,
+    NAMES_MAX,
+    Eviction,
+    Need,
+    Purpose,
+)
+from tracker_raft.machine.placement.copies.eviction8 import Eviction8
 from tracker_raft.machine.placement.copies.hosts_for import HostsFor
 from tracker_raft.machine.placement.copies.legacy import LegacyRules
 from tracker_raft.machine.placement.copies.passes import ALL
@@ -31,6 +38,7 @@ from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
 from tracker_raft.protocol import copies as ops
+from tracker_raft.protocol.reasons import in_order
 
 KEPT_MAX: Final = 100_000
 """A cluster keeps up to this many versions."""
@@ -66,7 +74,8 @@ class CopyTable:
         self.failures = state.failures
         self.hosts_for = HostsFor(agents, self.holders, namespaces)
         self._rules: Rules = LegacyRules(state)
-        self._eviction = Eviction(state, placed)
+        self.checks = state.checks
+        self._eviction, self._eviction8 = Eviction(state), Eviction8(state, placed)
         self._registry = registry
         self._agents = agents
         self._touched: dict[str, None] = {}
@@ -162,6 +171,7 @@ class CopyTable:
     def _forget_process(self, peer: str) -> None:
         self.failures.replace(peer, ())
         self._state.pressure.end(peer)
+        self.checks.set_able(peer, is_able=False)
         for content in [*self.holders.contents(peer)]:
             self.demands.set_held(peer, content, held=False)
 
@@ -200,6 +210,12 @@ class CopyTable:
                 self.demands.set_held(peer, content, held=True)
             else:
                 refused.append(content)
+        for demand in self.checks.report(said):
+            is_pushed = self._registry.attempts.running_with(demand.content)  # its commit ends it
+            if not is_pushed and len(self.checks.confirmed(demand)) == len(demand.chosen):
+                self.checks.close(demand.name)
+        if said.can_check and not holder.has_reported:
+            self._state.wake(peer)
         after = holder._replace(has_reported=True, room_bytes=said.room_bytes, ready=said.ready)
         revision = self.holders.revise(after, now_ms)
         self._rules.copies_reported(said, holder, now_ms)
@@ -209,28 +225,49 @@ class CopyTable:
         """Let an agent evict the copies that are not needed. They end in this same step, so when
         two agents ask for the last two copies at once, the second one in the log is refused."""
         self.follow_names(now_ms)
-        peer, holder, needed = wanted.peer, self.holders.get(wanted.peer), list[bytes]()
-        for content in wanted.contents:
-            is_foreign = holder is None and not self._registry.names_of(content, 1)
-            if is_foreign or self.need(peer, content) is not None:
-                needed.append(content)
-            else:
-                self.demands.set_held(peer, content, held=False)
+        peer, holder, registry = wanted.peer, self.holders.get(wanted.peer), self._registry
+        purpose = Purpose(wanted.room_for, wanted.last_resort)
+        needed = [
+            content
+            for content in wanted.contents
+            if (holder is None and not registry.names_of(content, 1))
+            or self.need(peer, content, purpose) is not None
+        ]
+        if needed and wanted.room_for:
+            return {"needed": needed}
+        for content in (one for one in wanted.contents if one not in needed):
+            self.demands.set_held(peer, content, held=False)
+            if wanted.last_resort and not self.holders.of(content):
+                for name in registry.names_of(content, NAMES_MAX):
+                    registry.overdue.review(name, content)
         if holder is not None and len(needed) < len(wanted.contents):
             self.holders.revise(holder, now_ms)
             self._state.wake(peer)
         return {"needed": needed}
 
-    def need(self, peer: str, content: bytes) -> Need | None:
+    def need(self, peer: str, content: bytes, purpose: Purpose = ANY_PURPOSE) -> Need | None:
         """Return why ``peer`` must keep its copy, or None if it may evict it."""
-        return self._eviction.need(peer, content)
+        rules = self._eviction if self._registry.has_reasons else self._eviction8
+        return rules.need(peer, content, purpose)
+
+    def reasons(self, wanted: ops.ReadReasons, sees: View | None) -> dict[str, Any]:
+        """Return the reply to ``reasons``."""
+        contents = wanted.contents or self._page(wanted.agent, b"")[0]
+        rows = (
+            {"content": content, "name": version, "reasons": [*map(str, in_order(reasons))]}
+            for content in contents
+            for version, reasons in self._eviction.shown(wanted.agent, content)
+            if reasons and (sees is None or sees(version.partition("@")[0]))
+        )
+        return {"copies": [*islice(rows, 2 * ops.CONTENTS_MAX)]}
 
     def held(self, wanted: ops.ReadHeldCopies) -> dict[str, Any]:
         """Return one page of an agent's copies, and whether each is needed. Raises
         :class:`NotFound`."""
         holder = self.holders.require(wanted.peer)
         contents, more = self._page(wanted.peer, wanted.after)
-        rows = [{"content": one, "needed": bool(self.need(wanted.peer, one))} for one in contents]
+        peer, purpose = wanted.peer, Purpose(wanted.room_for, wanted.last_resort)
+        rows = [{"content": one, "needed": bool(self.need(peer, one, purpose))} for one in contents]
         return {"revision": holder.revision, "run": holder.run, "copies": rows, "more": more}
 
     def needed(self, wanted: ops.ReadNeededCopies) -> dict[str, Any]:
@@ -255,6 +292,7 @@ class CopyTable:
         key = self._registry.by_name(wanted.name).versioned, KEPT
         if not wanted.copies:
             self.demands.drop(key)
+            self.checks.close(key[0])
             self._rules.keeping_ended(now_ms)
             return self.copies_of(wanted.name)
         self.require_room(key[0])
@@ -279,6 +317,8 @@ class CopyTable:
         key = wanted.name, KEPT
         on, copies, apart = wanted.on, wanted.copies, wanted.apart
         demand = self.demands.put(Demand(key, on, copies, copies, apart))
+        if wanted.check:
+            self.checks.open(demand, self._registry.index, wanted.inherited)
         if base and not demand.chosen:
             holders = sorted({*self.holders.of(base)}.intersection(able or ()))
             self.demands.choose(
@@ -303,12 +343,13 @@ class CopyTable:
             self.repair(self.demands.put(Demand(key, *before)))
         else:
             self.demands.drop(key)
+        self.checks.close(versioned)
         self.reconsider(now_ms)
 
     def is_complete(self, versioned: str) -> bool:
         """Whether a version is kept, and has its copies."""
         demand = self.demands.all.get((versioned, KEPT))
-        return demand is not None and len(demand.holding) >= demand.least
+        return demand is not None and len(self.checks.confirmed(demand)) >= demand.least
 
     def name_changed(self, name: str) -> None:
         if self.demands.concern(name):
@@ -326,6 +367,7 @@ class CopyTable:
                     continue
                 if one.is_kept:
                     self.demands.drop(one.key)
+                    self.checks.close(one.name)
                 else:
                     self.demands.put(Demand(one.key, one.on, one.copies, one.least))
                 self.reconsider(now_ms)
@@ -347,13 +389,17 @@ class CopyTable:
         return replies.chosen(self._state, self._rules, demand)
 
     def to_fetch(self, agent: AgentRow) -> tuple[list[str], list[str]]:
-        """Return two queues of the kept versions that an agent lacks: those to try, and those that
-        have failed. They are apart so that failures cannot starve other versions. When a queue is
-        too long, the versions that no peer serves are left out first."""
+        """Return two queues of the kept versions that an agent must fetch or check: those to try,
+        and those that have failed. They are apart so that failures cannot starve other versions.
+        When a queue is too long, the versions that no peer serves are left out first."""
         fresh, failed = list[tuple[bool, bool, str]](), list[tuple[bool, bool, str]]()
-        for one in self.demands.lacked_by(agent.peer):
-            order = not self._state.swarm.is_seeded(one.content), one.content not in agent.reports
-            (failed if self.failures.has(agent, one.content) else fresh).append((*order, one.name))
+        due = dict[str, bytes]()
+        for one in (*self.demands.lacked_by(agent.peer), *self.checks.owed_by(agent.peer)):
+            base = self._state.base_first(one, agent)
+            due |= {one.name: one.content} if base is None else {base.versioned: base.content}
+        for name, content in due.items():
+            order = not self._state.swarm.is_seeded(content), content not in agent.reports
+            (failed if self.failures.has(agent, content) else fresh).append((*order, name))
         return (
             sorted(name for *_, name in nsmallest(TO_FETCH_MAX, fresh)),
             [name for *_, name in nsmallest(FAILING_MAX, failed)],

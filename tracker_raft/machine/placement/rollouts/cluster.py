@@ -84,7 +84,7 @@ class Rollouts:
         turns = self.version5.take_all()
         self.table, self.replies = self.current, self.current_replies
         self._copies.servers = self.current
-        self._registry.spared = self.current.spared
+        self._registry.used_by_rollouts = self.current.uses
         self.current.now_ms = now_ms
         for reference in (placed := sorted(references)):
             self.current.placements_changed(reference)

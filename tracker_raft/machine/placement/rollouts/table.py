@@ -18,6 +18,7 @@ from typing import Any, Final, NamedTuple
 from tracker_raft.errors import Conflict, LimitReached, NotFound
 from tracker_raft.machine.access.namespaces import NamespaceTable
 from tracker_raft.machine.names.about import meta_in
+from tracker_raft.machine.names.reasons import Uses
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.placement.agents.holders import HolderTable
 from tracker_raft.machine.placement.agents.table import ENDED_MAX, AgentRow, AgentTable
@@ -50,6 +51,7 @@ from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.agents import FetchState
 from tracker_raft.protocol.copies import READY_MARK_BYTES
 from tracker_raft.protocol.meta import meta_text
+from tracker_raft.protocol.reasons import Reason
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.releases import ReleaseState
 from tracker_raft.protocol.rollouts import ReportRunning, SkipHost
@@ -475,6 +477,7 @@ class RolloutTable(Servers):
         self.stored.put_good(rollout, None)
         self.stored.put_history(rollout, ())
         self._aim(rollout, None)
+        self._registry.overdue.review(rollout.bare)
         del self.all[name]
         self._gates.pop(name, None)
         for names in (self._open, self._dirty, references := self._by_name[name.partition("@")[0]]):
@@ -492,9 +495,11 @@ class RolloutTable(Servers):
 
     def _conclude(self, rollout: Rollout) -> None:
         """Note a rollout that has completed, and wake the hosts that may go on."""
-        name, target = rollout.name, rollout.target
+        name, target, history = rollout.name, rollout.target, rollout.history
         if self._completes(rollout) and target is not None:
             self.events.append(RolloutEvent(self.now_ms, Happened.COMPLETED, name, target.version))
+        if rollout.history != history:
+            self._registry.overdue.review(rollout.bare)
         for peer in sorted(rollout.leaving):
             self._put(rollout, rollout.rows[peer])
         if self._gates.get(name) != _gates(rollout):
@@ -577,6 +582,8 @@ class RolloutTable(Servers):
         before, row = before or blank, row or blank
         if rollout.is_limited or not (before.is_plain and row.is_plain) or row.is_exact:
             self._signals.wake(peer)
+        if before.runs and before.runs not in rollout.versions:
+            self._registry.overdue.review(rollout.bare)
         if bool(row.runs) != bool(before.runs):
             self._signals.servers_changed(rollout.name)
         if (event := event_of(rollout, before, row, self.now_ms)) is not None:
@@ -629,6 +636,53 @@ class RolloutTable(Servers):
                         return f"{row.name.partition('@')[0]}@v{version}"
         return ""
 
+    def _of_name(self, name: str) -> list[Rollout]:
+        return [self.all[reference] for reference in sorted(self._by_name.get(name, ()))]
+
+    def is_released(self, name: str, content: bytes) -> bool:
+        return any(one.target and one.target.content == content for one in self._of_name(name))
+
+    def has_halted(self, name: str, version: int) -> bool:
+        at_it = [o for o in self._of_name(name) if o.target and o.target.version == version]
+        return bool(at_it) and all(one.is_halted for one in at_it)
+
+    def uses(self, name: str) -> Uses:
+        """Yield the versions of ``name`` that its rollouts use. Each host of a large fleet may run
+        another one, so only the newest of those are listed."""
+        if not self._registry.has_reasons:
+            yield from ((version, Reason.RUNNING) for version in self.spared(name))
+            return
+        if not (rollouts := self._of_name(name)):
+            return
+        for one in rollouts:
+            target, undo = one.target.version if one.target else 0, self.recorder.way_back(one)
+            yield from ((target, Reason.RELEASED), (undo, Reason.UNDO))
+            if one.good is not None and one.good.version != target:
+                yield one.good.version, Reason.UNDO
+            if one.good is not None and one.good.before != undo:
+                yield one.good.before, Reason.EARLIER_GOOD
+        history = self._registry.history(name)
+        running = {version for one in rollouts for version in one.versions} | self._coming(name)
+        tagged = running & {version for _, version in history.tags}
+        others = sorted(filter(history.has, running - tagged))[-self._registry.versions_max :]
+        yield from ((version, Reason.RUNNING) for version in (*sorted(tagged), *others))
+
+    def _coming(self, name: str) -> set[int]:
+        """Return the versions of ``name`` that hosts are fetching, or waiting to switch to."""
+        rollouts, kept = self._of_name(name), self._registry.versions_of(name)
+        fetched = {content for one in rollouts for content in self._fetched(one)}
+        queued = {row.version for one in rollouts for row in _special(one) if _is_coming(row)}
+        return queued.union(one.version for one in kept if one.content in fetched)
+
+    def _fetched(self, rollout: Rollout) -> Iterator[bytes]:
+        """Yield the contents that the members of an unfinished rollout are fetching."""
+        for peer in self._members.all(rollout.name) if _is_open(rollout) else ():
+            agent = self._agents.get(peer)
+            reports = () if agent is None else agent.about.reports
+            yield from (one.content for one in reports if one.state == FetchState.FETCHING)
+
+    # -- the same up to cluster version 8, by which old logs replay -------------------------------
+
     def halted(self, name: str, content: bytes) -> Collection[str]:
         references = self._by_name.get(name, ()) if self._counts_service else ()
         return [
@@ -667,15 +721,11 @@ class RolloutTable(Servers):
         The result leaves room for the next version. Each host of a large fleet may run a different
         one, and that must not stop a publisher.
         """
-        rollouts = [self.all[reference] for reference in sorted(self._by_name.get(name, ()))]
-        if not rollouts:
+        if not (rollouts := self._of_name(name)):
             return ()
         good = [one.good.version for one in rollouts if one.good is not None]
         running = {version for one in rollouts if one.is_limited for version in one.versions}
-        coming = {row.version for one in rollouts for row in _special(one) if _is_coming(row)}
-        history = self._registry.history(name)
-        fetched = {content for one in rollouts for content in self._fetched(one)}
-        coming.update(one.version for one in history.kept if one.content in fetched)
+        coming, history = self._coming(name), self._registry.history(name)
         untagged = {one.version for one in history.kept} - {version for _, version in history.tags}
         room = self._registry.versions_max - 1 - (len(history.kept) - len(untagged))
         if self._counts_service:
@@ -683,13 +733,6 @@ class RolloutTable(Servers):
             room = self._registry.versions_max
         by_need = dict.fromkeys([*good, *sorted(coming | running, reverse=True)])
         return {*good, *[version for version in by_need if version in untagged][: max(room, 0)]}
-
-    def _fetched(self, rollout: Rollout) -> Iterator[bytes]:
-        """Yield the contents that the members of an unfinished rollout are fetching."""
-        for peer in self._members.all(rollout.name) if _is_open(rollout) else ():
-            agent = self._agents.get(peer)
-            reports = () if agent is None else agent.about.reports
-            yield from (one.content for one in reports if one.state == FetchState.FETCHING)
 
 
 def _gates(rollout: Rollout) -> tuple[object, ...]:

@@ -1,0 +1,34 @@
+"""Gathers why each stored version stays, for ``store ls`` and ``store gc``."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from contextlib import suppress
+
+from peer.store import ContentStore
+from peer.store.local.holder import holders_of
+from tracker_raft.cli.selection import cluster_meant
+from tracker_raft.client import TrackerClient
+from tracker_raft.client.staying import staying_on
+from tracker_raft.errors import P2PError
+from tracker_raft.protocol.reasons import RULES, Reason, in_order
+
+
+def reasons_in(
+    store: ContentStore, trackers: str | None, *, ask: bool = True
+) -> dict[bytes, list[Reason]]:
+    """Return the store's own reasons, and those of the trackers if one answers."""
+    here = store.snapshot()
+    found = store.reasons([*here.stored, *here.unfinished])
+    copies = [*here.stored, *here.damaged]
+    with suppress(P2PError):
+        if ask and copies and (agents := holders_of(store.directory)):
+            with TrackerClient(settings=cluster_meant(trackers)) as client:
+                for one in staying_on(client, agents[0], copies):
+                    found[one.content] = in_order([*found.get(one.content, ()), *one.reasons])
+    return found
+
+
+def explained_reasons(reasons: Iterable[Iterable[Reason]]) -> list[str]:
+    used = in_order(one for some in reasons for one in some)
+    return [f"({one}): {RULES[one].meaning}" for one in used]

@@ -1,0 +1,121 @@
+"""Records which paths are lent to jobs, so that they outlast the drop of their version by a day.
+
+A job marks the content itself. If it cannot write, as on a read-only mount or a full disk, it sends
+the content id through a named pipe in the store, which works on both. The agent reads that pipe
+before it frees anything. It cannot know who asked while it was not running, so every path that
+exists at its start counts as lent at that moment.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+import os
+import stat
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import Final
+
+from peer.store.layout import StoreLayout
+
+LENT: Final = "lent"
+PIPE: Final = "lending"
+LENT_S: Final = 86_400.0
+"""How long a job may read a path that it has asked for, although retention drops the version."""
+_ID_BYTES: Final = 32
+_PIPE_BYTES: Final = 4096
+"""Every pipe holds at least this much."""
+
+_log = logging.getLogger(__name__)
+
+
+class Loans:
+    """Contains the contents of a store whose paths are lent. No method raises."""
+
+    def __init__(self, layout: StoreLayout) -> None:
+        self._layout, self._disk = layout, layout.disk
+        self._place, self._pipe = layout.top / PIPE, -1
+        self._unmarked_s: dict[bytes, float] = {}
+        """When each content may have been lent without a mark on the disk."""
+
+    def __contains__(self, content: object) -> bool:
+        assert isinstance(content, bytes)
+        entry, lent_s = self._layout.stored(content), self._unmarked_s.get(content, -math.inf)
+        try:
+            if self._disk.exists(entry.path / LENT):
+                lent_s = max(lent_s, entry.used_s())
+        except OSError:
+            return True
+        return self._now_s() - lent_s < LENT_S
+
+    def lend(self, content: bytes) -> None:
+        if self._mark(content):
+            return
+        try:
+            pipe = os.open(self._place, os.O_WRONLY | os.O_NONBLOCK | os.O_NOFOLLOW)
+            try:
+                os.write(pipe, content)
+            finally:
+                os.close(pipe)
+        except OSError as error:  # no agent runs, or its pipe is full; it will assume the loan
+            _log.info("the loan of %s is not recorded: %s", content.hex(), error)
+
+    def _mark(self, content: bytes) -> bool:
+        entry = self._layout.stored(content)
+        try:
+            self._disk.set_time(entry.manifest)
+            if not self._disk.exists(entry.path / LENT):
+                self._disk.replace(entry.path / LENT, b"", sync=False)
+        except OSError:
+            return False
+        return True
+
+    # -- for the agent, in one thread -------------------------------------------------------------
+
+    def receive(self, stored: Iterable[bytes]) -> None:
+        """Take in the loans that jobs could not record. If some may have been missed, those of the
+        ``stored`` contents that have a path count as lent."""
+        has_missed, data = not self._is_listening(), b""
+        if has_missed:
+            self._listen()
+        with suppress(OSError):
+            while more := os.read(self._pipe, _PIPE_BYTES):
+                data += more
+        asked = {data[at : at + _ID_BYTES] for at in range(0, len(data), _ID_BYTES)}
+        unmarked = [one for one in sorted(asked) if not self._mark(one)]
+        if has_missed or len(data) >= _PIPE_BYTES:
+            unmarked += filter(self._may_have_path, stored)
+        now_s = self._now_s()
+        recent = {one: at_s for one, at_s in self._unmarked_s.items() if now_s - at_s < LENT_S}
+        self._unmarked_s = recent | dict.fromkeys(unmarked, now_s)
+
+    def _may_have_path(self, content: bytes) -> bool:
+        try:
+            return self._disk.exists(self._layout.version_path(content))
+        except OSError:
+            return True
+
+    def _is_listening(self) -> bool:
+        try:
+            own = os.fstat(self._pipe)
+            return stat.S_ISFIFO(own.st_mode) and os.path.samestat(own, self._place.lstat())
+        except OSError:
+            return False
+
+    def _listen(self) -> None:
+        self.close()
+        with suppress(OSError):
+            self._place.unlink(missing_ok=True)
+            os.mkfifo(self._place, 0o600)
+            self._pipe = os.open(self._place, os.O_RDONLY | os.O_NONBLOCK)
+
+    def close(self) -> None:
+        if self._is_listening():
+            with suppress(OSError):
+                self._place.unlink()
+        if self._pipe >= 0:
+            os.close(self._pipe)
+            self._pipe = -1
+
+    def _now_s(self) -> float:
+        return self._disk.now_ns() / 10**9

@@ -1,0 +1,83 @@
+"""Remembers what the names and tags of the latest backup point at, from cluster version 9 on. Pure.
+
+A cluster may have millions of names, so a backup lists nothing here. Instead, the first move of
+each reference after the backup leaves a row with its former content. While a backup is being taken,
+its log position is not known yet, so every move leaves a row.
+"""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import Final
+
+from tracker_raft.machine.part import TimedPart
+from tracker_raft.machine.settings import ReplicatedSettings
+from tracker_raft.machine.snapshot import row_checks
+from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.machine.snapshot.keyed import KeyedRows
+from tracker_raft.machine.snapshot.table import Table
+from tracker_raft.protocol.fields import split_reference
+
+MOVES_MAX: Final = 65_536
+"""After more moves than this, every content counts as needed until the next backup."""
+TAKING_MS: Final = 600_000
+"""A backup that is not noted within this time has failed."""
+_INDEX, _UNTIL, _OVERFLOW = "backup_index", "backup_until_ms", "backup_overflow_index"
+
+
+class BackedUp(TimedPart):
+    def __init__(self, digest: Digest, settings: ReplicatedSettings) -> None:
+        self._moves = KeyedRows[int]("backed_up", digest)
+        self._settings, self._now_ms = settings, 0
+        self._latest: dict[str | bytes, int] = {}
+        """The log index of the latest row of each reference, and of each content."""
+
+    def begin(self) -> None:
+        self._settings.put(_UNTIL, self._now_ms + TAKING_MS)
+
+    def note(self, index: int) -> None:
+        """Record that a backup has the state after the entry ``index``."""
+        self._settings.put(_INDEX, max(index, self._settings.get(_INDEX)))
+        self._settings.put(_UNTIL, 0)
+
+    def needs(self, content: bytes) -> bool:
+        """Whether a reference that has moved since the latest backup names ``content`` there."""
+        settings = self._settings
+        latest = max(self._latest.get(content, 0), settings.get(_OVERFLOW))
+        return latest > settings.get(_INDEX)
+
+    def moved(self, reference: str, former: bytes, index: int) -> None:
+        settings, saved = self._settings, self._settings.get(_INDEX)
+        is_first = (saved or settings.backup_made_s) and self._latest.get(reference, 0) <= saved
+        if not is_first and self._now_ms >= settings.get(_UNTIL):
+            return
+        for key, _ in [*islice(self._moves.after(None), 2)]:  # old rows go faster than new come
+            if key[0] <= saved:
+                self._moves.put(key, None)
+                for part in key[1:]:
+                    if self._latest.get(part) == key[0]:
+                        del self._latest[part]
+        if len(self._moves) < MOVES_MAX:
+            self._add(index, reference, former, 1)
+        else:
+            settings.put(_OVERFLOW, index)
+
+    def _add(self, index: int, reference: str, content: bytes, one: int) -> None:
+        self._moves.put((index, reference, content), one)
+        self._latest[reference] = self._latest[content] = index
+
+    def expire(self, now_ms: int) -> None:
+        self._now_ms = now_ms
+
+    def next_expiry_ms(self, time_ms: int) -> None:
+        return None
+
+    def tables(self) -> tuple[Table, ...]:
+        """Describe the snapshot table ``backed_up``: (log index, reference, former content, 1)."""
+        return (self._moves.table(_check_row, self._add),)
+
+
+def _check_row(index: int, reference: str, content: bytes, one: int) -> None:
+    row_checks.numbers(index, one)
+    split_reference(reference)
+    row_checks.content(content)
