@@ -39,7 +39,7 @@ class Job:
         self.request = PushRequest(fleet.write(files), name, **options)
         self.stands_at, self.is_standing = stands_at, False
         self.pushed = self.error = self.last_sent = None
-        self.has_ended = False
+        self.has_ended = self.has_committed = False
         self.served = set()
         self.sources = SimpleNamespace(peer=self.peer, service=self)
         self.client = Connection(fleet)

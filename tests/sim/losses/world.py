@@ -86,9 +86,9 @@ class World(Fleet):
         super().step(*seconds)
         for job in self.running():
             job.turns.run()
-            self.look()
             if job.pushed is not None:
                 self._acknowledged(job)
+            self.look()
 
     # -- files ------------------------------------------------------------------------------------
 
@@ -204,7 +204,9 @@ class World(Fleet):
             (oracle.cached.discard if job else oracle.cached.add)(version)
             if job is not None:
                 self.tags |= {(sent.name, tag): version for tag in sent.tags}
-                oracle.keep |= {sent.name: job.request.keep} if job.request.keep else {}
+                job.has_committed = True
+                if job.request.keep and reply["newest"]:
+                    oracle.keep[sent.name] = job.request.keep
             oracle.retention_applies(sent.name, {version})
 
     def _acknowledged(self, job):
@@ -212,6 +214,9 @@ class World(Fleet):
         files = self.contents[job.pushed.record.content]
         places = [self.hosts[one.peer].places_of(files) for one in job.pushed.holders]
         self.oracle.pushed(version, job.files, [{p: read(o[p]) for p in o} for o in places])
+        if job.request.keep and not job.has_committed:  # the version was there already
+            self.oracle.keep[version[0]] = job.request.keep
+            self.oracle.retention_applies(version[0], set())
         if job.request.on:
             self.asked_hosts[version] = {job.request.on.removeprefix("zone=")}
 

@@ -24,8 +24,8 @@ from peer.agent.plan import (
     Task,
     failure_after,
     plan,
-    to_keep,
 )
+from peer.agent.protection import to_keep
 from peer.agent.reports import failure_report, in_turn, progress_report
 from peer.progress import Progress
 from peer.reading.references import divisions

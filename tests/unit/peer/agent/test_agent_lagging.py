@@ -39,14 +39,6 @@ def test_the_next_course(before, seen, after):
     assert next_course(before, seen) == after
 
 
-def test_a_good_version_gives_way_only_if_nothing_else_needs_it():
-    good = {"a": b"old", "b": b"old"}
-    assert giving_way(good, {"a": b"new", "b": b"new"}, ()) == {b"new": {b"old"}}
-    assert giving_way(good, {"a": b"new", "b": b"new"}, {b"old"}) == {}
-    assert giving_way(good, {"a": b"new", "b": b"other"}, ()) == {}
-    assert giving_way(good, {}, ()) == {}
-
-
 class Slow(Server):
     """A host that runs v1. While it ``is_slow``, its fetches end only when the test says so."""
 
