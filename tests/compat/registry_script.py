@@ -1,11 +1,16 @@
 """A program for every release: ``write PREFIX`` fills the registry, ``read`` prints all of it.
 
+From 0.2.0 on, ``retain N`` turns every retention setting on, with N versions for each name. In
+this release, ``sweep`` returns after a whole pass of the sweep, and ``retention`` prints
+the policy.
+
 From 0.3.0 on, ``copies NAME`` prints how many copies are wanted and held, and by whom. From 0.4.0
 on, ``stage NAME SOURCE`` stages the content of ``SOURCE`` and prints the lease, and ``commit
 NAME@vN LEASE`` commits it with the tag ``stable``.
 """
 
 import hashlib
+import inspect
 import json
 import sys
 from contextlib import suppress
@@ -41,6 +46,34 @@ def read(client):
     print(json.dumps(rows))
 
 
+def retain(client, versions):
+    parameters = inspect.signature(client.set_retention).parameters  # releases differ in the names
+    mark, remove, *_ = (one for one in parameters if one.endswith("_after_s"))
+    client.set_retention(versions_kept=int(versions), **{mark: 1, remove: 86_400}, deadline_s=60)
+
+
+def retention(client):
+    one = client.retention(deadline_s=60)
+    print(json.dumps([one.versions_kept, one.unseeded_after_s, one.remove_unseeded_after_s]))
+
+
+def sweep(client):
+    """Only the sweep marks a version as unseeded. All names fit one slice, and the probe is the
+    last. So the slice that marks it began after this call, and has seen every name."""
+    from tracker_raft.machine.swarm.sweep import SLICE_NAMES
+
+    sys.path.append(str(Path(__file__).parents[1] / "drivers"))
+    from waiting import wait_until
+
+    probe, numbers = "zz-probe", {"size": 1, "manifest_bytes": 200, "piece_bytes": 1 << 22}
+    assert client.publish(probe, content=b"p" * 32, **numbers, deadline_s=60).created
+    names = [one.name for one in client.files()]
+    assert names[-1] == probe
+    assert len(names) < SLICE_NAMES
+    wait_until(lambda: client.lookup(probe, deadline_s=60).unseeded_ms, "the sweep has run")
+    client.remove(probe, deadline_s=60)
+
+
 def copies(client, name):
     found = client.copies(name, deadline_s=60)
     print(json.dumps([found.wanted, found.held, found.holders]))
@@ -69,7 +102,9 @@ def commit(client, versioned, lease):
     assert client.commit_stage(staged, deadline_s=60) is not None, "copies are missing"
 
 
-ACTIONS = {action.__name__: action for action in (write, read, copies, stage, commit)}
+ACTIONS = {
+    one.__name__: one for one in (write, read, retain, retention, sweep, copies, stage, commit)
+}
 
 if __name__ == "__main__":
     directory, action, *arguments = sys.argv[1:]

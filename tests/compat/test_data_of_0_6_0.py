@@ -14,6 +14,7 @@ import urllib3
 from origin_server import OriginServer
 from registries import ARCHITECTURE, Registry
 from releases import LIMIT_S, ROOT, Release
+from text_files import texts_in, write
 from waiting import succeeding
 
 from tracker_raft.versions import NEWEST
@@ -64,17 +65,6 @@ def new(tmp_path):
 def allow_origin(home, prefix):
     """In the settings file, below the ``XDG_CONFIG_HOME`` of a :class:`Release`."""
     write(home / "con", {"p2p-cluster/p2p.toml": f'origins = ["{prefix}"]\n'})
-
-
-def write(directory, texts):
-    for path, text in texts.items():
-        (directory / path).parent.mkdir(parents=True, exist_ok=True)
-        (directory / path).write_text(text)
-
-
-def texts_in(directory):
-    files = (path for path in directory.rglob("*") if path.is_file())
-    return {str(path.relative_to(directory)): path.read_text() for path in files}
 
 
 def test_metadata_and_the_history_of_releases_open_whole(old, new, tmp_path):

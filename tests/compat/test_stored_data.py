@@ -8,12 +8,12 @@ import pytest
 from releases import DATA_OF, ROOT, Release
 from waiting import succeeding
 
-from tracker_raft.versions import NEWEST
+from tracker_raft.versions import NEWEST, OWN_RETENTION_SINCE
 
 pytestmark = [pytest.mark.full, pytest.mark.seconds(20)]
 
 SCRIPT = Path(__file__).with_name("registry_script.py")
-CLUSTER_VERSIONS = dict(zip(DATA_OF, (1, 2, 3, 4, 5, 6, 7), strict=True))
+CLUSTER_VERSIONS = dict(zip(DATA_OF, (1, 2, 3, 4, 5, 6, 7, 8), strict=True))
 
 
 def registry(release, directory):
@@ -44,21 +44,38 @@ def model(tmp_path):
 
 @pytest.mark.parametrize("commit", DATA_OF)
 def test_snapshot_log_backup_and_manifest_open_whole(commit, tmp_path, model):
+    """Every retention setting is on, and the number of versions is below what some names have."""
     old, new = Release.of(commit, tmp_path), Release(ROOT, tmp_path)
+    has_retention = CLUSTER_VERSIONS[commit] > 1
+
+    def assert_whole(directory):
+        new.wait_for_version(NEWEST)
+        if has_retention:
+            assert json.loads(new.python(SCRIPT, directory, "retention")) == [1, 1, 86_400]
+            new.python(SCRIPT, directory, "sweep")
+        assert registry(new, directory) == written
+
     with old.cluster("data"):
         old.wait_for_version(CLUSTER_VERSIONS[commit])
         old.python(SCRIPT, "data", "write", "in-snapshot")
+        if has_retention:
+            old.python(SCRIPT, "data", "retain", 3)
         old.run("snapshot")
         old.python(SCRIPT, "data", "write", "in-log")
+        if has_retention:
+            old.python(SCRIPT, "data", "retain", 1)
         with old.serving("share", model, "--name", "model"):
             written = registry(old, "data")
         old.run("backup", "saved")
-    assert {"in-snapshot/three@v3", "in-log/größe/模型@v1", "model@v1"} <= set(written)
+    assert {"in-snapshot/three@v3", "in-log/three@v2", "in-log/größe/模型@v2", "model@v1"} <= set(
+        written
+    )
+    for surplus in ("in-snapshot/three@v1", "in-log/größe/模型@v1"):
+        assert (surplus in written) == (CLUSTER_VERSIONS[commit] < OWN_RETENTION_SINCE)
 
     new.run("verify", "data")
     with new.cluster("data"):
-        new.wait_for_version(NEWEST)
-        assert registry(new, "data") == written
+        assert_whole("data")
         with new.serving("share", model, "--name", "model"):  # refused if the content id differed
             old.run("get", "model", "-o", "copy")
         assert registry(old, "data") == written
@@ -66,7 +83,11 @@ def test_snapshot_log_backup_and_manifest_open_whole(commit, tmp_path, model):
 
     new.run("verify", "saved")
     with new.cluster("restored", "--restore", "saved"):
-        assert registry(new, "restored") == written
+        assert_whole("restored")
+        if has_retention:  # the next version applies the number, to its own name alone
+            with new.serving("share", model, "--name", "in-log/three", "--replace"):
+                lost = written.keys() - registry(new, "restored").keys()
+            assert lost == written.keys() & {"in-log/three@v1", "in-log/three@v3"}
 
 
 def test_store_placements_and_identity_open_whole(tmp_path, model):

@@ -25,9 +25,9 @@ ROOT = Path(__file__).resolve().parents[2]
 LIMIT_S = 120
 INHERITED = "P2P_NODE_ELECTION_TIMEOUT", "P2P_PORTS"
 
-PROGRAMS_OF = ("b588d32f", "4a7ea541", "4ce05f42", "00919029", "0d155c02", "8542967a")
+PROGRAMS_OF = ("b588d32f", "4a7ea541", "4ce05f42", "00919029", "0d155c02", "8542967a", "81779abf")
 """Programs that were written against these commits keep working: the first and the second 0.2.0,
-0.3.0, 0.4.0, 0.5.0 and 0.6.0."""
+0.3.0, 0.4.0, 0.5.0, 0.6.0 and 0.7.0."""
 DATA_OF = ("bdaa75d2", *PROGRAMS_OF)
 """What these commits stored opens whole. The first is 0.1.0."""
 
