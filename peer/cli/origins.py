@@ -55,7 +55,8 @@ def _url(context: click.Context, parameter: click.Parameter, typed: str) -> str:
 
     A new name is bound at once. Its first readers each take a part from the origin, and exchange
     the parts. With '--tag' or '--wait', for a later version, or if agents have the reader role,
-    this machine reads the files and pushes them. Unchanged files make no new version.
+    this machine reads the files and pushes them. Unchanged files make no new version, unless
+    no host has the last one and it does not remember this URL.
 
     Hosts read the origin again when all copies are gone. An oci:// URL names a model artifact
     (ORAS, ModelPack), and is pinned to its present digest.

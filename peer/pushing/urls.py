@@ -3,6 +3,9 @@
 A new name is only bound: its first readers share the download, and an agent publishes the result.
 That cannot make a later version or move a tag, and agents with the reader role cannot sign. In
 those cases this machine reads the files and signs them. It hands them to agents if it can.
+
+A version is reported only if it can be fetched: a peer serves it, or this machine has just hashed
+its files at the origin that the version remembers.
 """
 
 from __future__ import annotations
@@ -23,6 +26,7 @@ from peer.pushing.interfaces import PushingPeer
 from peer.pushing.request import NotPushed, Pushed, PushRequest
 from peer.pushing.restarts import takers
 from peer.pushing.run import Push
+from peer.pushing.served import is_served
 from peer.support.scratch import scratch_directory
 from peer.support.throttle import Throttle
 from peer.transfer.origin.draft import draft_of
@@ -132,7 +136,8 @@ class UrlPublication:
         if self.sha256 and draft.kind is not Kind.FILE:
             raise BadRequest(f"{self.url} is a directory; leave --sha256 out, which is for a file")
         note = origin_note(self.url, content_id(draft.encode()))
-        if newest and newest.origin_note == note and all(one.is_pinned for one in files):
+        is_pinned = all(one.is_pinned for one in files)
+        if newest and newest.origin_note == note and is_pinned and self._is_served(newest):
             return self._tagged(newest)
         meta = self._meta(note)
         reader = LoneReader(
@@ -152,21 +157,37 @@ class UrlPublication:
                     f"{origin.image.url} moved during the download; nothing was published. Run "
                     f"'publish' again to take the new artifact"
                 )
-            has_moved = (
-                newest and newest.origin not in ("", self.url) and not names_a_registry(self.url)
-            )
-            if newest and newest.content == content_id(manifest.encode()) and not has_moved:
-                return self._tagged(newest)
+            same = newest if newest and newest.content == content_id(manifest.encode()) else None
+            if same and not self._has_moved(same) and self._is_served(same):
+                if same.origin != self.url and hands_over and has_agents:
+                    return self._checked(same, top)
+                return self._tagged(same)
+            lost = same if same and same.origin == self.url else None
             try:
                 if hands_over:
-                    return self._push(top, meta)
+                    return self._push(top, lost.signed_meta if lost else meta)
             except NotPushed as error:
-                if not is_new or ORIGIN_KEY not in meta or (self.limit and self.limit.over):
+                origin_suffices = lost or (is_new and ORIGIN_KEY in meta)
+                if not origin_suffices or (self.limit and self.limit.over):
                     raise
                 _log.warning("no agent took the files, so hosts read the origin (%s)", error)
         cure = "" if has_room else f". For copies at once, give TMPDIR room for {size(draft.size)}"
         warning = f"only the origin has this version, so keep its files until hosts do{cure}"
-        return replace(self._without_copies(manifest, meta), warning=warning)
+        pushed = self._tagged(lost) if lost else self._without_copies(manifest, meta)
+        return replace(pushed, warning=warning)
+
+    def _has_moved(self, record: FileRecord) -> bool:
+        return record.origin not in ("", self.url) and not names_a_registry(self.url)
+
+    def _is_served(self, record: FileRecord) -> bool:
+        if not (found := is_served(self.peer.sources, record.content, self.limit)):
+            self._pause(0)  # the time limit may have ended the question
+        return found
+
+    def _checked(self, record: FileRecord, path: Path) -> Pushed:
+        """Push the files to the holders of a version, whose copies this URL could not replace."""
+        kept = self.peer.client.copies(record.versioned)
+        return self._push(path, record.signed_meta, kept.wanted if kept.is_complete else None)
 
     def _newest(self) -> FileRecord | None:
         """Return the newest version, if it may stand for this publication."""
@@ -184,8 +205,9 @@ class UrlPublication:
             return own
         return meta
 
-    def _push(self, path: Path, meta: Meta) -> Pushed:
+    def _push(self, path: Path, meta: Meta, copies: int | None = None) -> Pushed:
         request = replace(self.request, path=path, selection=None, meta=meta, wait=False, anew=True)
+        request = replace(request, copies=copies or request.copies)
         left_s = None if self.limit is None else self.limit.rest()
         with closing(Push(self.peer, request, self.peer.settings.agent, left_s)) as job:
             return job.run()

@@ -39,6 +39,7 @@ LIMITS = {
     "peer.transfer.origin.work": dict.fromkeys(
         ("ALONE_S", "LOST_S", "LOST_ALONE_S", "RESET_S", "JOIN_S"), LIMIT_S
     ),
+    "peer.pushing.served": {"ANSWER_S": LIMIT_S},
     "peer.pushing.run": {"STARTING_S": LIMIT_S},
 }
 
