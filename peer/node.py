@@ -666,7 +666,7 @@ class Peer:
             sequential: Fetch the pieces in order.
             seed: Serve the files to other peers until this peer closes.
             progress: Receives a :class:`Progress` about ten times a second.
-            durable: Sync the files to disk before they appear at ``dest``.
+            durable: Sync the files to disk before they appear, even if they replace nothing.
             stall_timeout_s: Fail after this time without progress, such as ``"2m"``. The default is
                 30 seconds.
             deadline_s: Fail after this time in total. None sets no limit.

@@ -181,7 +181,7 @@ def fetch(
         link: Make read-only hard links to the agent's store instead of copies.
         verify: Hash all written or linked files again, even without a sign of change.
         progress: Receives a :class:`Progress` about ten times a second.
-        durable: Sync the files to disk before they appear at ``dest``.
+        durable: Sync the files to disk before they appear, even if they replace nothing.
         stall_timeout_s: Fail after this time without progress, such as ``"2m"``. The default is 30
             seconds.
         deadline_s: Fail after this time in total. None sets no limit.

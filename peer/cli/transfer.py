@@ -3,6 +3,7 @@ ones."""
 
 from __future__ import annotations
 
+import os
 from contextlib import nullcontext
 from dataclasses import asdict
 from pathlib import Path
@@ -317,7 +318,7 @@ def _print_copies(copies: int, as_json: bool) -> None:
 @timeout_option("Fail")
 @deadline_option
 @click.option(
-    "--durable", is_flag=True, help="Sync the files to disk before the destination appears."
+    "--durable", is_flag=True, help="Sync the files to disk first, even if they replace nothing."
 )
 @peer_options
 @trackers_option
@@ -382,7 +383,7 @@ def get(
             raise
         print_fetched(fetched, peer.id, as_json)
         for left in partials_of_others(fetched.path, fetched.content):
-            if not is_held(left):
+            if os.access(left, os.R_OK) and not is_held(left):
                 echo(
                     f"{left}: left by an interrupted fetch of another version; you can delete it",
                     err=True,

@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from peer.content.manifest import Manifest
 from peer.files.destination import free_bytes, part_path
+from peer.files.leftovers import for_this_user
 from peer.progress import Progress
 from peer.store.reserve import BLOCK_BYTES
 from peer.support.agent_socket.connection import AgentFailed
@@ -35,7 +36,7 @@ def can_copy_early(wanted: ResolvedRequest, manifest: Manifest) -> bool:
     removes its partial."""
     if wanted.link or len(manifest.files) < FILES_MIN:
         return False
-    return not os.path.lexists(part_path(wanted.destination, wanted.content))
+    return not os.path.lexists(for_this_user(part_path(wanted.destination, wanted.content)))
 
 
 class EarlyCopy:

@@ -18,11 +18,13 @@ These modules fetch:
 
 1. :mod:`.store` verifies and writes pieces into the :mod:`.partial`, after :mod:`.destination` has
    checked the place. :mod:`.writeback` sends them to the disk early, to shorten the last sync.
+   :mod:`.leftovers` keeps the partials of earlier fetches out of the way.
 2. :mod:`.resume` finds pieces that are on disk already, and :mod:`.local_copy` a whole content.
    :mod:`.equal_pieces` finds those that need not travel twice.
 3. :mod:`.touches` tells which files something else may have changed, and :mod:`.verification`
    hashes those again.
-4. :mod:`.final_name` moves the content to its destination, and :mod:`.merging` moves a selected
+4. :mod:`.delivery` syncs the content, and :mod:`.kept_rights` gives it the destination's rights.
+5. :mod:`.final_name` moves the content to its destination, and :mod:`.merging` moves a selected
    part of it. :mod:`.deletions` reports what an update deletes. :mod:`.keeping` moves it for a
    follower, which replaces only the files that :mod:`.written` recognises.
 

@@ -315,18 +315,23 @@ def part_path(destination: Path, content: bytes) -> Path:
 
 def partials_of_others(destination: Path, content: bytes) -> list[Path]:
     """Return the unfinished downloads of other contents to the same destination, abandoned or in
-    use. This reads the whole directory."""
+    use."""
+    own = part_path(destination, content)
+    return [one for one in partials_at(destination) if one != own]
+
+
+def partials_at(destination: Path) -> list[Path]:
+    """Return all unfinished downloads to ``destination``. This reads the whole directory."""
     if len(os.fsencode(destination.name)) > PART_NAME_BYTES_MAX:
         return []  # another destination may have the same beginning
-    own = part_path(destination, content)
+    directory = part_path(destination, b"").parent
     named = re.compile(re.escape(f".{destination.name}.") + r"[0-9a-f]{8}\.part(\.old)?")
     found: list[Path] = []
-    with contextlib.suppress(OSError), os.scandir(own.parent) as entries:
-        for entry in entries:
-            if entry.name == own.name or not named.fullmatch(entry.name):
-                continue
-            if is_left_by_fetch(entry.path, entry.name):
-                found.append(Path(entry.path))
+    with contextlib.suppress(OSError), os.scandir(directory) as entries:
+        for entry in (one for one in entries if named.fullmatch(one.name)):
+            with contextlib.suppress(FileNotFoundError):  # its fetch has just ended
+                if is_left_by_fetch(entry.path, entry.name):
+                    found.append(Path(entry.path))
     return sorted(found)
 
 

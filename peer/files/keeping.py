@@ -29,7 +29,9 @@ from peer.files.destination import (
     must_stay,
 )
 from peer.files.final_name import RENAME_EXCHANGE, give_name
-from peer.files.open_files import sync_path
+from peer.files.leftovers import owner_of
+from peer.files.open_files import sync_name, sync_path
+from peer.files.partial import is_held
 from peer.files.removal import make_writable
 from peer.files.written import KnownFiles, WrittenVersions
 from tracker_raft.support.output.last_resort import always_heard
@@ -47,9 +49,14 @@ def deliver_keeping(
     written.add(manifest)
     switch = _Switch(destination, written, manifest)
     switch.recover()
-    if not switch.exchange(part):
+    if switch.exchange(part):
+        if durable:
+            sync_name(destination)
+        switch.clear_spare()
+    else:
         switch.merge(part, "")
     if durable:
+        sync_name(destination)
         for directory in filter(is_directory, switch.changed):
             sync_path(directory)
     written.keep_only(manifest)
@@ -66,6 +73,17 @@ def recover(destination: Path, manifest: Manifest, written: WrittenVersions) -> 
     written.keep_only(manifest)
 
 
+def clear_killed_switch(destination: Path, manifest: Manifest, written: WrittenVersions) -> None:
+    """Free the room that a killed exchange still takes, before ``manifest`` is fetched."""
+    if exists(_spare_of(destination)):
+        written.load()
+        _Switch(destination, written, manifest).recover()
+
+
+def _spare_of(destination: Path) -> Path:
+    return destination.with_name(f".{_shortened(destination.name)}.switch")
+
+
 class _Switch:
     """One switch of a follower's destination to a new version. Paths are relative to the
     destination, which is ``""``."""
@@ -75,16 +93,26 @@ class _Switch:
         self._known = KnownFiles(written.manifests.values())
         self._new_directories = KnownFiles([new]).directories
         self._new_links = {link.path for link in new.links}
-        self._spare = destination.with_name(f".{_shortened(destination.name)}.switch")
+        self._spare = _spare_of(destination)
         self.changed: set[Path] = set()
 
     def recover(self) -> None:
+        """Clear what a killed exchange has left, unless a stranger may have put it there."""
+        is_trusted = owner_of(self._spare) in (os.geteuid(), owner_of(self._top))
+        if is_directory(self._spare) and is_trusted and not is_held(self._spare):
+            self.clear_spare()
+
+    def clear_spare(self) -> None:
         """Clear the old tree that an exchange of directories has left. Entries that the follower
         did not write move back to the destination."""
-        if is_directory(self._spare) and self._spare.lstat().st_uid == os.geteuid():
+        try:
             self._prune(self._spare, "")
             if exists(self._spare):
                 self._bring_back("")
+        except PermissionError:
+            _log.warning(
+                "this user cannot remove the old files in %s; ask their owner", self._spare
+            )
 
     def exchange(self, part: Path) -> bool:
         """Replace the whole directory in one step, and return whether that was possible."""
@@ -100,13 +128,11 @@ class _Switch:
             self._spare.rename(part)
             return False
         failpoints.reach("merge.moved")
-        self.recover()
         return True
 
     def merge(self, source: Path, path: str) -> None:
         """Move ``source`` to ``path``, entry by entry."""
         target = self._top / path
-        self.changed.add(target.parent)
         if is_directory(source) and is_directory(target):
             make_writable(target)
             names = sorted(one.name for one in source.iterdir())

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from peer.content.manifest import content_id
 from peer.files.destination import part_path
+from peer.files.leftovers import for_this_user
 from peer.files.partial import is_held, remove_left
 from peer.files.scan import Scanned, scan
 from peer.progress import Fetched, Progress
@@ -44,7 +45,7 @@ class LocalCopy:
         there = self._scan()
         if there is None:
             return None
-        remove_left(part_path(self.path, self.content))
+        remove_left(for_this_user(part_path(self.path, self.content)))
         size, seconds = there.manifest.size, time.monotonic() - started_s
         return there, Fetched(
             self.path,
@@ -59,7 +60,7 @@ class LocalCopy:
     def wait_for_others(self) -> bool:
         """Wait while another fetch, in any process, writes the content to the same place. One that
         was killed holds nothing. Returns whether there was such a fetch."""
-        part, never = part_path(self.path, self.content), threading.Event()
+        part, never = for_this_user(part_path(self.path, self.content)), threading.Event()
         if not is_held(part):
             return False
         _log.warning("%s is being fetched by another process: waiting for it", self.path)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import threading
 from collections import OrderedDict
@@ -101,10 +102,27 @@ def write_all(fd: int, data: memoryview, offset: int) -> None:
         written += os.pwrite(fd, data[written:], offset + written)
 
 
-def sync_path(place: str | Path) -> None:
-    """Sync a file or a directory to disk."""
-    fd = os.open(place, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
+def sync_open(fd: int) -> None:
+    """Sync an open file or directory, unless its file system has no such call."""
     try:
         os.fsync(fd)
+    except OSError as error:
+        if error.errno not in (errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP):
+            raise
+
+
+def sync_path(place: str | Path) -> None:
+    """Sync a file or a directory to disk."""
+    fd = os.open(place, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
+    try:
+        sync_open(fd)
     finally:
         os.close(fd)
+
+
+def sync_name(place: Path) -> None:
+    """Sync the directory entry of ``place``."""
+    try:
+        sync_path(place.parent)
+    except PermissionError:  # this user may write to the directory, but not list it
+        syscalls.sync_file_system(place)

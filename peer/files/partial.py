@@ -15,16 +15,17 @@ import fcntl
 import logging
 import os
 import stat
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from functools import cached_property
 from pathlib import Path
 
 from peer.content.file_filter import FileSelection
 from peer.content.manifest import Kind, Manifest, parents_of
 from peer.files import destination
-from peer.files.open_files import sync_path
-from peer.files.removal import directories_below, files_below, make_writable, remove
+from peer.files.removal import files_below, make_writable, remove
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system import forks
+from tracker_raft.support.system.rights import rights_of
 
 NO_LOCKS = (errno.ENOSYS, errno.ENOLCK, errno.EOPNOTSUPP, errno.EINVAL)
 """The error numbers with which a file system says that it has no ``flock``."""
@@ -61,47 +62,71 @@ class Partial:
         self._was_open = False
         """Whether other users had access to the directory before it was locked."""
 
-    def allocated(self) -> int:
-        """Return the disk space that an earlier fetch has already taken for this download."""
-        if not self._tree:
-            with contextlib.suppress(FileNotFoundError):
-                return self._part.lstat().st_blocks * 512
-            return 0
-        found = files_below(str(self._part))
-        return sum(entry.stat(follow_symlinks=False).st_blocks * 512 for entry in found)
+    @property
+    def path(self) -> Path:
+        return self._part
+
+    def fileno(self) -> int:
+        """Return the descriptor that holds the lock."""
+        return self._fd
 
     def lock(self) -> None:
         """Open and lock the unfinished download, and create it if it is missing.
 
-        Raises :class:`LocalError` if another fetch holds it.
+        Raises :class:`BeingFetched` if another fetch holds it, or another user has just taken its
+        name.
         """
         while self._fd < 0:
-            self._check_owner()
+            is_new = self._create()
             try:
+                self._refuse_foreign(os.lstat(self._part))
                 fd = forks.uninherited(self._open)
-            except (NotADirectoryError, IsADirectoryError):
-                remove(self._part)  # an old content that this one has replaced
-                if destination.exists(self._part):
+            except FileNotFoundError:
+                continue
+            except (NotADirectoryError, IsADirectoryError, PermissionError):
+                # It is an old content that this one has replaced, or has its final mode already.
+                if is_held(self._part):
+                    raise self._being_fetched() from None
+                if is_new or not remove(self._part):
                     raise
                 continue
             try:
-                self._make_private(fd)
                 self._flock(fd)
                 # The previous holder may have finished and moved the partial away.
-                with contextlib.suppress(FileNotFoundError):
-                    if os.path.samestat(os.fstat(fd), os.lstat(self._part)):
-                        self._fd = fd
+                if _is_at(fd, self._part) and self._make_private(fd):
+                    self._fd = fd
             finally:
                 if self._fd < 0:
                     forks.close(fd)
+
+    def _create(self) -> bool:
+        """Create the partial, or return False if it exists."""
+        try:
+            if self._tree:
+                os.mkdir(self._part, 0o700)
+            else:
+                mode = 0o700 if self._manifest.files[0].executable else 0o600
+                self._part.touch(mode, exist_ok=False)
+        except FileExistsError:
+            return False
+        with contextlib.suppress(FileNotFoundError):
+            if (owner := os.lstat(self._part).st_uid) != self._user:
+                (os.rmdir if self._tree else os.unlink)(self._part)
+                raise LocalError(
+                    f"a new file in {self._part.parent} belongs to user {owner}, not to "
+                    f"{self._user}; nothing was fetched. Fetch as that user, or to another file "
+                    f"system"
+                )
+        return True
+
+    def _being_fetched(self) -> BeingFetched:
+        return BeingFetched(f"{self._final} is already being fetched, into {self._part}")
 
     def _flock(self, fd: int) -> None:
         try:
             fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            raise BeingFetched(
-                f"{self._final} is already being fetched, into {self._part}"
-            ) from None
+            raise self._being_fetched() from None
         except OSError as error:
             if error.errno not in NO_LOCKS:
                 raise
@@ -112,35 +137,27 @@ class Partial:
                 error.strerror,
             )
 
-    def _check_owner(self) -> None:
-        """Raise :class:`LocalError` if the unfinished download belongs to another user."""
-        with contextlib.suppress(FileNotFoundError):
-            self._refuse_foreign(os.lstat(self._part))
-
     def _refuse_foreign(self, status: os.stat_result) -> None:
         if status.st_uid != self._user:
-            raise LocalError(
-                f"{self._part} belongs to user {status.st_uid}, not to {self._user}: it is not "
-                f"used, and nothing was fetched. Remove it, or fetch to a directory of your own"
-            )
+            raise self._being_fetched()
 
-    def _make_private(self, fd: int) -> None:
+    def _make_private(self, fd: int) -> bool:
         """Make the download inaccessible to other users until it is complete. That protects
-        everything inside a directory, whatever its mode. A file that others could open before is
-        not resumed."""
+        everything inside a directory, whatever its mode. A file that others could write to is
+        removed instead, which gives False."""
         status = os.fstat(fd)
         self._refuse_foreign(status)
         mode = stat.S_IMODE(status.st_mode)
         if self._tree:
             self._was_open = bool(mode & 0o077)
-            os.fchmod(fd, mode & ~0o777 | 0o700)
+            if mode & 0o777 != 0o700:  # a chmod from outside the group clears the setgid bit
+                os.fchmod(fd, mode & ~0o777 | 0o700)
         elif status.st_nlink > 1 or (mode & 0o022 and status.st_size):
-            raise LocalError(
-                f"{self._part} could be written by others (mode {mode:04o}): it is not used, and "
-                f"nothing was fetched. Remove it first"
-            )
+            os.unlink(self._part)
+            return False
         else:
             os.fchmod(fd, mode & ~0o077)
+        return True
 
     def add_empty_files_and_links(self) -> None:
         """Create the empty files and the links, which have no pieces. Call it before the final
@@ -154,31 +171,31 @@ class Partial:
         for link in self._selected.links:
             os.symlink(link.target, f"{self._part}/{link.path}")
 
-    def sync(self) -> None:
-        """Sync all files and directories to disk."""
-        if not self._tree:
-            sync_path(self._part)
-            return
-        for file in self._selected.files:
-            sync_path(f"{self._part}/{self._manifest.files[file].path}")
-        for directory in directories_below(str(self._part)):
-            sync_path(directory)
-
     def publish(self) -> None:
-        """Replace the private mode with the one that the umask gives a new file or directory. Call
-        it before the final rename."""
-        mode = 0o777 if self._tree or self._manifest.files[0].executable else 0o666
+        """Replace the private mode with that of a new file or directory. Call it before the final
+        rename."""
+        executable, parent = self._tree or self._manifest.files[0].executable, self._part.parent
+        above = rights_of(parent, parent.stat())
         kept = stat.S_IMODE(os.fstat(self._fd).st_mode) & ~0o777
-        os.fchmod(self._fd, kept | (mode & ~current_umask()))
+        os.fchmod(self._fd, kept | above.new_mode(executable=executable, umask=current_umask()))
 
     def _open(self) -> int:
+        flags = os.O_RDONLY | os.O_DIRECTORY if self._tree else os.O_RDWR | os.O_NONBLOCK
+        return os.open(self._part, flags | os.O_NOFOLLOW | os.O_CLOEXEC)
+
+    @cached_property
+    def _directories(self) -> set[str]:
+        selected = self._selected
+        paths = [self._manifest.files[file].path for file in selected.files]
+        paths += [link.path for link in selected.links]
+        return parents_of([*paths, *selected.directories]).union(selected.directories)
+
+    @property
+    def entries(self) -> int:
+        """The number of files, links and directories in the complete download."""
         if not self._tree:
-            executable = self._manifest.files[0].executable
-            flags = os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
-            return os.open(self._part, flags, 0o700 if executable else 0o600)
-        with contextlib.suppress(FileExistsError):
-            os.mkdir(self._part, 0o700)
-        return os.open(self._part, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
+            return 1
+        return 1 + len(self._selected.files) + len(self._selected.links) + len(self._directories)
 
     def prepare(self, on_kept: OnKept = lambda file, status: None) -> None:
         """Remove what does not belong in the unfinished download, and then create its directories.
@@ -191,9 +208,7 @@ class Partial:
             set_executable(self._fd, entry.executable)
             on_kept(0, os.fstat(self._fd))
             return
-        paths = [manifest.files[file].path for file in selected.files]
-        paths += [link.path for link in selected.links]
-        directories = parents_of([*paths, *selected.directories]).union(selected.directories)
+        directories = self._directories
         files = {manifest.files[file].path: file for file in selected.files}
         self._clear(files, directories, on_kept)
         self._was_open = False  # what others could reach is gone
@@ -299,21 +314,43 @@ class Partial:
         return f"<Partial {self._part}{' locked' if self._fd >= 0 else ''}>"
 
 
+def _is_at(fd: int, part: Path) -> bool:
+    try:
+        return os.path.samestat(os.fstat(fd), os.lstat(part))
+    except FileNotFoundError:
+        return False
+
+
+def allocated_bytes(part: Path) -> int:
+    """Return the disk space that the files of a partial take."""
+    blocks = 0
+    with contextlib.suppress(FileNotFoundError):
+        if not destination.is_directory(part):
+            return part.lstat().st_blocks * 512
+        for entry in files_below(str(part)):
+            blocks += entry.stat(follow_symlinks=False).st_blocks
+    return blocks * 512
+
+
+@contextlib.contextmanager
+def if_abandoned(part: Path) -> Iterator[bool]:
+    """Lock a partial during the block. Gives False if a fetch holds it, or may hold it."""
+    flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
+    with contextlib.ExitStack() as held:
+        is_abandoned = False
+        with contextlib.suppress(OSError):
+            fd = forks.uninherited(lambda: os.open(part, flags))
+            held.callback(forks.close, fd)
+            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            is_abandoned = _is_at(fd, part)
+        yield is_abandoned
+
+
 def remove_left(part: Path) -> None:
     """Remove a partial that a killed fetch has left, unless a running one holds it."""
-    try:
-        fd = forks.uninherited(
-            lambda: os.open(part, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
-        )
-    except OSError:
-        return
-    try:
-        fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        remove(part)
-    except OSError:
-        return  # another fetch has it
-    finally:
-        os.close(fd)
+    with if_abandoned(part) as is_abandoned:
+        if is_abandoned:
+            remove(part)
 
 
 def is_held(part: Path) -> bool:

@@ -12,17 +12,13 @@ Rules
   followed.
 * Only :meth:`PieceFiles.finish` creates empty files, links and the final name. It first hashes
   again the files that something else may have touched (:mod:`peer.files.touches`).
-
-By default nothing is synced, as with ``cp``. With ``durable`` every file and directory is synced
-before the final rename, and the parent directory after it, so the content survives a power cut.
-That takes as long as the disk needs to write it, a second or more per GiB.
+* :mod:`peer.files.delivery` decides what is synced, and which rights the files get.
 """
 
 from __future__ import annotations
 
 import errno
 import hashlib
-import logging
 import os
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -36,9 +32,9 @@ from peer.content.manifest import Kind, Manifest
 from peer.content.pieces import Span, joined
 from peer.content.ranges import Ranges
 from peer.files import failpoints
+from peer.files.delivery import Delivery
 from peer.files.destination import (
     FreeBytes,
-    check_at_the_end,
     check_destination,
     check_kind,
     check_names,
@@ -48,11 +44,9 @@ from peer.files.destination import (
     part_path,
 )
 from peer.files.holes import ZeroPieces, write_sparse
-from peer.files.keeping import deliver_keeping
-from peer.files.merging import deliver
-from peer.files.open_files import OpenFiles, fill, sync_path, write_all
-from peer.files.partial import Partial, PartialChanged, create
-from peer.files.removal import remove
+from peer.files.leftovers import for_this_user, give_way_after, make_room, room_taken
+from peer.files.open_files import OpenFiles, fill, write_all
+from peer.files.partial import Partial, PartialChanged, allocated_bytes, create
 from peer.files.resume import (
     LocalPieces,
     PossiblePiece,
@@ -72,8 +66,6 @@ from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound
 from tracker_raft.protocol.failure_phrases import NO_SPACE
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.syscalls import release, reserve
-
-_log = logging.getLogger(__name__)
 
 FEW_FILES = 1000
 """The most files whose status :meth:`PieceFiles.scanned` checks right at the end of a fetch."""
@@ -127,7 +119,7 @@ class PieceFiles:
         self.id = content
         self.encoded = manifest.encode() if encoded is None else encoded
         self.destination = destination
-        self.part = part_path(destination, content)
+        self.part = for_this_user(part_path(destination, content))
         self.selected = select_files(manifest, include, local.has_file if local else None)
         self._beside = Ranges()
         """The pieces of the intact files, if this fetch repairs a damaged copy. They are served
@@ -136,9 +128,7 @@ class PieceFiles:
         self._repairs = manifest_to_repair(local, content) is not None
         if self._repairs and not include:
             self._beside = Ranges(*self.selected.pieces.gaps(0, manifest.pieces.count))
-        self._include = include
-        self._update, self._written = update, written
-        self._durable = durable
+        self._update = update
         self._sparse = sparse
         self._tree = manifest.kind is Kind.TREE
         self._prefix = f"{self.part}/" if self._tree else str(self.part)
@@ -149,6 +139,8 @@ class PieceFiles:
         self._have = Ranges()
         self._finished_ns: int | None = None
         self._unwritable = False
+        self._is_sealed = False
+        """Whether all writes are over, so that the files may have a read-only mode."""
         self.zeros = ZeroPieces(manifest, self.selected.files)
         check_destination(destination, update=update, keeps=written is not None)
         check_kind(destination, tree=self._tree)
@@ -156,8 +148,20 @@ class PieceFiles:
         self.bytes_at_start = 0
         """The total size of the pieces that were on disk before any was fetched."""
         self._partial = Partial(self.part, destination, manifest, self.selected)
+        self._delivery = Delivery(
+            self._partial,
+            self.part,
+            destination,
+            manifest,
+            include=include,
+            update=update,
+            durable=durable,
+            written=written,
+        )
         with explained(f"write {destination}"):
-            found = self._partial.allocated()
+            self._delivery.begin()
+            self.will_sync = self._delivery.syncs()
+            found = allocated_bytes(self.part)
             if not sparse:
                 self._check_space(free, found)
             self._partial.lock()
@@ -168,6 +172,7 @@ class PieceFiles:
                 failpoints.reach("resume.checked")
                 self.bytes_at_start = self._bytes_here() - self.zeros.made_bytes
             except BaseException as error:
+                give_way_after(error, destination)
                 self._end(keep=bool(found))
                 if isinstance(error, Stopped):
                     raise LocalError(f"cancelled; {destination} was not created") from None
@@ -224,6 +229,7 @@ class PieceFiles:
         except OSError as error:
             if error.errno in _NO_SPACE and not self._repairs:  # a repair may hold the last copies
                 self._unwritable = True
+            give_way_after(error, self.destination)
             with explained(f"write {self.destination}"):
                 raise
         finally:
@@ -340,7 +346,7 @@ class PieceFiles:
         entry = self.manifest.files[file]
         # A large file stays open and may be written next. It is opened under the lock, because the
         # final rename may happen now.
-        writable = self._finished_ns is None and entry.size > self.manifest.piece_bytes
+        writable = not self._is_sealed and entry.size > self.manifest.piece_bytes
         flags = (os.O_RDWR if writable else os.O_RDONLY) | os.O_NOFOLLOW | os.O_CLOEXEC
         try:
             with self._lock:
@@ -370,9 +376,9 @@ class PieceFiles:
         failpoints.reach("finish.begun")
         try:
             with explained(f"write {self.destination}"):
+                self._delivery.sync_ahead()
                 self._verify(verifying)
-                confirm()
-                self._deliver()
+                self._deliver(confirm)
         except PartialChanged:
             raise
         except LocalError as error:
@@ -393,35 +399,16 @@ class PieceFiles:
         if damaged := damaged or count_damaged(self.manifest, self._prefix, touched, verifying):
             raise self._partial.changed(f"{damaged} of its pieces no longer match their hashes")
 
-    def _deliver(self) -> None:
+    def _deliver(self, confirm: Callable[[], object]) -> None:
+        self._is_sealed = True
         self._partial.add_empty_files_and_links()
         failpoints.reach("finish.links")
-        if self._durable:
-            self._partial.sync()
-        failpoints.reach("finish.synced")
-        if self._update:
-            check_at_the_end(self.destination, tree=self._tree)
-        self._partial.publish()
+        self._delivery.prepare(confirm)
         with self._lock:
-            part, final, durable = self.part, self.destination, self._durable
-            if self._written is None:
-                old_is_left = deliver(
-                    part, final, self._include, update=self._update, durable=durable
-                )
-            else:
-                old_is_left = deliver_keeping(
-                    part, final, self.manifest, self._written, durable=durable
-                )
-            failpoints.reach("finish.moved")
+            self._delivery.move()
             self._prefix = f"{self.destination}/" if self._tree else str(self.destination)
             self._finished_ns = time.time_ns()
-        if self._durable:
-            sync_path(self.destination.parent)
-        if old_is_left and not remove(self.part):
-            _log.warning(
-                "the replaced version, %s, cannot be removed; delete it yourself", self.part
-            )
-        failpoints.reach("finish.cleared")
+        self._delivery.settle()
 
     def close(self) -> None:
         """Close the files. Before :meth:`finish` the partial is kept for the next fetch, unless it
@@ -494,14 +481,14 @@ class PieceFiles:
         return f"; {count} verified pieces are kept in {self.part.name} for the next fetch"
 
     def _check_space(self, free: FreeBytes, allocated: int) -> None:
-        have = free(self.part.parent)
         need = max(self.selected.size - self.zeros.bytes - allocated, 0)
+        have = make_room(self.destination, self.part, need, self._partial.entries, free)
         if have < need:
             more = f", {need} of them are still needed" if allocated or self.zeros else ""
             raise LocalError(
                 f"{NO_SPACE} for {self.destination}: it has {self.selected.size} bytes{more}, "
                 f"{have} are free in {self.part.parent}; nothing was fetched. Free some space, or "
-                f"name another place"
+                f"name another place{room_taken(self.destination, self.part)}"
             )
 
     # -- what is here already ---------------------------------------------------------------------

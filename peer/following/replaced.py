@@ -7,8 +7,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from peer.fetching.fetcher import Fetcher
-from peer.files.destination import partials_of_others, place_for
-from peer.files.partial import remove_left
+from peer.files.destination import place_for
+from peer.files.leftovers import remove_leftovers
 from peer.files.written import WrittenVersions, note_followed, record_directory
 from peer.following.kept import KeptFile, KeptVersion, key_of
 from peer.following.options import LOG, FollowOptions
@@ -35,8 +35,7 @@ class ReplacedInPlace:
         for place in {self._place, fetched.path} - self._noted:
             self._noted.add(place)
             note_followed(place)
-        for left in partials_of_others(fetched.path, fetched.content):  # no fetch will resume them
-            remove_left(left)
+        remove_leftovers(fetched.path)  # no fetch will resume them
         return fetched
 
     def reopen(self, kept: KeptVersion, stop: Cancel) -> Fetched:

@@ -29,6 +29,7 @@ from peer.content.manifest import Kind, Manifest, content_id, decode
 from peer.fetching.fetcher import Fetcher
 from peer.fetching.followed import files_at, intact, unmoved
 from peer.files.destination import explained, place_for
+from peer.files.leftovers import owner_of, remove_leftovers
 from peer.files.removal import remove
 from peer.files.scan import Scanned, scan
 from peer.files.written import WrittenVersions
@@ -67,7 +68,7 @@ class Shelf:
         self._dest = None
         if options.dest is not None:
             self._dest = place_for(options.dest, options.name, None, update=True)
-        self._directory = _directory_for(self._dest) / key_of(options.name)
+        self._directory = _own(_directory_for(self._dest) / key_of(options.name))
         self._program = key_of(program)
         self.kept = self._kept_in(self._directory / f"kept-{self._program}")
         self._held: dict[Path, _Held] = {}
@@ -194,6 +195,7 @@ class Shelf:
         is_known = [*written.manifests.values()] == [files.manifest]
         if not (is_known and intact(files.manifest, dest, lambda: False)):
             copy_out(files, dest, update=True, link=self._options.link, written=written)
+            remove_leftovers(dest)
 
     # -- making room ------------------------------------------------------------------------------
 
@@ -232,6 +234,15 @@ def _directory_for(dest: Path | None) -> Path:
     if (state := user_state()) is None:
         raise LocalError("this user has no home directory; give follow() a destination")
     return state / "loaded"
+
+
+def _own(shelf: Path) -> Path:
+    """Return ``shelf``, or one beside it if another user's follower was there first."""
+    user, parent = os.geteuid(), shelf.parent
+    other = parent.with_name(f"{parent.name}-{user}") / shelf.name
+    is_closed = os.path.lexists(parent) and not os.access(parent, os.W_OK, effective_ids=True)
+    is_taken = is_closed if (owner := owner_of(shelf)) is None else owner != user
+    return other if is_taken or owner_of(other) == user else shelf
 
 
 def _manifest_in(slot: Path, content: bytes) -> Manifest | None:

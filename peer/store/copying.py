@@ -14,14 +14,14 @@ import fcntl
 import logging
 import os
 from collections import deque
-from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
 from peer.content.file_filter import select_files
 from peer.content.manifest import Kind, content_id
+from peer.files.delivery import Delivery
 from peer.files.destination import (
-    check_at_the_end,
     check_destination,
     check_kind,
     check_names,
@@ -30,9 +30,9 @@ from peer.files.destination import (
     part_path,
 )
 from peer.files.holes import write_sparse
-from peer.files.keeping import deliver_keeping
-from peer.files.merging import deliver
-from peer.files.open_files import sync_path, write_all
+from peer.files.kept_rights import link_keeps_readers
+from peer.files.leftovers import for_this_user, give_way_after, make_room, room_taken
+from peer.files.open_files import write_all
 from peer.files.partial import Partial, create
 from peer.files.removal import remove
 from peer.files.scan import Scanned
@@ -43,6 +43,7 @@ from peer.store.disk import DISK
 from peer.store.file_times import date_after, state_of
 from peer.tasks.parallel import in_parallel
 from tracker_raft.errors import LocalError
+from tracker_raft.support.output.units import first_few
 from tracker_raft.support.system.descriptors import SHORT
 
 SMALL_BYTES = 64 * 1024
@@ -88,48 +89,84 @@ def copy_out(
     tree = manifest.kind is Kind.TREE
     check_destination(destination, update=update, keeps=written is not None)
     check_kind(destination, tree=tree)
-    part = part_path(destination, content_id(scanned.encoded or manifest.encode()))
+    part = for_this_user(part_path(destination, content_id(scanned.encoded or manifest.encode())))
     check_names(manifest, part)
-    files = [file for file in selected.files if only is None or file in only]
-    # A linked file is never a partial: the next fetch would write to it.
-    whole = Path(f"{part}.old") if link and not tree and manifest.size else part
-    copier = _Copier(scanned, files, whole, link=link, progress=progress)
+    files = [n for n in selected.files if manifest.files[n].size and (only is None or n in only)]
     partial = Partial(part, destination, manifest, selected)
+
+    def require_room(needed: int) -> None:
+        if (free := make_room(destination, part, needed, partial.entries, free_bytes)) < needed:
+            raise LocalError(
+                f"{needed} bytes are to be copied, {free} are free in {part.parent}; the "
+                f"destination is unchanged{room_taken(destination, part)}"
+            )
+
+    def drop(file: int, _: os.stat_result) -> None:
+        if tree:  # a copy resumes nothing, and needs the space
+            os.unlink(f"{part}/{manifest.files[file].path}")
+
+    def check() -> None:
+        confirm()
+        copier.check_created(f"{whole}/{directory}" for directory in selected.directories)
+
     with explained(f"write {destination}"):
+        links = _links(scanned, files, destination) if link and isinstance(scanned, Scanned) else {}
+        # A linked file is never a partial: the next fetch would write to it.
+        whole = Path(f"{part}.old") if links and not tree else part
+        copier = _Copier(scanned, files, whole, links, require_room, progress)
+        delivery = Delivery(
+            partial,
+            whole,
+            destination,
+            manifest,
+            include=include,
+            update=update,
+            durable=durable,
+            written=written,
+        )
+        delivery.begin()
+        make_room(destination, part, 0, partial.entries, free_bytes)
         partial.lock()
         try:
-            partial.prepare()
+            partial.prepare(drop)
             if wait_for_files is not None:
                 copier.create_arriving(wait_for_files)
             copier.create_rest()
             partial.add_empty_files_and_links()
             if link and update:
                 _date_links((manifest.files[n].path for n in selected.files), destination, whole)
-            if durable:
-                partial.sync()
-            confirm()
-            copier.check_created(f"{whole}/{directory}" for directory in selected.directories)
-            if update:
-                check_at_the_end(destination, tree=tree)
-            partial.publish()
-            if written is None:
-                old_is_left = deliver(whole, destination, include, update=update, durable=durable)
-            else:
-                old_is_left = deliver_keeping(
-                    whole, destination, manifest, written, durable=durable
-                )
-            if old_is_left and not remove(whole):
-                _log.warning("cannot remove the replaced files in %s", whole)
-            if whole != part:
-                partial.remove()
-        except BaseException:
+            delivery.prepare(check)
+            delivery.move()
+            delivery.settle()
+        except BaseException as error:
+            give_way_after(error, destination)
             remove(whole)
-            partial.remove()
             raise
         finally:
+            if whole != part:
+                remove(whole)  # a rename between two links of one file leaves both
+                partial.remove()
             partial.unlock()
-        if durable:
-            sync_path(destination.parent)
+
+
+def _links(stored: Scanned, files: Iterable[int], destination: Path) -> dict[int, str]:
+    """Return the stored path of each file that becomes a hard link. A link has the store's rights,
+    so a file that replaces one with other readers is copied."""
+    links, copied, replaces = dict[int, str](), list[str](), os.path.lexists(destination)
+    for file in files:
+        source = stored.sources[file].path
+        old = f"{destination}/{stored.manifest.files[file].path}".rstrip("/")
+        if not replaces or link_keeps_readers(source, old):
+            links[file] = source
+        else:
+            copied.append(old)
+    if copied:
+        _log.warning(
+            "copying %s, because a link would change who can read it. To get links, delete such "
+            "files first",
+            first_few(copied),
+        )
+    return links
 
 
 def _date_links(paths: Iterable[str], old: Path, new: Path) -> None:
@@ -149,17 +186,16 @@ class _Copier:
         content: Scanned | ArrivingTree,
         files: Iterable[int],
         top: Path,
-        *,
-        link: bool,
+        links: Mapping[int, str],
+        require_room: Callable[[int], None],
         progress: CopyProgress | None,
     ) -> None:
         self._content = content
         self._entries = content.manifest.files
-        self._files = [file for file in files if self._entries[file].size]
-        self._directory = top.parent
+        self._files = [*files]
         self._prefix = f"{top}/" if content.manifest.kind is Kind.TREE else str(top)
         self._total = self._bytes_of(self._files)
-        self._linkable = content.sources if link and isinstance(content, Scanned) else None
+        self._links, self._require_room = links, require_room
         self._progress = progress
         self._done = 0
         self._created: list[tuple[str, tuple[int, ...]]] = []
@@ -214,7 +250,7 @@ class _Copier:
             yield batch
 
     def _is_small(self, batch: Sequence[int]) -> bool:
-        return self._linkable is not None or self._bytes_of(batch) < len(batch) * PARALLEL_BYTES_MIN
+        return bool(self._links) or self._bytes_of(batch) < len(batch) * PARALLEL_BYTES_MIN
 
     def _bytes_of(self, files: Iterable[int]) -> int:
         return sum(self._entries[file].size for file in files)
@@ -235,7 +271,7 @@ class _Copier:
     def _create_file(self, number: int, report: Callable[[int], object]) -> None:
         entry = self._entries[number]
         target = self._prefix + entry.path
-        if self._linkable is not None and _linked(self._linkable[number].path, target):
+        if number in self._links and _linked(self._links[number], target):
             self._created.append((target, state_of(os.lstat(target))))
             report(entry.size)
             return
@@ -278,12 +314,8 @@ class _Copier:
             if error.errno not in _CANNOT:
                 raise
             self._clones = False
-            needed, free = self._total - self._done, free_bytes(self._directory)
-            if free < needed:
-                raise LocalError(
-                    f"{needed} bytes are to be copied, {free} are free in {self._directory}; the "
-                    f"destination is unchanged"
-                ) from None
+            copies = self._bytes_of(file for file in self._files if file not in self._links)
+            self._require_room(min(copies, self._total - self._done))
             return False
         return True
 

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-import shutil
 import stat
-import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import field
@@ -14,6 +12,7 @@ from pathlib import Path
 from typing import TypeAlias
 
 from peer.files import removal
+from peer.files.delivery import whole_file
 from tracker_raft.support.structs import dataclass
 
 Shape: TypeAlias = Mapping[str, "Shape | None"]
@@ -135,13 +134,5 @@ def _delete_line(path: Path, line: bytes) -> None:
     it stays a link."""
     real = path.resolve()
     kept = [one for one in real.read_bytes().splitlines(True) if one.rstrip(b"\n") != line]
-    fd, beside = tempfile.mkstemp(dir=real.parent, prefix=f".{real.name}.")
-    try:
-        with os.fdopen(fd, "wb") as file:
-            file.writelines(kept)
-            file.flush()
-            os.fsync(fd)
-        shutil.copymode(real, beside)
-        Path(beside).replace(real)
-    finally:
-        Path(beside).unlink(missing_ok=True)
+    with whole_file(real) as file:
+        file.writelines(kept)

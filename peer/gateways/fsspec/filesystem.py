@@ -9,7 +9,6 @@ from __future__ import annotations
 import errno
 import math
 import os
-import secrets
 import weakref
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, suppress
@@ -21,6 +20,7 @@ from fsspec.callbacks import DEFAULT_CALLBACK
 from fsspec.spec import AbstractFileSystem
 
 from peer.api import PeerSettings
+from peer.files.delivery import whole_file
 from peer.gateways.fsspec.errors import as_os_errors, os_error
 from peer.gateways.fsspec.file import P2PFile
 from peer.gateways.fsspec.names import Info, Names, VersionEntry
@@ -281,15 +281,9 @@ class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no 
         if target is None or is_directory or (target.exists() and not target.is_file()):
             super().get_file(rpath, lpath, callback=callback, **kwargs)
             return
-        partial = target.with_name(f".p2p-{secrets.token_hex(8)}")
         target.parent.mkdir(parents=True, exist_ok=True)
-        try:
-            with partial.open("xb") as file:
-                super().get_file(rpath, file, callback=callback, **kwargs)
-            partial.replace(target)
-        except BaseException:
-            partial.unlink(missing_ok=True)
-            raise
+        with whole_file(target) as file:
+            super().get_file(rpath, file, callback=callback, **kwargs)
 
     # -- writing ----------------------------------------------------------------------------------
 

@@ -13,6 +13,7 @@ import errno
 import http.client
 import json
 import os
+import shutil
 import socket
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import as_completed
@@ -23,10 +24,12 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from peer.content.manifest import check_path
+from peer.files.delivery import whole_file
 from peer.files.destination import explained
+from peer.files.kept_rights import link_keeps_readers
+from peer.files.open_files import sync_path
 from peer.gateways.hub.listing import BAD_TOKEN, Repo
 from peer.gateways.hub.routes import STORED
-from peer.store.disk import DISK
 from peer.tasks import Scope
 from peer.transfer.origin.hub import PAGES_MAX, HubPath, next_query
 from tracker_raft.config import Address
@@ -98,7 +101,8 @@ def link_snapshot(
         ref = top / "refs" / check_path(at.revision)
         with explained(f"write {ref}"):
             ref.parent.mkdir(parents=True, exist_ok=True)
-            DISK.replace(ref, commit.encode(), sync=False)
+            with whole_file(ref) as file:
+                file.write(commit.encode())
     return snapshot
 
 
@@ -134,7 +138,14 @@ def _matches(path: str, patterns: Sequence[str]) -> bool:
 
 def _link_blob(source: str, blob: Path) -> None:
     """Make ``blob`` a hard link to ``source``, replacing any copy that a download has left. If
-    ``source`` is the empty string, create an empty file."""
+    ``source`` is the empty string, create an empty file. A copy with other readers than
+    ``source`` stays a copy."""
+    if source and blob.exists() and not blob.samefile(source):
+        if not link_keeps_readers(source, str(blob)):
+            with open(source, "rb") as stored, whole_file(blob) as copy:
+                shutil.copyfileobj(stored, copy)
+            return
+        sync_path(source)
     try:
         _replace(blob, (lambda new: new.hardlink_to(source)) if source else Path.touch)
     except OSError as error:

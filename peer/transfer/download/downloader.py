@@ -491,7 +491,7 @@ class Download:
                 if copies is not None and copies.start(here):
                     self._copies = copies
                 # An agent syncs what arrives in its store.
-                syncs = self._options.durable or isinstance(self._options.local, RepairablePieces)
+                syncs = store.will_sync or isinstance(self._options.local, RepairablePieces)
                 if syncs and manifest.size > STEP_BYTES:
                     self._scope.spawn(
                         "peer-writeback", lambda: write_back(store, self._scope.cancel)

@@ -220,6 +220,12 @@ def test_an_outage_is_not_an_empty_data_set(fs, monkeypatch):
             call("sets/x")
 
 
+def test_get_keeps_the_mode_of_the_local_file(fs, tree, tmp_path):
+    (local := tmp_path / "private").touch(0o400)
+    fs.get_file(f"{tree}/a/b/data", local)
+    assert (local.read_bytes(), local.stat().st_mode & 0o777) == (DATA, 0o400)
+
+
 def test_a_failed_get_keeps_the_local_file(trackers, giver, tree, tmp_path):
     fs, local = file_system(trackers), tmp_path / "out/data"
     fs.get_file(f"{tree}/a/b/data", local)

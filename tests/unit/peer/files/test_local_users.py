@@ -42,9 +42,10 @@ def test_a_partial_of_another_user_is_not_taken_over(
     assert part.exists()
     with monkeypatch.context() as patch:
         patch.setattr(os, "geteuid", lambda: os.getuid() + 1)
-        with pytest.raises(LocalError, match=r"belongs to user \d+, not to .* Remove it"):
+        with pytest.raises(LocalError, match=r"belongs to user \d+, not to .* Fetch as that user"):
             store_for(scanned, tmp_path / "copy")
     assert part.exists(), "and it is left alone"
+    assert [*tmp_path.glob(".*")] == [part]
 
 
 @pytest.mark.parametrize("kind", ["tree", "file"])

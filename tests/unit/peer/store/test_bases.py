@@ -136,7 +136,7 @@ def test_a_failed_copy_leaves_nothing(store, tmp_path, monkeypatch, fault):
 def test_what_a_kill_leaves_is_no_base_and_does_not_stay(store, tmp_path, monkeypatch, then):
     scanned = random_file(tmp_path / "1")
     with monkeypatch.context() as killed:
-        killed.setattr(copying, "deliver", lambda *_, **__: False)  # the partial stays
+        killed.setattr(copying.Delivery, "move", lambda _: None)  # the partial stays
         store.bases.add(scanned, "m")
     assert store.bases.find(id_of(scanned)) is None
     if then == "repeated":

@@ -1,0 +1,193 @@
+"""Puts complete files at their destination. Whatever replaces a user's files goes through here.
+
+Rules
+-----
+* Files that replace something are synced before they move, and their directory afterwards. So a
+  power cut leaves old or new bytes. Other files are synced only on request, as with ``cp``.
+* They have the destination's rights before they move (:mod:`peer.files.kept_rights`).
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from itertools import chain, islice
+from pathlib import Path
+from typing import BinaryIO, Final
+
+from peer.content.manifest import Kind, Manifest
+from peer.files import failpoints
+from peer.files.destination import check_at_the_end, exists, is_vacant, part_path
+from peer.files.keeping import clear_killed_switch, deliver_keeping
+from peer.files.kept_rights import KeptRights, warn_of_lost_access
+from peer.files.leftovers import remove_leftovers
+from peer.files.merging import deliver
+from peer.files.open_files import sync_name, sync_open, sync_path
+from peer.files.partial import Partial
+from peer.files.removal import directories_below, files_below, remove
+from peer.files.written import WrittenVersions
+from tracker_raft.support.system import syscalls
+from tracker_raft.support.system.rights import give_rights, rights_at
+
+SYNCED_ENTRIES_MAX: Final = 256
+"""For more entries, one sync of the file system is faster, though it waits for other writers."""
+_DESCRIPTORS: Final = Path("/proc/self/fd")
+
+_log = logging.getLogger(__name__)
+
+
+class Delivery:
+    """The way of one content from ``partial`` to ``destination``. Call :meth:`prepare`,
+    :meth:`move` and :meth:`settle` in this order. They raise :class:`OSError` and
+    :class:`LocalError`.
+
+    ``source`` is the partial's path, or that of a single hard link beside it. The options are those
+    of :class:`~peer.files.store.PieceFiles`.
+    """
+
+    def __init__(
+        self,
+        partial: Partial,
+        source: Path,
+        destination: Path,
+        manifest: Manifest,
+        *,
+        include: Sequence[str],
+        update: bool,
+        durable: bool,
+        written: WrittenVersions | None,
+    ) -> None:
+        self._partial, self._source, self._destination = partial, source, destination
+        self._manifest, self._include, self._written = manifest, include, written
+        self._update, self._durable = update, durable
+        self._is_synced = self._old_is_left = False
+        self._rights: KeptRights | None = None
+
+    def begin(self) -> None:
+        """Clear up after a killed follower. Call it before the free space is checked."""
+        if self._written is not None:
+            clear_killed_switch(self._destination, self._manifest, self._written)
+
+    def syncs(self) -> bool:
+        """Return whether the files must be on disk before they move."""
+        return self._durable or self._replaces()
+
+    def _replaces(self) -> bool:
+        return self._update and exists(self._destination) and not is_vacant(self._destination)
+
+    def prepare(self, confirm: Callable[[], object]) -> None:
+        """Sync the files and give them their rights. ``confirm`` may raise. It is called after the
+        sync, which can take minutes."""
+        self._sync_once()
+        failpoints.reach("finish.synced")
+        confirm()
+        self._sync_once()  # the destination may have appeared meanwhile
+        if self._update:
+            check_at_the_end(self._destination, tree=self._manifest.kind is Kind.TREE)
+        if self._source == self._partial.path:
+            self._give_rights()
+
+    def sync_ahead(self) -> None:
+        """Do the long part of the sync now, so that the caller's last check of the files can come
+        after it. That check also deals with entries that cannot be opened."""
+        if self.syncs():
+            with suppress(FileNotFoundError, PermissionError):
+                self._sync(self._entries())
+
+    def _sync_once(self) -> None:
+        if not self._is_synced and self.syncs():
+            self._sync(self._entries())
+            self._is_synced = True
+
+    def _entries(self) -> Iterator[str]:
+        top = str(self._source)
+        files = (one.path for one in files_below(top) if one.is_file(follow_symlinks=False))
+        return chain(files, directories_below(top))
+
+    def _sync(self, places: Iterable[str]) -> None:
+        first = [*islice(places, SYNCED_ENTRIES_MAX + 1)]
+        if len(first) > SYNCED_ENTRIES_MAX:
+            syscalls.sync_file_system(self._source)
+        else:
+            for place in first:
+                sync_path(place)
+
+    def _give_rights(self) -> None:
+        old = rights_at(self._destination)
+        if old is not None:
+            self._rights = KeptRights(self._partial.fileno(), self._destination)
+            changed = self._rights.give_below(old, replaces=self._replaces())
+            if self._is_synced:
+                self._sync(f"{self._source}{path}" for path in changed)
+        if old and self._rights and self._update:
+            self._rights.give_top(old)
+        else:
+            self._partial.publish()
+        if self._is_synced:
+            sync_open(self._partial.fileno())
+
+    def move(self) -> None:
+        """Give the files their final names."""
+        source, final, durable = self._source, self._destination, self._is_synced
+        if self._written is None:
+            left = deliver(source, final, self._include, update=self._update, durable=durable)
+        else:
+            left = deliver_keeping(source, final, self._manifest, self._written, durable=durable)
+        self._old_is_left = left
+        failpoints.reach("finish.moved")
+
+    def settle(self) -> None:
+        """Sync the new names, and then remove what they have replaced."""
+        source, final = self._source, self._destination
+        if self._rights is not None:
+            self._rights.settle()
+        if self._is_synced:
+            sync_path(final)
+            if source.parent != final:
+                sync_name(final)
+        if self._old_is_left and not remove(source):
+            with suppress(OSError):  # the next fetch of this content needs the name
+                source = source.rename(part_path(final, os.urandom(4)))
+            _log.warning("the replaced version, %s, cannot be removed; delete it yourself", source)
+        if source.parent == final:  # programs would take them for files of the version
+            remove_leftovers(final)
+        failpoints.reach("finish.cleared")
+
+
+@contextmanager
+def whole_file(target: Path) -> Iterator[BinaryIO]:
+    """Yield a file that becomes ``target`` if the block succeeds. It serves for bytes that have no
+    manifest. Raises :class:`OSError`."""
+    beside, old = target.with_name(f".p2p-{os.urandom(8).hex()}"), rights_at(target)
+    mode = 0o666 if old is None else 0o600
+    unnamed = _unnamed_file(target.parent, mode)
+    fd = os.open(beside, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode) if unnamed is None else unnamed
+    try:
+        with open(fd, "wb") as file:
+            yield file
+            file.flush()
+            if old := rights_at(target) or old:
+                sync_open(fd)
+            if unnamed is not None:  # Python follows the link only if it gets a src_dir_fd
+                os.link(f"{_DESCRIPTORS}/{fd}", beside, src_dir_fd=fd)
+            if old:
+                rights = old.for_successor(is_directory=False, executable=bool(old.mode & 0o100))
+                if not give_rights(fd, rights):
+                    warn_of_lost_access([str(target)], old)
+                sync_open(fd)
+        beside.replace(target)
+    except BaseException:
+        beside.unlink(missing_ok=True)
+        raise
+    if old:
+        sync_name(target)
+
+
+def _unnamed_file(directory: Path, mode: int) -> int | None:
+    """Open a file of which a kill leaves nothing, if the system can give it a name later."""
+    if hasattr(os, "O_TMPFILE") and _DESCRIPTORS.is_dir():
+        with suppress(OSError):
+            return os.open(directory, os.O_TMPFILE | os.O_WRONLY, mode)
+    return None
