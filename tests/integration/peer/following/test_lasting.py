@@ -1,6 +1,7 @@
 """Followers and watches outlast outages, time-outs and restarts."""
 
 import asyncio
+import re
 import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -68,6 +69,21 @@ def test_without_an_intact_version_a_start_fails(tracker_cluster, publisher, has
     (next(peer.follow("m", tmp_path / "d")).path / "weights").write_text("own")
     with kill(tracker_cluster), pytest.raises(Unavailable):
         next(hasty.follow("m", tmp_path / "d"))
+
+
+def test_a_restart_does_not_begin_with_a_version_of_another_signer(
+    tracker_cluster, publisher, hasty, tmp_path, caplog
+):
+    publisher.share("one")
+    with peer.follow("m", tmp_path / "d") as versions:
+        next(versions)
+    with (
+        kill(tracker_cluster),
+        hasty.follow("m", tmp_path / "d", signed_by="0" * 16) as versions,
+        pytest.raises(Unavailable),
+    ):
+        next(versions)
+    assert re.search("cannot begin with v1 of the last run: .* signed", caplog.text)
 
 
 def test_a_version_without_a_source_is_reported_once(publisher, caplog):

@@ -1,6 +1,7 @@
 """A version that does not load replaces nothing, and stops its rollout."""
 
 import asyncio
+import os
 import subprocess
 import sys
 import threading
@@ -61,6 +62,29 @@ def test_workers_share_their_files_and_old_versions_leave(publisher):
             publisher.share(str(number))
             assert (path := next(one).path) == next(other).path
     assert len([*path.parents[1].rglob("weights")]) == 2
+
+
+def test_the_files_of_a_worker_that_stays_behind_are_not_removed(publisher):
+    def start(program):
+        return peer.follow("m", load=program.load)
+
+    behind = Program("two", "three", "four")
+    publisher.share("one")
+    with start(behind) as slow, start(Program()) as fast:
+        assert next(slow).path == next(fast).path
+        for text in ("two", "three", "four"):
+            publisher.share(text)
+            next(fast)
+        assert behind.text == "one"
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
+def test_the_shelf_of_another_user_blocks_no_follower(publisher, tmp_path):
+    for text in ("one", "two"):
+        with publisher.share(text), peer.follow("m", tmp_path / "d", load=str) as versions:
+            assert next(versions).path.stat().st_uid == 0
+        assert (tmp_path / "d/weights").read_text() == text
+        subprocess.run(["chown", "-R", "54321", tmp_path / ".d.versions"], check=True)
 
 
 def test_an_async_load_runs_in_the_programs_loop_and_ends_with_it(publisher):
