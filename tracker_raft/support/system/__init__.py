@@ -7,6 +7,7 @@
 * :mod:`descriptors`: the limit of open files, and a spare descriptor
 * :mod:`few_events`: limits the events of one iteration of the event loop
 * :mod:`user_dirs`: the user's directories; :mod:`own_files`: files that only their owner may write
+* :mod:`rights`: the owner, group, mode and ACLs of a file that replaces another
 * :mod:`cancel`: the token that cancels blocking work
 * :mod:`real_time`: clocks that freezegun and time-machine do not change
 * :mod:`locks`: waits for the lock of a file
