@@ -314,8 +314,7 @@ class _Copier:
             if error.errno not in _CANNOT:
                 raise
             self._clones = False
-            copies = self._bytes_of(file for file in self._files if file not in self._links)
-            self._require_room(min(copies, self._total - self._done))
+            self._require_room(self._total - max(self._done, self._bytes_of(self._links)))
             return False
         return True
 
