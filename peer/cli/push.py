@@ -111,7 +111,7 @@ SILENT_S = 10.0
     "--keep",
     type=click.IntRange(0, OWN_KEPT_MAX),
     metavar="N",
-    help="From now on, keep the name's newest N versions; 0: as the cluster does.",
+    help="Once this is published, keep the name's newest N versions; 0: as the cluster does.",
 )
 @on_option("Only hosts with all these labels. Repeatable. Default: any host.")
 @click.option(

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from contextlib import suppress
 
+import click
+
 from peer.store import ContentStore
 from peer.store.local.holder import holders_of
 from tracker_raft.cli.selection import cluster_meant
@@ -21,12 +23,19 @@ def reasons_in(
     here = store.snapshot()
     found = store.reasons([*here.stored, *here.unfinished])
     copies = [*here.stored, *here.damaged]
-    with suppress(P2PError):
+    unpublished = set[bytes]()
+    with suppress(P2PError, click.ClickException):
         if ask and copies and (agents := holders_of(store.directory)):
             with TrackerClient(settings=cluster_meant(trackers)) as client:
-                for one in staying_on(client, agents[0], copies):
-                    found[one.content] = in_order([*found.get(one.content, ()), *one.reasons])
-    return found
+                staying = [*staying_on(client, agents[0], copies)]
+            unpublished = {*copies}.difference(one.content for one in staying if one.version)
+            for one in staying:
+                found[one.content] = in_order([*found.get(one.content, ()), *one.reasons])
+    # Most versions are the last of some name here, and that matters only once they are dropped.
+    return {
+        content: [one for one in reasons if one is not Reason.LAST_HERE or content in unpublished]
+        for content, reasons in found.items()
+    }
 
 
 def explained_reasons(reasons: Iterable[Iterable[Reason]]) -> list[str]:

@@ -44,14 +44,16 @@ def widen_retention(client: TrackerClient, name: str, keep: int) -> None:
             )
 
 
-def set_after_push(client: TrackerClient, record: FileRecord, keep: int) -> str:
+def set_after_push(client: TrackerClient, record: FileRecord, keep: int | None) -> str:
     """Apply ``keep`` after a push whose commit could not, unless that would drop its version.
     Return a warning or empty text. Raises nothing, because the version is published."""
+    if keep is None:
+        return ""
     try:
         kept = client.versions(record.name)
-        staying = *(one.version for one in kept[-keep:]), *dict(kept[-1].tags).values()
+        staying = *(one.version for one in kept[-(keep or 1) :]), *dict(kept[-1].tags).values()
         if record.version not in staying:
-            return f"--keep {keep} is not set, because it would drop {record.versioned}"
+            return f"--keep {keep} is not set, because it could drop {record.versioned}"
         client.call(SetOwnRetention(record.name, keep))
     except P2PError as error:
         return f"--keep may not be set; give it to the next push too ({error})"

@@ -76,7 +76,7 @@ from tracker_raft.errors import (
     UnknownOperation,
     Unsupported,
 )
-from tracker_raft.protocol.commands import FileRecord, NewFile, Tag
+from tracker_raft.protocol.commands import VERSIONS_KEPT_MAX, FileRecord, NewFile, Tag
 from tracker_raft.protocol.placements import RolloutState
 from tracker_raft.protocol.wide_tags import check_tags_allowed
 from tracker_raft.support.output.escape import shown
@@ -270,7 +270,7 @@ class Push:
         return replace(pushed, advice=advice, unchecked=unchecked, inherited=inherited)
 
     def _check_keep(self) -> None:
-        if self._request.keep:
+        if self._request.keep is not None:
             if not (version := push_rules(self._client, self._request.bare_name)):
                 raise keep_unsupported()
             self._keeps_apart = version < REASONS_SINCE
@@ -278,7 +278,7 @@ class Push:
     def _retention_warning(self, release: Release, record: FileRecord, copies: int) -> str:
         keep, is_due = self._request.keep, self._keeps_apart or not release.commits_keep
         with self._until_late():
-            if keep and is_due and (warning := set_after_push(self._client, record, keep)):
+            if warning := set_after_push(self._client, record, keep if is_due else None):
                 return warning
             if self._based is not None:  # its versions share most of their files
                 return ""
@@ -325,8 +325,10 @@ class Push:
         return {one.name for one in self._client.placements(self._request.bare_name)}
 
     def _commit(self, release: Release) -> tuple[FileRecord, dict[str, int], str] | None:
-        if self._keeps_apart and self._request.keep:
-            widen_retention(self._client, self._request.bare_name, self._request.keep)
+        if self._keeps_apart and self._request.keep is not None:
+            widen_retention(
+                self._client, self._request.bare_name, self._request.keep or VERSIONS_KEPT_MAX
+            )
         try:
             return release.commit()
         except OutcomeUnknown as error:

@@ -61,7 +61,7 @@ class Transaction:
             "or_fewer": request.copies is None,
             **({} if request.on is None else {"on": request.on}),
         }
-        self._inherited, self._keep = inherited, request.keep or 0
+        self._inherited, self._keep = inherited, request.keep
         self._staged: Staged | None = None
         self._renew_at_s = 0.0
         self._is_void = False

@@ -236,6 +236,20 @@ class Disk:
         os.symlink(target, place)
 
     @watched
+    def make_pipe(self, place: Place) -> int:
+        """Put a new named pipe at ``place``, and return a descriptor that reads without waiting."""
+        self.unlink(place, missing_ok=True)
+        os.mkfifo(place, 0o600)
+        return os.open(place, os.O_RDONLY | os.O_NONBLOCK)
+
+    def write_pipe(self, place: Place, data: bytes) -> None:
+        """Write to a named pipe without waiting. That fails if it is full or has no reader."""
+        pipe = os.open(place, os.O_WRONLY | os.O_NONBLOCK | os.O_NOFOLLOW)
+        try:
+            os.write(pipe, data)
+        finally:
+            os.close(pipe)
+
     def mkdir(self, place: Place, mode: int = 0o777, *, exist_ok: bool = False) -> None:
         try:
             os.mkdir(place, mode)

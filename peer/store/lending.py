@@ -52,11 +52,7 @@ class Loans:
         if self._mark(content):
             return
         try:
-            pipe = os.open(self._place, os.O_WRONLY | os.O_NONBLOCK | os.O_NOFOLLOW)
-            try:
-                os.write(pipe, content)
-            finally:
-                os.close(pipe)
+            self._disk.write_pipe(self._place, content)
         except OSError as error:  # no agent runs, or its pipe is full; it will assume the loan
             _log.info("the loan of %s is not recorded: %s", content.hex(), error)
 
@@ -105,14 +101,12 @@ class Loans:
     def _listen(self) -> None:
         self.close()
         with suppress(OSError):
-            self._place.unlink(missing_ok=True)
-            os.mkfifo(self._place, 0o600)
-            self._pipe = os.open(self._place, os.O_RDONLY | os.O_NONBLOCK)
+            self._pipe = self._disk.make_pipe(self._place)
 
     def close(self) -> None:
         if self._is_listening():
             with suppress(OSError):
-                self._place.unlink()
+                self._disk.unlink(self._place)
         if self._pipe >= 0:
             os.close(self._pipe)
             self._pipe = -1

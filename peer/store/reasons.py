@@ -28,7 +28,7 @@ def reasons_of(one: StoredContent, facts: HostFacts, *, is_used: bool) -> list[R
         (Reason.STANDBY if one.content in facts.standby else Reason.PLACED, one.placed),
         (Reason.IN_USE, is_used),
         (Reason.LENT, one.content in facts.lent),
-        (Reason.LATEST, one.content in facts.latest),
+        (Reason.LAST_HERE, one.content in facts.latest),
     )
     return [reason for reason, is_true in holds if is_true]
 

@@ -96,7 +96,10 @@ def draw_placement_write(random: Random, client: str, step: int) -> Operation:
             kept = commands.KeepVersion(newest(client), step % 3)
             released = commands.ReleaseCopies(client, (content_of(f"{client}/{step - 1}"),))
             registered = commands.RegisterAgent(client, client, lease_ms=LEASE_MS)
-            return (kept, released, registered, commands.NoteBackup(made_s=1 + step))[step % 4]
+            backup = (
+                commands.NoteBackup(made_s=1 + step) if step % 8 < 4 else commands.BeginBackup()
+            )
+            return (kept, released, registered, backup)[step % 4]
 
 
 def actor_of(client: str) -> Actor:
@@ -177,7 +180,11 @@ def draw_read(
             return level, commands.Lookup(content=content_of(name))
         case 5 if name.endswith(("1", "5")):
             return level, commands.RetentionOf(newest(client), (client,))
-        case 5 if name.endswith(("3", "7")):
+        case 5 if name.endswith("7"):
+            return level, commands.ReadReasons(client, (content_of(name),))
+        case 5 if name.endswith("4"):
+            return level, commands.ReadInherited(content_of(name))
+        case 5 if name.endswith("3"):
             return level, commands.ReadDropped((content_of(name),))
         case 5:
             return level, commands.Versions(newest(client))

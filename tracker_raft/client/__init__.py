@@ -23,6 +23,7 @@ The other modules judge replies and arguments for those methods and for commands
 
 * :mod:`.rollout_wait` decides when a wait for a rollout ends, and :mod:`.old_failures` which
   failures predate that wait. :mod:`.undo` decides to which version a rollout can go back.
+  :mod:`.staying` says why versions stay on a host.
 * :mod:`.verdict` gives the state of a rollout, and its cure.
 * :mod:`.history` says what the releases of a name mean for one version.
 * :mod:`.shortfalls` finds versions that have too few copies.

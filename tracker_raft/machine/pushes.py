@@ -262,7 +262,7 @@ class PushTable(TimedPart):
             naming.require_signed(f"{name}@{one.tag}", one.pointer, number, after_ms)
         if not self._copies.is_complete(attempt.versioned):
             return {"committed": False}
-        keep = wanted.keep if is_newest else 0  # else it could drop the version that it publishes
+        keep = wanted.keep if is_newest else None  # else it could drop its own version
         registry.release(name, version if is_new else None, tags, actor, keep)
         self._copies.checks.close(attempt.versioned)
         self._release_base(attempt)

@@ -41,6 +41,7 @@ class Tables:
         self.registry = Registry(
             limits, digest, self.changes, self.settings, self.unseeded, self.accounts
         )
+        self.backed_up = self.registry.backed_up
         self.swarm = SwarmTable(limits, digest)
         self.sweep = Sweep(self.settings, self.unseeded, self.registry, self.swarm, digest)
         self.sessions = SessionTable(limits, digest, self.accounts)
@@ -75,7 +76,7 @@ class Tables:
             self.placements,
             self.origins,
             self.publishers,
-            self.registry.backed_up,
+            self.backed_up,
         )
         """All parts of the state, in the order in which they expire and are written to a snapshot.
         That order is part of the format."""

@@ -27,6 +27,8 @@ Modules, in reading order
 The other operations are grouped by subject. Read them when you need them:
 
 * Releases: :mod:`.releases` lists what has become of the versions of a placed reference.
+* Stored copies: :mod:`.reasons` has the table of what may be deleted, and :mod:`.inherited` says
+  which files need no new hashing.
 * Names: :mod:`.batches` publishes many at once, :mod:`.retention` tags and expires versions,
   :mod:`.origins` binds a name to a URL, and :mod:`.staging` has the steps of a push.
 * Hosts: :mod:`.swarm` says which peer serves what, :mod:`.agents` which hosts exist,

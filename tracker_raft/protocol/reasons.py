@@ -38,7 +38,7 @@ class Reason(StrEnum):
     IN_USE = "in_use"
     STANDBY = "standby"
     LENT = "lent"
-    LATEST = "latest"
+    LAST_HERE = "last_here"
     # The trackers know these of a version. They protect its record and its last copy.
     TAGGED = "tagged"
     RELEASED = "released"
@@ -69,7 +69,7 @@ RULES: Final[Mapping[Reason, Rule]] = {
     Reason.IN_USE: Rule("being fetched or read"),
     Reason.STANDBY: Rule("placed on this host, which runs another version", _NEXT),
     Reason.LENT: Rule("a job has asked for its path within a day", _ANY_ROOM),
-    Reason.LATEST: Rule("this host's latest version of a name or tag", _ANY_ROOM),
+    Reason.LAST_HERE: Rule("this host's latest version of a name or tag", _ANY_ROOM),
     Reason.TAGGED: Rule("a tag names it"),
     Reason.RELEASED: Rule("a placed reference names it"),
     Reason.RUNNING: Rule("a host runs it, or is about to"),

@@ -54,6 +54,11 @@ def _check_wish(name: str, tags: object, copies: int, on: str, apart: str, or_fe
     KeepVersion(name, copies, on, apart, or_fewer)
 
 
+def _check_keep(keep: object) -> None:
+    if keep is not None:
+        check_int("keep", keep, 0, OWN_KEPT_MAX)
+
+
 def _check_push(name: object, content: object, push: object) -> None:
     check_name(name)
     check_content("content", content)
@@ -133,13 +138,13 @@ class Stage(Operation):
     """The metadata of the version as ``KEY=VALUE`` lines, as in ``publish``."""
     base: bytes = b""
     """The content on which the version builds. The agents that hold it get the copies."""
-    keep: int = 0
+    keep: int | None = None
     """The retention that the commit will set. Until then it only tells which copies are surplus."""
     inherited: str = ""
     """The files that come from ``base`` (:mod:`tracker_raft.protocol.inherited`)."""
 
     def __post_init__(self) -> None:
-        check_int("keep", self.keep, 0, OWN_KEPT_MAX)
+        _check_keep(self.keep)
         inherited_runs(self.inherited)
         if self.base != b"":
             check_content("base", self.base)
@@ -212,11 +217,11 @@ class CommitStage(Operation):
     """The name, or one of its tags, that must be at the version ``expected``, or at this one."""
     expected: int = 0
     """0 expects that there is no such reference."""
-    keep: int = 0
-    """The retention that the name gets if the version becomes its newest. 0 changes nothing."""
+    keep: int | None = None
+    """The retention that the name gets if the version becomes its newest. 0 is the cluster's."""
 
     def __post_init__(self) -> None:
-        check_int("keep", self.keep, 0, OWN_KEPT_MAX)
+        _check_keep(self.keep)
         check_int("expected", self.expected, 0, INTEGER_MAX)
         if self.expects != "" and split_reference(self.expects)[0] != self.name:
             raise BadRequest(f"expects is {brief(self.expects)}, expected the name or a tag of it")

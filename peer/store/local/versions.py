@@ -85,7 +85,10 @@ class VersionPaths:
         used now. ``lends`` is for a caller that holds no lock on it. Raises :class:`NotFound`."""
         place = self._place(content)
         self._provide(content, place)
-        (self._store.loans.lend if lends else self.touch)(content)
+        if lends:
+            self._store.loans.lend(content)
+        else:
+            self.touch(content)
         return place
 
     def touch(self, content: bytes) -> None:

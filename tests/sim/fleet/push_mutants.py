@@ -33,8 +33,8 @@ def staging_trims(real, table, wanted, *more):
     return reply
 
 
-def moves_the_first_tag(real, registry, name, version, tags, key):
-    return real(registry, name, version, tags[:1], key)
+def moves_the_first_tag(real, registry, name, version, tags, *more):
+    return real(registry, name, version, tags[:1], *more)
 
 
 def doubt_is_failure(real, transaction):

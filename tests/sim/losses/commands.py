@@ -12,7 +12,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition,
 
 from tests.sim.fleet.versions import SIZE
 from tests.sim.losses.world import BROKEN, World
-from tracker_raft.errors import P2PError
+from tracker_raft.errors import Conflict, NotFound
 from tracker_raft.versions import NEWEST
 
 of = st.sampled_from
@@ -28,7 +28,7 @@ PUSHES = st.tuples(
     NAMES,
     of(["new", "new", "new", "broken", "same", "edited"]),
     TAG_LISTS,
-    of([None, 1, 2]),
+    of([None, None, 1, 1, 2, 0]),
     of([None, 1]),
     of([None] * 6 + ["zone=h0", "zone=h1"]),
     of([None] * 11 + [1]),
@@ -77,7 +77,7 @@ class Commands(RuleBasedStateMachine):
 
     @contextmanager
     def _command(self):
-        with suppress(P2PError):
+        with suppress(Conflict, NotFound):
             yield
         self.world.look()
         self.world.run(4)
@@ -165,7 +165,8 @@ class Commands(RuleBasedStateMachine):
         for host in self.world.hosts.values() if copies else ():
             host.runs.pop(reference, None)
         with self._command():
-            self.operator.place(reference, at_once=at_once, copies=copies)
+            given = {"at_once": at_once, "copies": copies}
+            self.operator.place(reference, **{key: given[key] for key in given if given[key]})
 
     @precondition(has_versions)
     @rule(reference=REFERENCES)

@@ -29,7 +29,7 @@ class Oracle:
     def retention_applies(self, name, listed):
         versions = sorted(one for one in listed | self.before.listed if one[0] == name)
         self.outdated -= {*versions}
-        self.outdated.update(versions[: -self.keep.get(name, self.keep[None])])
+        self.outdated.update(versions[: -(self.keep.get(name) or self.keep[None])])
 
     def look(self, now, *, has_room, may_empty_caches):
         before, self.before = self.before, now

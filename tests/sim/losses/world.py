@@ -205,7 +205,7 @@ class World(Fleet):
             if job is not None:
                 self.tags |= {(sent.name, tag): version for tag in sent.tags}
                 job.has_committed = True
-                if job.request.keep and reply["newest"]:
+                if job.request.keep is not None and reply["newest"]:
                     oracle.keep[sent.name] = job.request.keep
             oracle.retention_applies(sent.name, {version})
 
@@ -214,7 +214,7 @@ class World(Fleet):
         files = self.contents[job.pushed.record.content]
         places = [self.hosts[one.peer].places_of(files) for one in job.pushed.holders]
         self.oracle.pushed(version, job.files, [{p: read(o[p]) for p in o} for o in places])
-        if job.request.keep and not job.has_committed:  # the version was there already
+        if job.request.keep is not None and not job.has_committed:  # the version was there already
             self.oracle.keep[version[0]] = job.request.keep
             self.oracle.retention_applies(version[0], set())
         if job.request.on:
@@ -237,7 +237,7 @@ class World(Fleet):
             has_room=self._has_room and not self._is_collecting,
             may_empty_caches=self._is_collecting or is_for_published,
         )
-        pushing = {one.request.bare_name for one in self.running() if not one.request.base}
+        pushing = {one.request.bare_name for one in self.running()}
         self.asked_hosts = {v: o for v, o in self.asked_hosts.items() if v[0] not in pushing}
         for version in listed & self.asked_hosts.keys():
             hosts = self.operator.copies("{}@v{}".format(*version)).hosts

@@ -43,6 +43,7 @@ from tracker_raft.protocol import commands
 from tracker_raft.protocol.backup_format import HASH_BYTES, MAGIC, BackupHead
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.durable import sync_directory
+from tracker_raft.support.system.rights import give_rights, rights_at
 
 log = logging.getLogger(__name__)
 
@@ -100,6 +101,8 @@ def take_backup(
     with contextlib.suppress(P2PError):  # a cluster that takes no writes moves no tag either
         client.call(commands.BeginBackup(), deadline_s=min(deadline_s, NOTE_S))
     with _part_file(path) as (part, file):
+        if (former := rights_at(path)) is not None:
+            give_rights(file.fileno(), former)
         head, sha256 = _fetch(client._requester, index, file, deadline)
         if check is not None:
             check(part)

@@ -132,7 +132,7 @@ class StagingCalls:
         meta: Meta | None = None,
         base: bytes = b"",
         inherited: str = "",
-        keep: int = 0,
+        keep: int | None = None,
         lease_s: Duration = STAGE_LEASE_MS / 1000,
         deadline_s: Duration | None = None,
     ) -> Staged:
@@ -190,7 +190,7 @@ class StagingCalls:
         *,
         expects: str = "",
         expected: int = 0,
-        keep: int = 0,
+        keep: int | None = None,
         deadline_s: Duration | None = None,
     ) -> Committed | None:
         """Publish the staged version and move its tags, in one step. Return None if copies are

@@ -81,8 +81,8 @@ class Attempt(NamedTuple):
     """The copies that were requested for this version before the push took its lease."""
     meta: str = ""
     """The metadata of the push that last staged this content. :attr:`signature` covers it."""
-    keep: int = 0
-    """The retention that the push will give its name, or 0."""
+    keep: int | None = None
+    """The retention that the push will give its name, if any."""
     base: bytes = b""
     """The content on which the push builds, from cluster version 9 on."""
 
@@ -105,7 +105,7 @@ class Attempt(NamedTuple):
 
     @property
     def row(self) -> Row:
-        unused = 0 if self.keep or self.base else 2 if self.meta else 3
+        unused = 0 if self.keep is not None or self.base else 2 if self.meta else 3
         return self.name, self.content, msgpack.packb(self[2 : len(self) - unused])
 
 

@@ -348,12 +348,13 @@ class Registry(StatePart):
         version: Version | None,
         tags: Sequence[Tag],
         actor: Actor | None,
-        keep: int = 0,
+        keep: int | None = None,
     ) -> None:
         """Add a staged version and move tags, which the caller has checked. Each change has a log
         position of its own. ``keep`` becomes the name's retention when the entry ends."""
         index, position = self._changes.place
-        if keep and (history := self.history(name)).kept:  # the former number must drop nothing
+        history = self.history(name)
+        if keep is not None and history.kept:  # the former number must drop nothing
             self._pack_again(name, history._replace(keep=len(history.kept) + 1))
         if version is not None:
             about = self.about(actor, meta_in(version.about))
@@ -361,7 +362,7 @@ class Registry(StatePart):
         for at, tag in enumerate(tags, position + 1):
             self._changes.place = index, at
             self.tag(tag)
-        if keep:
+        if keep is not None:
             self._pack_again(name, self.history(name)._replace(keep=keep))
             self._note_overdue(name)
 

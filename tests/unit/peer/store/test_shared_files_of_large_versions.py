@@ -1,4 +1,4 @@
-"""A large version takes unmodified files over without hashing them, with their date."""
+"""A large version takes the files of its base over without hashing them, with their date."""
 
 import os
 import shutil
@@ -10,9 +10,12 @@ from peer.files.scan import scan
 from peer.store import ContentStore, arrivals
 
 
-@pytest.mark.parametrize(("limit", "is_hashed"), [(0, False), (10**6, True)])
-def test_only_a_small_version_hashes_the_files_that_are_here(
-    tmp_path, monkeypatch, limit, is_hashed
+@pytest.mark.parametrize(
+    ("limit", "runs", "is_hashed"),
+    [(0, [range(1)], False), (10**6, [range(1)], True), (0, [], True), (0, [range(1, 9)], True)],
+)
+def test_only_the_inherited_files_of_a_large_version_are_not_hashed(
+    tmp_path, monkeypatch, limit, runs, is_hashed
 ):
     monkeypatch.setattr(arrivals, "REHASHED_BYTES_MAX", limit)
     store, top, hashed, dates = ContentStore(tmp_path / "store"), tmp_path / "files", [], []
@@ -20,7 +23,8 @@ def test_only_a_small_version_hashes_the_files_that_are_here(
     for name in "ab":
         (top / name).write_text(name)
         manifest = scan(top).manifest
-        store.room_for(content := content_id(manifest.encode()), manifest, progress=hashed.append)
+        content = content_id(manifest.encode())
+        store.room_for(content, manifest, progress=hashed.append, inherited=lambda: runs)
         shutil.copytree(top, store.incoming(content))
         store.adopt(content, "m")
         store.make_durable(content)

@@ -102,7 +102,8 @@ class Eviction:
         registry, history = self._registry, self._registry.history(name)
         newest = later = registry.versions_kept(history)
         if (push := registry.attempts.get(name, arriving)) is not None and push.is_running:
-            later = (push.keep or newest) - (not history.has(push.version))
+            after = history if push.keep is None else history._replace(keep=push.keep)
+            later = registry.versions_kept(after) - (not history.has(push.version))
         # Only the last copy has the reasons of its version, and those of a rollout are costly.
         now = version_reasons(history, newest, registry.uses(name) if host.is_last else ())
         then, overdue = version_reasons(history, later, ()), registry.overdue_versions(name)

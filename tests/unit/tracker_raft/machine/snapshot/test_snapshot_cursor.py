@@ -280,8 +280,9 @@ def test_tables_that_are_written_are_remembered_no_more() -> None:
     read = b"".join(cursor.next(1) or b"" for _ in range(6))
     left = "leases+members+sessions+replies+settings+marks+sweep+tokens+keys+namespaces"
     left += "+role_requests+quotas+audit+rollover+pushes+agents+placements+drains+holders"
-    left += "+copies+kept+chosen+choice_marks+repair+review+away+failures+pressed+paces+turns"
-    left += "+preheats+last_good+rollout_hosts+releases+origins+origin_parts+publishers"
+    left += "+copies+kept+chosen+choice_marks+repair+review+away+failures+pressed"
+    left += "+checks+checks_passed+checkers+inherited+paces+turns"
+    left += "+preheats+last_good+rollout_hosts+releases+origins+origin_parts+publishers+backed_up"
     assert repr(cursor) == f"<SnapshotCursor applied=5 left={left} kept=0>"
 
     driver.ok(publish("zz", "z"))
