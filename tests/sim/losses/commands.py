@@ -70,7 +70,7 @@ class Commands(RuleBasedStateMachine):
         self.world = self._ends.enter_context(World(top, [places] * hosts, version))
         self.operator = self.world.operator
         if placed:
-            self.place(placed, 1, None)
+            self.operator.place(placed, at_once=1, ahead=True)
         for files, tag in past:
             self._start("m", files, None, "finish", tag=tag, keep=keep if version > 7 else None)
         self.push([push])
@@ -122,10 +122,8 @@ class Commands(RuleBasedStateMachine):
     @precondition(lambda self: self.world.running())
     @rule(job=ANY)
     def finish_push(self, job):
-        job = pick(self.world.running(), job)
-        job.stands_at, job.is_standing = None, False
         with self._command():
-            self.world.advance(job)
+            pick(self.world.running(), job).go_on()
 
     @rule(name=NAMES, host=ANY)
     def share(self, name, host):

@@ -70,6 +70,10 @@ class Job:
         until_s = self.fleet.now_s() + seconds
         wait_until(lambda: self.fleet.now_s() >= until_s)
 
+    def go_on(self, stands_at=None):
+        self.stands_at, self.is_standing = stands_at, False
+        self.fleet.advance(self)
+
     def kill(self):
         self.client.is_off = self.has_ended = True
         self.stands_at = None

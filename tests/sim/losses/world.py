@@ -23,6 +23,7 @@ from tests.sim.losses.oracle import Oracle, Seen
 from tracker_raft.errors import P2PError
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol import commands
+from tracker_raft.versions import NEWEST
 
 BROKEN = "broken"
 """No server can load a version that has this file."""
@@ -73,7 +74,8 @@ class World(Fleet):
         enter(patch.object(run, "time", clock))
         enter(patch.object(based, "turn", lambda *_: nullcontext()))
         enter(patch.object(Loans, "receive"))  # the simulated disk has no pipes
-        enter(patch.object(arrivals, "REHASHED_BYTES_MAX", 0))  # these versions count as large
+        for module in (arrivals, run):  # these versions count as large
+            enter(patch.object(module, "REHASHED_BYTES_MAX", 0))
         super().__enter__()
         self.run(2)
         return self
@@ -157,7 +159,7 @@ class World(Fleet):
         self.saved = [*self.trackers.machine.snapshot()], {**self.oracle.keep}, {**self.tags}
         self.saved += (self.oracle.before.listed, {**self.asked_hosts}, {*self.oracle.cached})
         self.operator.call(commands.NoteBackup(1))
-        is_current = self.trackers.machine.version > 7
+        is_current = self.trackers.machine.version == NEWEST
         self.oracle.backed_up = {*self.tags.values()} if is_current else set()
 
     def restore(self):

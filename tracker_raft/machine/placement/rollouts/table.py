@@ -662,7 +662,8 @@ class RolloutTable(Servers):
             if one.good is not None and one.good.before != undo:
                 yield one.good.before, Reason.EARLIER_GOOD
         history = self._registry.history(name)
-        running = {version for one in rollouts for version in one.versions} | self._coming(name)
+        coming = self._coming(name) - {one.target.version for one in rollouts if one.target}
+        running = coming.union(*(one.versions for one in rollouts))
         tagged = running & {version for _, version in history.tags}
         others = sorted(filter(history.has, running - tagged))[-self._registry.versions_max :]
         yield from ((version, Reason.RUNNING) for version in (*sorted(tagged), *others))

@@ -1,0 +1,268 @@
+"""Nothing is lost that nobody asked to delete: a short search, and stories under its oracle."""
+
+from contextlib import ExitStack
+from random import Random
+
+import pytest
+from hypothesis import HealthCheck, Phase, seed, settings
+from hypothesis.stateful import run_state_machine_as_test
+
+from tests.sim.fleet.versions import SIZE
+from tests.sim.losses.commands import Commands
+from tests.sim.losses.oracle import Lost
+from tests.sim.losses.world import BROKEN, World
+from tracker_raft.errors import Conflict
+from tracker_raft.machine.names import backed_up
+from tracker_raft.protocol import commands
+from tracker_raft.protocol.reasons import RULES, Pressure, Reason, Rule
+from tracker_raft.versions import NEWEST
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("number", range(1, 9))
+def test_no_sequence_of_commands_loses_data(number):
+    limits = settings(
+        max_examples=5,
+        stateful_step_count=12,
+        phases=[Phase.generate],
+        suppress_health_check=[*HealthCheck],
+    )
+    run_state_machine_as_test(seed(number)(lambda: Commands()), settings=limits)
+
+
+@pytest.fixture
+def fleet(tmp_path):
+    def make(*places, version=NEWEST, placed=False):
+        world = ends.enter_context(World(tmp_path / "fleet", places, version))
+        if placed:
+            world.operator.place("m@stable", at_once=1, ahead=True)
+        return world
+
+    with ExitStack() as ends:
+        yield make
+
+
+def model(number, **more):
+    return {"weights": Random(number).randbytes(SIZE - 1000), **more}
+
+
+def attempt(world, files, name="m", **options):
+    job = world.start(files, name, **options)
+    world.run(8)
+    return job
+
+
+def push(world, files, name="m", **options):
+    job = attempt(world, files, name, **options)
+    assert job.error is None
+    return job.pushed
+
+
+def listed(world, name="m"):
+    return [one.version for one in world.operator.versions(name)]
+
+
+def stored(world):
+    return sorted(number for _, number in world.oracle.before.stored)
+
+
+def test_a_push_may_build_on_the_version_that_its_keep_drops(fleet):
+    world = fleet(None)
+    for number in range(3):
+        push(world, model(number))
+    push(world, {"more": b"x"}, base="m@v1", keep=2)
+    assert (listed(world), world.versions["m", 4].files) == ([3, 4], model(0, more=b"x"))
+
+
+@pytest.mark.parametrize("version", [8, NEWEST])
+def test_keep_applies_only_with_a_push_that_publishes(fleet, version):
+    world = fleet(None, version=version)
+    for number in range(2):
+        push(world, model(number), keep=2)
+    assert isinstance(attempt(world, model(2), keep=1, expect=1).error, Conflict)
+    assert listed(world) == [1, 2]
+    push(world, model(3), keep=0)
+    assert listed(world) == [1, 2, 3]
+    push(world, model(4), keep=1)
+    assert listed(world) == [4]
+
+
+def test_keep_never_drops_the_version_that_is_pushed_again(fleet):
+    world = fleet(None)
+    for number in range(2):
+        push(world, model(number))
+    assert "not set" in push(world, model(0), "m@v1", keep=1).warning
+    assert listed(world) == [1, 2]
+
+
+def test_a_base_outlasts_the_retention_of_another_push(fleet):
+    world = fleet(None)
+    push(world, model(0))
+    job = world.start({"more": b"x"}, "d", base="m", stands_at="commit_stage")
+    push(world, model(1), keep=1)
+    assert listed(world) == [1, 2]
+    job.kill()
+    world.run(40)
+    assert listed(world) == [2]
+
+
+def test_the_fix_of_a_halted_release_is_refused_until_that_is_given_up(fleet):
+    world = fleet(2, 2, placed=True)
+    push(world, model(0), tag="stable")
+    push(world, model(1, **{BROKEN: b"yes"}), tag=["stable", "2.0"])
+    assert world.operator.rollout("m@stable").halted
+    assert "'p2p-cluster rm m@v2'" in str(attempt(world, model(2), tag="stable").error)
+    world.run(60)
+    assert world.operator.copies("m@2.0").held == 2  # the surplus copy is made again
+    world.operator.remove("m@v2")
+    push(world, model(2), tag="stable")
+    assert {host.runs["m@stable"] for host in world.hosts.values()} == {("m", 3)}
+
+
+def test_the_only_copy_of_the_way_back_stays(fleet):
+    world = fleet(2, placed=True)
+    for number in range(2):
+        push(world, model(number), tag="stable", keep=1)
+    assert "'p2p-cluster rm m@v1'" in str(attempt(world, model(2), tag="stable", keep=1).error)
+    world.operator.undo_rollout("m@stable")
+    assert world.run(20, lambda: world.hosts["h0"].runs["m@stable"] == ("m", 1))
+
+
+def test_the_oracle_notices_a_table_that_gives_up_the_way_back(fleet, monkeypatch):
+    for reason in (Reason.UNDO, Reason.ONLY_SOURCE):
+        monkeypatch.setitem(RULES, reason, Rule("", (Pressure.NEXT_PUSH,)))
+    with pytest.raises(Lost, match="way back"):
+        test_the_only_copy_of_the_way_back_stays(fleet)
+
+
+@pytest.mark.parametrize("places", [(3,), (2, 2, 2)])
+def test_releases_go_on_in_small_stores(fleet, places):
+    world = fleet(*places, placed=True)
+    for number in range(1, 6):
+        push(world, model(number), tag="stable", keep=1)
+        assert world.run(60, lambda: world.operator.rollout("m@stable").is_complete)
+    assert listed(world) == [4, 5]
+
+
+def test_a_tag_keeps_the_last_copy_of_an_earlier_good_version(fleet):
+    world = fleet(2, placed=True)
+    for number in range(1, 4):
+        world.share(model(number), "m", world.hosts["h0"])
+        world.operator.tag("m", "stable", number)
+        world.operator.tag("m", "first", 1)
+        world.run(8)
+    world.operator.join("publisher", "127.0.0.1:1", world.versions["m", 3].content, complete=True)
+    world.run(20)
+    assert "no room" in world.operator.rollout("m@stable").hosts[0].message
+    world.operator.untag("m", "first")
+    assert world.run(20, lambda: stored(world) == [2, 3])
+    world.run(8)
+    world.operator.undo_rollout("m@stable")
+    world.run(8)
+    with pytest.raises(Conflict, match="no host has the files of m@v1"):
+        world.operator.undo_rollout("m@stable")
+
+
+def test_a_push_takes_no_copy_from_another_name(fleet):
+    world = fleet(2, 2)
+    for number in range(2):
+        push(world, model(number), "d")
+    assert "no room" in str(attempt(world, model(2), keep=1, copies=1).error)
+    assert world.operator.copies("d@v1").held == 2
+
+
+def test_only_gc_takes_the_only_source_of_a_shared_version_for_a_push(fleet):
+    world = fleet(1)
+    world.share(model(0), "d", world.hosts["h0"])
+    assert world.run(120, lambda: world.counted("d"))
+    assert "d@v1 (only_source)" in str(attempt(world, model(1)).error)
+    world.collect(world.hosts["h0"])
+    push(world, model(1))
+
+
+def test_a_derived_push_leaves_the_copies_of_its_base_alone(fleet):
+    world = fleet(None, None)
+    push(world, model(0), copies=1, on="zone=h0")
+    pushed = push(world, {"more": b"x"}, "d", base="m", copies=1, on="zone=h1")
+    assert ([one.peer for one in pushed.holders], pushed.inherited) == (["h1"], 1)
+    assert [one.peer for one in world.operator.copies("m").hosts] == ["h0"]
+
+
+def test_a_push_does_not_build_on_a_version_that_was_rolled_back(fleet):
+    world = fleet(None)
+    push(world, {"good": b"1"}, tag="latest")
+    push(world, {"spoilt": b"2"}, base="m@latest", tag="latest")
+    job = world.start({"more": b"3"}, "m", base="m@latest", tag="latest", stands_at="commit_stage")
+    world.operator.tag("m", "latest", 1)
+    job.go_on()
+    assert {*world.contents[job.pushed.record.content].files} == {"good", "more"}
+
+
+@pytest.mark.parametrize(
+    ("name", "more", "base"),
+    [("m", {}, None), ("m@v1", {}, None), ("d", {}, None), ("m", {"a": b"1"}, None),
+     ("m", {"a": b"1"}, "m"), ("m", {}, "m")],
+)  # fmt: skip
+def test_a_push_repairs_the_files_that_it_supplies_on_each_holder(fleet, name, more, base):
+    world = fleet(None, None)
+    push(world, model(0))
+    for host in world.hosts.values():
+        world.rot(host, ("m", 1), "weights")
+    pushed = push(world, model(0, **more), name, base=base)  # the oracle reads the disks
+    assert (len(pushed.holders), pushed.unchecked) == (2, ())
+
+
+def test_a_push_names_the_holders_that_older_trackers_cannot_ask_to_check(fleet):
+    assert [one.peer for one in push(fleet(None, version=8), model(0)).unchecked] == ["h0"]
+
+
+def test_an_old_retention_waits_for_the_next_version_or_setting(fleet):
+    world = fleet(None, version=7, placed=True)
+    for number in range(4):
+        push(world, model(number))
+    world.operator.set_retention(versions_kept=1, unseeded_after_s=8)
+    world.trackers.upgrade()
+    world.operator.tag("m", "stable", 4)
+    world.run(20)
+    assert listed(world) == [1, 2, 3, 4]
+    world.operator.set_retention(versions_kept=1)
+    assert listed(world) == [4]
+
+
+@pytest.mark.parametrize("version", [8, NEWEST])
+def test_a_restore_drops_nothing(fleet, version):
+    world = fleet(None, version=version)
+    world.operator.set_retention(versions_kept=1, unseeded_after_s=3600)
+    for number in range(2):
+        push(world, model(number), tag="latest")
+    world.back_up()
+    world.restore()
+    world.run(5)
+    world.trackers.upgrade()
+    world.run(5)
+    assert listed(world) == [1, 2]
+
+
+@pytest.mark.parametrize(("moves_max", "kept"), [(100, [1, 4]), (1, [1, 2, 3, 4])])
+def test_stores_keep_what_the_latest_backup_needs(fleet, monkeypatch, moves_max, kept):
+    monkeypatch.setattr(backed_up, "MOVES_MAX", moves_max)
+    world = fleet(None)
+    for number in range(4):
+        push(world, model(number), tag="latest", keep=1)
+        if not number:
+            world.back_up()
+    world.run(40)
+    assert stored(world) == kept
+    world.back_up()
+    assert world.run(40, lambda: stored(world) == [4])
+
+
+def test_a_tag_that_moves_while_the_backup_is_written_keeps_its_version(fleet):
+    world = fleet(None)
+    push(world, model(0), tag="latest", keep=1)
+    index = world.operator.call(commands.BeginBackup()).index
+    push(world, model(1), tag="latest", keep=1)
+    world.run(40)
+    world.operator.call(commands.NoteBackup(1, index))
+    world.run(40)
+    assert stored(world) == [1, 2]

@@ -1,0 +1,55 @@
+"""The table of what may be deleted is that of the manual, for every combination of reasons."""
+
+import re
+from itertools import combinations, product
+from pathlib import Path
+
+import pytest
+
+from tracker_raft.errors import BadRequest
+from tracker_raft.machine.names.reasons import Copy, copy_reasons
+from tracker_raft.protocol.inherited import RUNS_MAX, inherited_runs, inherited_text
+from tracker_raft.protocol.reasons import Pressure, Reason, standing
+
+PAGE = (Path(__file__).parents[4] / "docs/retention.md").read_text()
+GIVES_WAY = {
+    reason: {*re.findall(r"`(\w+)`", pressures)}
+    for reason, pressures in re.findall(r"(?m)^\| `(\w+)` \|[^|\n]*\|([^|\n]*)\|$", PAGE)
+}
+COPIES = [Copy(*facts) for facts in product((False, True), repeat=len(Copy._fields))]
+
+
+@pytest.mark.parametrize("most", [2, pytest.param(len(Reason), marks=pytest.mark.full)])
+def test_a_pressure_overrides_only_the_reasons_that_the_manual_names(most):
+    assert {*GIVES_WAY} == {*Reason}
+    for pressure, count in product(Pressure, range(most + 1)):
+        firm = {reason for reason, pressures in GIVES_WAY.items() if pressure not in pressures}
+        for reasons in combinations(Reason, count):
+            assert firm.intersection(reasons) == {*standing(reasons, pressure)}
+
+
+@pytest.mark.parametrize("reason", [Reason.TAGGED, Reason.RELEASED, Reason.RUNNING, Reason.UNDO])
+def test_no_fact_and_no_pressure_takes_the_last_copy_of_a_needed_version(reason):
+    for copy, pressure in product(COPIES, Pressure):
+        assert not copy.is_last or standing(copy_reasons(copy, [reason]), pressure)
+
+
+def test_a_copy_that_was_asked_for_gives_way_only_to_its_own_name():
+    for copy, pressure in product(COPIES, Pressure):
+        if copy.is_asked_for and not standing(copy_reasons(copy, ()), pressure):
+            assert pressure in (Pressure.NEXT_PUSH, Pressure.NEXT_RELEASE)
+            assert copy.is_overdue or not copy.is_last
+
+
+def test_no_push_takes_the_only_source():
+    for copy, pressure in product(COPIES, (Pressure.PUSH, Pressure.NEXT_PUSH)):
+        is_alone = copy.is_last and copy.is_only_source
+        assert not is_alone or standing(copy_reasons(copy, ()), pressure)
+
+
+def test_a_supplied_file_never_counts_as_inherited():
+    assert inherited_text([(True, 1), (True, 1), (False, 1), (True, 1)]) == "0-2,3-4"
+    runs = inherited_runs(inherited_text((bool(at % 2), at) for at in range(1000)))
+    assert [at for run in runs for at in run] == [*range(1, 1000, 2)][-RUNS_MAX:]
+    with pytest.raises(BadRequest):
+        inherited_runs("0-")
