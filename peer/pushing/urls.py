@@ -43,6 +43,7 @@ from peer.transfer.origin.oci.names import Image, is_digest
 from peer.transfer.origin.oci.origin import ArtifactOrigin
 from peer.transfer.origin.opening import open_origin
 from peer.transfer.origin.whole import LoneReader
+from tracker_raft.client import VersionCopies
 from tracker_raft.client.calls.waiting import Waiter
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import BadRequest, Conflict, LocalError, NotFound, NotTrusted, Unsupported
@@ -165,7 +166,7 @@ class UrlPublication:
             lost = same if same and same.origin == self.url else None
             try:
                 if hands_over:
-                    return self._push(top, lost.signed_meta if lost else meta)
+                    return self._checked(lost, top) if lost else self._push(top, meta)
             except NotPushed as error:
                 origin_suffices = lost or (is_new and ORIGIN_KEY in meta)
                 if not origin_suffices or (self.limit and self.limit.over):
@@ -185,9 +186,9 @@ class UrlPublication:
         return found
 
     def _checked(self, record: FileRecord, path: Path) -> Pushed:
-        """Push the files to the holders of a version, whose copies this URL could not replace."""
+        """Push the files of a version again, to the hosts that were asked to keep it."""
         kept = self.peer.client.copies(record.versioned)
-        return self._push(path, record.signed_meta, kept.wanted if kept.is_complete else None)
+        return self._push(path, record.signed_meta, kept)
 
     def _newest(self) -> FileRecord | None:
         """Return the newest version, if it may stand for this publication."""
@@ -205,9 +206,11 @@ class UrlPublication:
             return own
         return meta
 
-    def _push(self, path: Path, meta: Meta, copies: int | None = None) -> Pushed:
+    def _push(self, path: Path, meta: Meta, kept: VersionCopies | None = None) -> Pushed:
         request = replace(self.request, path=path, selection=None, meta=meta, wait=False, anew=True)
-        request = replace(request, copies=copies or request.copies)
+        if kept is not None:
+            copies = kept.wanted if kept.is_complete else None
+            request = replace(request, copies=copies, on=kept.on or None)
         left_s = None if self.limit is None else self.limit.rest()
         with closing(Push(self.peer, request, self.peer.settings.agent, left_s)) as job:
             return job.run()

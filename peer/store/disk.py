@@ -250,6 +250,7 @@ class Disk:
         finally:
             os.close(pipe)
 
+    @watched
     def mkdir(self, place: Place, mode: int = 0o777, *, exist_ok: bool = False) -> None:
         try:
             os.mkdir(place, mode)

@@ -266,3 +266,62 @@ def test_a_tag_that_moves_while_the_backup_is_written_keeps_its_version(fleet):
     world.operator.call(commands.NoteBackup(1, index))
     world.run(40)
     assert stored(world) == [1, 2]
+
+
+def killed(world, files, **options):
+    job = attempt(world, files, stands_at="commit_stage", **options)
+    world.run(15)
+    job.kill()
+    world.run(100)
+
+
+def test_a_halted_version_that_gave_way_displaces_nothing_when_it_returns(fleet):
+    world = fleet(3, 3, placed=True)
+    for files in (model(0), model(1), model(2, **{BROKEN: b"yes"})):
+        push(world, files, tag="stable", keep=1)
+    killed(world, model(3), tag="stable", keep=1)
+    assert listed(world) == stored(world) == [1, 2, 3]
+
+
+def test_a_surplus_copy_displaces_nothing_when_it_returns(fleet):
+    world = fleet(2, None)
+    world.share(model(9), "d", world.hosts["h0"])
+    push(world, model(0))
+    killed(world, model(1), keep=1)
+    assert (world.counted("d"), world.counted("m")) == ({"h0"}, {"h0", "h1"})
+
+
+def test_idle_agents_check_once_the_cluster_version_has_risen(fleet):
+    world = fleet(None, version=8)
+    push(world, model(0))
+    world.trackers.upgrade()
+    world.run(4)
+    world.rot(world.hosts["h0"], ("m", 1), "weights")
+    assert push(world, model(0)).unchecked == ()
+
+
+def test_unplacing_a_halted_reference_leaves_its_good_version(fleet):
+    world = fleet(None, placed=True)
+    for files in (model(0), model(1, **{BROKEN: b"yes"})):
+        push(world, files, tag="stable", keep=1)
+    world.operator.unplace("m@stable")
+    assert listed(world) == [1, 2]
+
+
+def test_another_host_takes_a_push_for_which_the_holder_of_the_base_is_full(fleet):
+    world = fleet(2, None)
+    for number, name in enumerate("md"):
+        push(world, model(number), name, copies=1, on="zone=h0")
+    pushed = push(world, {"more": model(2)["weights"]}, base="m", copies=1)
+    assert [one.peer for one in pushed.holders] == ["h1"]
+
+
+@pytest.mark.parametrize(("keep", "left"), [(10, [1, 2, 3, 4]), (1, [3, 4])])
+def test_an_overtaken_push_only_widens_the_retention(fleet, keep, left):
+    world = fleet(None)
+    push(world, model(0), keep=2)
+    job = world.start(model(1), "m", keep=keep, stands_at="commit_stage")
+    push(world, model(2))
+    job.go_on()
+    push(world, model(3))
+    assert listed(world) == left

@@ -262,7 +262,10 @@ class PushTable(TimedPart):
             naming.require_signed(f"{name}@{one.tag}", one.pointer, number, after_ms)
         if not self._copies.is_complete(attempt.versioned):
             return {"committed": False}
-        keep = wanted.keep if is_newest else None  # else it could drop its own version
+        keep = wanted.keep
+        if not is_newest and keep is not None:  # it must not drop what later pushes have asked for
+            asked = registry.versions_kept(history._replace(keep=keep))
+            keep = keep if asked > max(len(history.kept), registry.versions_kept(history)) else None
         registry.release(name, version if is_new else None, tags, actor, keep)
         self._copies.checks.close(attempt.versioned)
         self._release_base(attempt)

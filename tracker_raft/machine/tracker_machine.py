@@ -287,6 +287,7 @@ class TrackerMachine:
             self.placements.rollouts.current.review_after_upgrade()
         if before < REASONS_SINCE <= asked:
             self._tables.sweep.begin(self.time_ms)
+            self.placements.copies.ask_for_reports(self.time_ms)
         return {"version": self.version}
 
     def _is_at(self, version: int) -> None:

@@ -218,7 +218,7 @@ class CommitStage(Operation):
     expected: int = 0
     """0 expects that there is no such reference."""
     keep: int | None = None
-    """The retention that the name gets if the version becomes its newest. 0 is the cluster's."""
+    """The name's retention, or 0 for the cluster's. An overtaken push only widens it."""
 
     def __post_init__(self) -> None:
         _check_keep(self.keep)

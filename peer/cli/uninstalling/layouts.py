@@ -34,7 +34,7 @@ _STORED: Final[Shape] = {
     "files/": {"[0-9a-f]{2}/": _BY_ID},
     _UNFINISHED: None,
 }
-_STORE_FILES: Final[Shape] = {"lock|placed|holder|agent": None, "format": None}
+_STORE_FILES: Final[Shape] = {"lock|placed|holder|agent|lending": None, "format": None}
 _HUB: Final[Shape] = {
     "hub/": {
         "(answers|sent)/": _BY_ID_FIRST,

@@ -233,11 +233,12 @@ class World(Fleet):
             serving |= {host.runs.get(placed.name) for host in self.hosts.values()}
         stored = {one for one, files in self.versions.items() if files.content in on_disks}
         fetched = {c for host in self.hosts.values() for c in host.listed("incoming")}
-        is_for_published = any(self.versions[one].content in fetched for one in listed)
+        wanted = listed & (serving | self.oracle.cached)
+        is_for_jobs = any(self.versions[one].content in fetched for one in wanted)
         self.oracle.look(
             Seen(listed, stored, {*self.tags.values()}, serving),
             has_room=self._has_room and not self._is_collecting,
-            may_empty_caches=self._is_collecting or is_for_published,
+            may_empty_caches=self._is_collecting or is_for_jobs,
         )
         pushing = {one.request.bare_name for one in self.running()}
         self.asked_hosts = {v: o for v, o in self.asked_hosts.items() if v[0] not in pushing}

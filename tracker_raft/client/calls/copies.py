@@ -47,6 +47,8 @@ class VersionCopies(AsJson):
     apart: str = ""
     checked: tuple[str, ...] = ()
     """The peer ids of those that are :attr:`held`, and that hash their copies again for a push."""
+    on: str = ""
+    """The labels that the chosen agents must have."""
 
     @property
     def is_complete(self) -> bool:
@@ -347,6 +349,7 @@ def _copies(body: dict[str, Any]) -> VersionCopies:
         tuple(map(commands.check_peer, body["holders"])),
         str(body["apart"]),
         tuple(map(commands.check_peer, body.get("checked", ()))),
+        str(body.get("on", "")),
     )
 
 

@@ -48,6 +48,8 @@ class Checks:
 
     def report(self, said: ReportCopies) -> list[Demand]:
         """Record the checks that an agent has passed, and return their demands."""
+        if said.can_check and not self.is_able(said.peer):
+            self._wake(said.peer)
         self.set_able(said.peer, is_able=said.can_check)
         passed = [
             demand

@@ -7,7 +7,8 @@ facts into reasons, and the table of :mod:`tracker_raft.protocol.reasons` decide
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from functools import cache
 from typing import Final, NamedTuple
 
 from tracker_raft.machine.names.reasons import Copy, copy_reasons, version_reasons
@@ -35,6 +36,8 @@ class Purpose(NamedTuple):
 
     content: bytes = b""
     is_last_resort: bool = False
+    is_pushed_to: bool = False
+    """Whether the agent is chosen for a running push, which may have taken the room."""
 
 
 ANY_PURPOSE: Final = Purpose()
@@ -53,16 +56,24 @@ class Eviction:
         ]
         return max(needs, key=lambda one: one.is_planned, default=None)
 
+    def purpose(self, peer: str, content: bytes, *, is_last_resort: bool) -> Purpose:
+        attempts, demands = self._registry.attempts, self._state.demands
+        pushes = (attempts.get(*lease[1:]) for lease in attempts.leases)
+        asking = (d for o in pushes if o and o.is_running for d in demands.of_content(o.content))
+        return Purpose(content, is_last_resort, any(peer in one.chosen for one in asking))
+
     def _pressure(self, name: str, purpose: Purpose) -> Pressure:
-        registry, arriving = self._registry, purpose.content
-        pushes = registry.attempts.running_with(arriving)
-        if purpose.is_last_resort and self._state.servers.is_released(name, arriving):
-            return Pressure.NEXT_RELEASE
-        if purpose.is_last_resort and any(one.name == name for one in pushes):
-            return Pressure.NEXT_PUSH
-        is_unpublished = arriving and not registry.names_of(arriving, 1)
-        is_for_push = pushes or is_unpublished or registry.attempts.building_on(arriving)
-        return Pressure.PUSH if is_for_push else Pressure.ROOM
+        """Name the pressure on a version of ``name``. A copy that gave way to a push comes back
+        with no more force than that push had, or a failed push could still destroy a version."""
+        registry, arriving, servers = self._registry, purpose.content, self._state.servers
+        names = registry.names_of(arriving, NAMES_MAX) if arriving else []
+        released = [one for one in names if servers.is_released(one, arriving)]
+        pushed = [one.name for one in registry.attempts.running_with(arriving)]
+        is_copy = arriving and (not names or self._state.demands.of_content(arriving))
+        may_fail = purpose.is_pushed_to or (is_copy and not released)
+        if purpose.is_last_resort and name in (*pushed, *released):
+            return Pressure.NEXT_PUSH if may_fail else Pressure.NEXT_RELEASE
+        return Pressure.PUSH if may_fail else Pressure.ROOM
 
     def reasons(self, peer: str, content: bytes, arriving: bytes = b"") -> dict[str, set[Reason]]:
         """Return the reasons of a copy for each ``NAME@vN`` that has its content. Those of a
@@ -86,15 +97,22 @@ class Eviction:
                 found[version] = copy_reasons(copy._replace(is_asked_for=version in asked), reasons)
         return found or {"": copy_reasons(host, ())}
 
-    def shown(self, peer: str, content: bytes) -> Iterator[tuple[str, set[Reason]]]:
-        """Yield the reasons of a copy with all those of its version, which somebody may give up."""
+    def shown(
+        self, peer: str, contents: Iterable[bytes]
+    ) -> Iterator[tuple[bytes, str, set[Reason]]]:
+        """Yield the reasons of copies with all those of their versions, for people to read."""
         registry = self._registry
-        for versioned, reasons in self.reasons(peer, content).items():
-            name, _, number = versioned.partition("@v")
+
+        @cache
+        def of_name(name: str) -> dict[int, set[Reason]]:
             history = registry.history(name)
-            found = version_reasons(history, registry.versions_kept(history), registry.uses(name))
-            own = found.get(int(number or 0))
-            yield ("", reasons) if own is None else (versioned, reasons | own)
+            return version_reasons(history, registry.versions_kept(history), registry.uses(name))
+
+        for content in contents:
+            for versioned, reasons in self.reasons(peer, content).items():
+                name, _, number = versioned.partition("@v")
+                own = of_name(name).get(int(number or 0))
+                yield (content, "", reasons) if own is None else (content, versioned, reasons | own)
 
     def _versions(
         self, name: str, content: bytes, arriving: bytes, host: Copy, peer: str

@@ -154,7 +154,10 @@ class CurrentRules:
             self._base_changed(content)
 
     def _base_changed(self, content: bytes) -> None:
-        for demand in self._state.built_on(content):
+        """Let the agents of a push choose again between its base and its own content."""
+        pushes = self._state.registry.attempts.running_with(content)
+        bases = content, *(one.base for one in pushes)
+        for demand in (one for base in bases for one in self._state.built_on(base)):
             self._dirty[demand.content] = None
             for peer in demand.chosen:
                 self._state.wake(peer)

@@ -33,7 +33,7 @@ class Servers:
         return ""
 
     def is_released(self, name: str, content: bytes) -> bool:
-        """Whether a placed reference of ``name`` names this content."""
+        """Whether a placed reference of ``name`` names this content, and has not halted."""
         return False
 
     def has_halted(self, name: str, version: int) -> bool:

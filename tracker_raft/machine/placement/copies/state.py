@@ -84,7 +84,8 @@ class CopyState:
             return None
         said = self.failures.report_of(agent, push.base)
         has_begun = said is not None and said.state == FetchState.FETCHING
-        sources = [agent.peer] if has_begun else demand.chosen
+        others = filter(None, map(self.agents.live, () if has_begun else demand.chosen))
+        sources = [agent.peer, *(o.peer for o in others if not self.failures.has(o, push.content))]
         if any(counts(peer, push.base) or counts(peer, push.content) for peer in sources):
             return None
         names = registry.names_of(push.base, BASE_NAMES_MAX)

@@ -140,6 +140,13 @@ class CopyTable:
             if holder is not None:
                 self._rules.agent_restarted(peer, now_ms)
 
+    def ask_for_reports(self, now_ms: int) -> None:
+        """Make every agent report its copies again, with the fields of a new cluster version."""
+        for peer in sorted(one.peer for one in self._agents.rows()):
+            if (holder := self.holders.get(peer)) is not None:
+                self.holders.revise(holder, now_ms)
+                self._state.wake(peer)
+
     def agent_reported(self, before: AgentRow | None, agent: AgentRow, now_ms: int) -> None:
         if before is None or before.gone or not before.is_like(agent):
             self._dismiss_unfit(agent)
@@ -214,8 +221,6 @@ class CopyTable:
             is_pushed = self._registry.attempts.running_with(demand.content)  # its commit ends it
             if not is_pushed and len(self.checks.confirmed(demand)) == len(demand.chosen):
                 self.checks.close(demand.name)
-        if said.can_check and not holder.has_reported:
-            self._state.wake(peer)
         after = holder._replace(has_reported=True, room_bytes=said.room_bytes, ready=said.ready)
         revision = self.holders.revise(after, now_ms)
         self._rules.copies_reported(said, holder, now_ms)
@@ -226,7 +231,7 @@ class CopyTable:
         two agents ask for the last two copies at once, the second one in the log is refused."""
         self.follow_names(now_ms)
         peer, holder, registry = wanted.peer, self.holders.get(wanted.peer), self._registry
-        purpose = Purpose(wanted.room_for, wanted.last_resort)
+        purpose = self._eviction.purpose(peer, wanted.room_for, is_last_resort=wanted.last_resort)
         needed = [
             content
             for content in wanted.contents
@@ -255,8 +260,7 @@ class CopyTable:
         contents = wanted.contents or self._page(wanted.agent, b"")[0]
         rows = (
             {"content": content, "name": version, "reasons": [*map(str, in_order(reasons))]}
-            for content in contents
-            for version, reasons in self._eviction.shown(wanted.agent, content)
+            for content, version, reasons in self._eviction.shown(wanted.agent, contents)
             if reasons and (sees is None or sees(version.partition("@")[0]))
         )
         return {"copies": [*islice(rows, 2 * ops.CONTENTS_MAX)]}
@@ -266,7 +270,8 @@ class CopyTable:
         :class:`NotFound`."""
         holder = self.holders.require(wanted.peer)
         contents, more = self._page(wanted.peer, wanted.after)
-        peer, purpose = wanted.peer, Purpose(wanted.room_for, wanted.last_resort)
+        peer = wanted.peer
+        purpose = self._eviction.purpose(peer, wanted.room_for, is_last_resort=wanted.last_resort)
         rows = [{"content": one, "needed": bool(self.need(peer, one, purpose))} for one in contents]
         return {"revision": holder.revision, "run": holder.run, "copies": rows, "more": more}
 

@@ -477,7 +477,7 @@ class RolloutTable(Servers):
         self.stored.put_good(rollout, None)
         self.stored.put_history(rollout, ())
         self._aim(rollout, None)
-        self._registry.overdue.review(rollout.bare)
+        self._registry.overdue.put(rollout.bare, ())  # to unplace is not to give up the way back
         del self.all[name]
         self._gates.pop(name, None)
         for names in (self._open, self._dirty, references := self._by_name[name.partition("@")[0]]):
@@ -640,7 +640,8 @@ class RolloutTable(Servers):
         return [self.all[reference] for reference in sorted(self._by_name.get(name, ()))]
 
     def is_released(self, name: str, content: bytes) -> bool:
-        return any(one.target and one.target.content == content for one in self._of_name(name))
+        going = (one for one in self._of_name(name) if not one.is_halted)
+        return any(one.target and one.target.content == content for one in going)
 
     def has_halted(self, name: str, version: int) -> bool:
         at_it = [o for o in self._of_name(name) if o.target and o.target.version == version]
