@@ -26,14 +26,16 @@ from peer.trackers import Trackers
 from peer.transfer.download.downloader import Cancelled
 from peer.transfer.protocol.replies import checked_record
 from tracker_raft.client.calls.decode import read_reply
-from tracker_raft.client.staying import ASK_S, in_the_way
+from tracker_raft.client.staying import ASK_S, in_the_way, listed, way_to_make_room
 from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.protocol.commands import ContentId, FileRecord, ReadInherited
 from tracker_raft.protocol.inherited import inherited_runs
+from tracker_raft.protocol.reasons import Reason
 from tracker_raft.support.output.units import size
 
 FETCHES_MAX: Final = 64
 """The most fetches that an agent runs at once. Each uses several threads."""
+OTHER_PUSH: Final = "Another push has the room; if that was killed, try again in 30 s"
 
 _log = logging.getLogger(__name__)
 
@@ -208,10 +210,18 @@ class Fetches:
         return bool(missing)
 
     def _with_reasons(self, error: NoRoom, reference: str) -> NoRoom:
-        with suppress(P2PError):
-            if text := in_the_way(self._guard.staying(self._store), reference.partition("@")[0]):
-                return NoRoom(f"{error.message}. {text}")
-        return error
+        """Add the versions that are in the way, and the cure that gives up the least."""
+        try:
+            found = self._guard.staying(self._store)
+        except P2PError:
+            return error
+        versions, cure = in_the_way(found, reference.partition("@")[0]), ""
+        staged = {one.content for one in found if not one.version and Reason.KEPT in one.reasons}
+        if fits := error.fits_without:
+            cure = way_to_make_room(versions, lambda going: fits(going | staged))
+            cure = OTHER_PUSH if staged and fits(staged) else cure
+        cause, _, other_cure = error.message.rpartition(". ")
+        return NoRoom(". ".join(filter(None, [cause, listed(versions), other_cure, cure])))
 
     def _inherited(self, content: bytes) -> list[range]:
         """Ask which files of a content come from its base. Without an answer, none do."""

@@ -63,7 +63,7 @@ class TrackerGuard:
     def staying(self, store: ContentStore) -> list[Staying]:
         """Return the stored versions that the trackers know, with their reasons and the store's."""
         here = store.snapshot()
-        own = store.reasons([*here.stored, *here.damaged])
+        own = store.reasons([*here.stored, *here.unfinished])
         found = staying_on(self._trackers, self._peer, own) if own else ()
         return [o._replace(reasons=in_order([*own.get(o.content, ()), *o.reasons])) for o in found]
 

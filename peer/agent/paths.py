@@ -177,7 +177,8 @@ class PlacedPaths:
         with self._lock, explained(f"switch the path of {reference}"):
             if self._calls.get(link) is not call:
                 raise LocalError(f"{reference} has changed while v{record.version} was prepared")
-            if back:
+            is_unwritten = link in self._unrecorded or link in self._unbound
+            if back or (is_unwritten and self._shown.get(link) == record.content):
                 self._go_back(link, reference, record)
             else:
                 moves = self._shown.get(link) not in (None, record.content)

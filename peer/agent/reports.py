@@ -54,7 +54,8 @@ def cut_message(message: str, bytes_max: int = MESSAGE_BYTES_MAX) -> str:
     end = f"{more} {others[-1]}" if others[1:] else f". {others[-1]}"
     # A command in the first sentence is the cure, and half of it is of no use.
     is_in_the_way = APP in first and _bytes(first + end) > bytes_max
-    if _bytes(others[-1]) > _CURE_BYTES or is_in_the_way:
+    longest = bytes_max - _CAUSE_BYTES if APP in others[-1] else _CURE_BYTES
+    if _bytes(others[-1]) > longest or is_in_the_way:
         end = more
     room = bytes_max - _bytes(end)
     for sentence in others[:-1]:

@@ -315,11 +315,11 @@ def verify(contents: tuple[str, ...], store: Path | None, as_json: bool) -> None
     paths in which files were replaced, removed or added. It exits with 1 if it found damage.
     """
     opened = _open(store)
-    chosen = opened.contents()
+    chosen, unrepaired = opened.contents(), () if contents else opened.snapshot().damaged
     if contents:
         chosen = _chosen(chosen, _Versions(opened), contents, _all)
     else:
-        for waiting in sorted(opened.snapshot().damaged):
+        for waiting in sorted(unrepaired):
             echo(f"{waiting.hex()[:ID_CHARS]} is damaged and awaits its repair", err=True)
     done, total = 0, sum(one.size for one in chosen)
     damaged, mended = dict[str, list[str]](), dict[str, list[str]]()
@@ -366,6 +366,11 @@ def verify(contents: tuple[str, ...], store: Path | None, as_json: bool) -> None
         raise Damaged(
             f"changed paths: {len(mended)} of {len(chosen)}. They are repaired now; check which "
             f"program writes to them"
+        )
+    if left := opened.snapshot().damaged & {*unrepaired}:
+        raise Damaged(
+            f"damaged versions that await their repair: {len(left)}. If no other host has them, "
+            f"run 'p2p-cluster push PATH --name NAME@vN', or 'p2p-cluster store rm ID'"
         )
     if not as_json:
         plural = "" if len(chosen) == 1 else "s"

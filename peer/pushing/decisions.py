@@ -44,7 +44,10 @@ MORE_ROOM: Final = (
     "'p2p-cluster untag NAME@TAG' first"
 )
 REACHABLE: Final = "The hosts must be able to reach this machine: see --listen and --advertise"
-NO_BASE: Final = "Start an agent that holds the base, or push all files without --base"
+NO_BASE: Final = (
+    "Start an agent that holds the base. If 'store verify' finds damage there, push or --remove "
+    "those files too"
+)
 SEE_HOSTS: Final = "Run 'p2p-cluster doctor' on these hosts, and push again once they are repaired"
 ADMIT: Final = "The hosts must first accept this signer: 'p2p-cluster trust --help' says how"
 

@@ -8,7 +8,7 @@ from typing import Final
 
 from tracker_raft.client import RolloutHost, TrackerClient
 from tracker_raft.client.calls.decode import count_of, read_reply
-from tracker_raft.client.staying import in_the_way, staying_on
+from tracker_raft.client.staying import in_the_way, listed, staying_on
 from tracker_raft.errors import NotFound, P2PError, Unsupported
 from tracker_raft.protocol.commands import (
     OWN_KEPT_MAX,
@@ -64,7 +64,7 @@ def taking_the_room(client: TrackerClient, name: str, hosts: Iterable[RolloutHos
     """Say which versions fill the hosts that have no room, or return empty text."""
     full = [one.peer for one in hosts if lacks_room(one.message)][:HOSTS_ASKED]
     with suppress(P2PError):
-        return in_the_way([one for peer in full for one in staying_on(client, peer, ())], name)
+        return listed(in_the_way((o for peer in full for o in staying_on(client, peer, ())), name))
     return ""
 
 

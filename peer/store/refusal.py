@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Container, Sequence
 from pathlib import Path
 
 from peer.store.eviction import Consent, FileSizes, Holding, Space, bytes_of
@@ -18,6 +18,8 @@ class NoRoom(LocalError):
     short_bytes = 0
     """The additional free disk space with which the content would fit. 0 means that more space
     would not help."""
+    fits_without: Callable[[Container[bytes]], bool] | None = None
+    """Tells whether the content would fit if some others were gone."""
 
 
 def too_few_inodes(place: Path, files: int) -> NoRoom:
@@ -77,4 +79,10 @@ def refusal(
         f"{shown(kept)} {keeps}. The store is in {place}{why}. {cure}"
     )
     error.short_bytes = 0 if is_over_limit else max(0, needed - space.disk_max)
+
+    def fits_without(gone: Container[bytes]) -> bool:
+        left = (o for o in holdings if o.kept or o.content in consent.needed)
+        return bytes_of([new.by_key, *(o.files for o in left if o.content not in gone)]) <= limit
+
+    error.fits_without = fits_without
     return error

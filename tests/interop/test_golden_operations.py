@@ -23,6 +23,7 @@ from tracker_raft.protocol.entries import pack_entry, pack_operation
 
 GOLDEN = Path(__file__).with_name("golden_operations.json")
 LATER_FIELDS = {
+    "set_retention": " trim=False",
     "note_backup": " index=0",
     "versions": " before=0",
     "place": " ahead=False at_once=0 at_once_percent=0",

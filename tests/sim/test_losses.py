@@ -139,7 +139,7 @@ def test_the_oracle_notices_a_table_that_gives_up_the_way_back(fleet, monkeypatc
 def test_releases_go_on_in_small_stores(fleet, places):
     world = fleet(*places, placed=True)
     for number in range(1, 6):
-        push(world, model(number), tag="stable", keep=1)
+        assert not push(world, model(number), tag="stable", keep=1).warning
         assert world.run(60, lambda: world.operator.rollout("m@stable").is_complete)
     assert listed(world) == [4, 5]
 
@@ -222,6 +222,7 @@ def test_an_old_retention_waits_for_the_next_version_or_setting(fleet):
         push(world, model(number))
     world.operator.set_retention(versions_kept=1, unseeded_after_s=8)
     world.trackers.upgrade()
+    world.operator.call(commands.SetRetention(1))  # as an older client repeats it
     world.operator.tag("m", "stable", 4)
     world.run(20)
     assert listed(world) == [1, 2, 3, 4]
@@ -325,3 +326,31 @@ def test_an_overtaken_push_only_widens_the_retention(fleet, keep, left):
     job.go_on()
     push(world, model(3))
     assert listed(world) == left
+
+
+def test_no_version_is_advised_to_go_in_vain(fleet):
+    world = fleet(2, placed=True)
+    for number in range(2):
+        push(world, model(number), tag="stable")
+    error = str(attempt(world, model(2, more=model(3)["weights"]), tag="stable").error)
+    assert "m@v1 (undo" in error and "rm m@" not in error
+
+
+def test_a_refusal_names_the_killed_push_that_has_the_room(fleet):
+    world = fleet(2)
+    push(world, model(0))
+    world.start(model(1), "m", stands_at="commit_stage").kill()
+    error = str(attempt(world, model(2)).error)
+    assert "try again in 30 s" in error and "rm m@" not in error
+    world.run(30)
+    push(world, model(2))
+
+
+def test_a_push_replaces_the_file_that_its_base_has_lost(fleet):
+    world = fleet(None, None)
+    push(world, model(0, notes=b"old"), copies=1)
+    (holder,) = map(world.hosts.get, world.counted("m"))
+    world.rot(holder, ("m", 1), "notes")
+    assert holder.verify() == ["notes"]
+    world.run(8)
+    assert push(world, {"notes": b"new"}, base="m", copies=1).version == 2

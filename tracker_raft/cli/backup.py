@@ -353,7 +353,9 @@ def _explain(made: Restored) -> None:
             f"keys that you revoked since {made.head.made} are valid again: repeat '{APP} revoke'",
             "keys admitted since then work, but lack their roles in namespaces: grant them again",
             "versions and tags from after the backup are lost, and hosts that saw them refuse the "
-            "older ones: push or tag those names again",
+            "older ones: push those versions again, or untag and tag the older ones",
+            f"stores keep the files of those versions only while they have room: run '{APP} store "
+            f"pin ID' for any that you cannot push again",
             f"keep the old trackers stopped; if one may come back, run '{APP} rotate-ca --now' "
             f"once the hosts are here, and save the authorities again",
         ]

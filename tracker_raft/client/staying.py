@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Any, Final, NamedTuple
 
 from tracker_raft.client.calls.decode import read_reply
@@ -14,6 +14,8 @@ from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.units import first_few
 
 ASK_S: Final = 2.0
+ADVISED_MAX: Final = 32
+"""The most contents that the advice considers giving up."""
 _NOT_ADVISED: Final = frozenset(
     {Reason.PINNED, Reason.IN_USE, Reason.RUNNING, Reason.HANDOVER, Reason.BASE}
 )
@@ -46,22 +48,37 @@ def _rows(body: dict[str, Any]) -> list[Staying]:
     ]
 
 
-def in_the_way(found: Iterable[Staying], arriving: str) -> str:
-    """Say which versions take the room that the name ``arriving`` needs, and advise giving up the
-    one that will be missed least. The text is empty if no version is in the way."""
-    merged = dict[str, list[Reason]]()
+def in_the_way(found: Iterable[Staying], arriving: str) -> list[Staying]:
+    """Return the versions that take the room which the name ``arriving`` needs. Those that would be
+    missed least come first."""
+    merged = dict[str, Staying]()
     for one in found:
         if one.version and (reasons := standing(one.reasons, Pressure.PUSH)):
-            merged[one.version] = in_order([*merged.get(one.version, ()), *reasons])
+            before = merged[one.version].reasons if one.version in merged else []
+            merged[one.version] = one._replace(reasons=in_order([*before, *reasons]))
 
-    def cost(version: str) -> tuple[object, ...]:
-        (name, number), reasons = split_reference(version), merged[version]
-        is_used = not _NOT_ADVISED.isdisjoint(reasons)
-        return is_used, name != arriving, *(one in reasons for one in _DEAREST), name, number
+    def cost(one: Staying) -> tuple[object, ...]:
+        name, number = split_reference(one.version)
+        return *(reason in one.reasons for reason in _DEAREST), name != arriving, name, number
 
-    if not (ordered := sorted(merged, key=cost)):
+    return sorted(merged.values(), key=cost)
+
+
+def listed(versions: Iterable[Staying]) -> str:
+    shown = [f"{one.version} ({' '.join(one.reasons)})" for one in versions]
+    return f"These stay: {first_few(shown)}" if shown else ""
+
+
+def way_to_make_room(versions: list[Staying], fits_without: Callable[[set[bytes]], bool]) -> str:
+    """Advise giving up some of ``versions``, but only if that makes enough room."""
+    used = {one.content for one in versions if not _NOT_ADVISED.isdisjoint(one.reasons)}
+    going = [*dict.fromkeys(o.content for o in versions if o.content not in used)][:ADVISED_MAX]
+    if not fits_without({*going}):
         return ""
-    listed = first_few([f"{one} ({' '.join(merged[one])})" for one in ordered])
-    if not _NOT_ADVISED.isdisjoint(merged[first := ordered[0]]):
-        return f"These stay: {listed}"
-    return f"These stay: {listed}. To give one up, run {quoted_command('rm', first)}"
+    for content in going[::-1]:
+        if fits_without({*going} - {content}):
+            going.remove(content)
+    if not (names := [one.version for one in versions if one.content in going]):
+        return ""
+    command = quoted_command("rm", names[0])
+    return f"{len(names)} must go, first {command}" if names[1:] else f"To make room: {command}"

@@ -58,6 +58,7 @@ _FIELDS_9: Final = {
     "keep": ("check", "inherited"),
     "report_copies": ("can_check", "checked"),
     "release_copies": ("room_for", "last_resort"),
+    "set_retention": ("trim",),
     "note_backup": ("index",),
 }
 """The fields that cluster version 9 adds to each operation. Earlier releases ignore them."""

@@ -12,6 +12,7 @@ from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.fields import (
     INTEGER_MAX,
     VERSION_MAX,
+    check_bool,
     check_content,
     check_int,
     check_name,
@@ -119,8 +120,12 @@ class SetRetention(Operation):
     """Report versions that no peer has served for this long; 0: never."""
     remove_unsourced_after_ms: int | None = None
     """Remove versions without a tag that no peer has served for this long; 0: never."""
+    trim: bool = False
+    """Whether ``versions_kept`` applies now even if it is unchanged. A client before release 0.7.0
+    may repeat its number, and expects no version to go."""
 
     def __post_init__(self) -> None:
+        check_bool("trim", self.trim)
         if self.versions_kept is not None:
             check_int("versions_kept", self.versions_kept, 0, VERSIONS_KEPT_MAX)
         for what in ("unsourced_after_ms", "remove_unsourced_after_ms"):
@@ -129,7 +134,8 @@ class SetRetention(Operation):
                 check_int(what, value, UNSEEDED_MIN_MS, UNSEEDED_MAX_MS)
 
     def audit(self, ok: Reply) -> AuditRows:
-        changed = (f"{key} = {value}" for key, value in self.to_wire().items() if key != "op")
+        given = self.to_wire().items()
+        changed = (f"{key} = {value}" for key, value in given if key not in ("op", "trim"))
         yield 0, "", ", ".join(changed)
 
 

@@ -31,10 +31,12 @@ class Oracle:
         self.outdated -= {*versions}
         self.outdated.update(versions[: -(self.keep.get(name) or self.keep[None])])
 
-    def look(self, now, *, has_room, may_empty_caches):
+    def look(self, now, *, has_room, may_empty_caches, is_upgraded):
         before, self.before = self.before, now
         dropped = before.listed - now.listed - self.removed
         require(dropped <= self.outdated, "dropped, though nobody asked", dropped - self.outdated)
+        if not is_upgraded:
+            return
         needed = dropped & (now.tagged | now.serving)
         require(not needed, "dropped, though it is needed", needed)
         gone = before.stored - now.stored - self.rotten - self.removed

@@ -237,6 +237,7 @@ class World(Fleet):
         is_for_jobs = any(self.versions[one].content in fetched for one in wanted)
         self.oracle.look(
             Seen(listed, stored, {*self.tags.values()}, serving),
+            is_upgraded=self.trackers.machine.version == NEWEST,
             has_room=self._has_room and not self._is_collecting,
             may_empty_caches=self._is_collecting or is_for_jobs,
         )

@@ -231,7 +231,7 @@ class RetentionCalls:
                 ("remove_unseeded_after_s", remove_unseeded_after_s),
             )
         )
-        operation = commands.SetRetention(versions_kept, mark_ms, remove_ms)
+        operation = commands.SetRetention(versions_kept, mark_ms, remove_ms, bool(versions_kept))
         reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(operation, reply, _policy_of)
 

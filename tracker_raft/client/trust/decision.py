@@ -243,8 +243,9 @@ def judge(
         if before and now and is_newest_due and now.time_ms < before.time_ms:
             raise _refusal(
                 f"{asked} is v{record.version}, but v{before.version} was there before and is "
-                f"signed later; its publisher can push or tag it again. A tracker is serving an "
-                f"old version, or the newer version was removed, for example by a restore"
+                f"signed later; its publisher can push a new version, or untag it and tag it "
+                f"again. A tracker is serving an old version, or the newer version was removed, "
+                f"for example by a restore"
             )
     given = [one for one in found if any(map(one.signer.startswith, keys))]
     accepted = [one._replace(time_ms=0, version=0, reference=space) for one in given]

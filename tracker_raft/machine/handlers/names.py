@@ -55,9 +55,14 @@ def untag(op: ops.Untag, tables: Tables, call: Call) -> Reply:
 
 @handler
 def set_retention(op: ops.SetRetention, tables: Tables, call: Call) -> Reply:
+    is_repeat = op.versions_kept == tables.settings.versions_kept and not op.trim
     shown = tables.settings.change(op)
     tables.sweep.begin(call.time_ms)
-    if tables.registry.trims and op.versions_kept:
+    if (
+        tables.registry.trims
+        and op.versions_kept
+        and not (is_repeat and tables.registry.has_reasons)
+    ):
         shown |= tables.sweep.trim_all(call.time_ms)
     return shown
 
@@ -72,7 +77,9 @@ def retention_of(op: ops.RetentionOf, tables: Tables, call: Call) -> Reply:
     require_seen(op.name, tables, call)
     history = tables.registry.history(op.name)
     kept = tables.registry.versions_kept(history)
-    rooms = rooms_for(tables.placements, op.name, history.kept[-kept:], op.agents)
+    tagged = {version for _, version in history.tags}
+    passing = [one for one in history.kept[:-kept] if one.version not in tagged]
+    rooms = rooms_for(tables.placements, op.name, [*passing, *history.kept[-kept:]], op.agents)
     return {"versions_kept": kept, "rooms": rooms}
 
 

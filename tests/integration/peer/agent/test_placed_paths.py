@@ -345,6 +345,7 @@ def test_the_way_back_needs_no_room(host: Host, reference: str, is_limited: bool
     host.disk.fail(errno.ENOSPC)
     for record, text in ((one, "one"), (three, "three")):  # the second: that rollback has failed
         host.paths.switch(reference, record, back=True)
+        host.paths.switch(reference, record)  # the reconciler confirms it after the turn
         assert host.shows(reference) == host.shows(link_of(reference)) == text
         assert host.job().linked(reference) == (record if is_limited else None)
 

@@ -102,6 +102,7 @@ GOOD: Final[dict[str, Any]] = {
     "on": "gpu=a",
     "or_fewer": False,
     "keep": 1,
+    "trim": False,
     "inherited": "0-1",
     "room_for": bytes(32),
     "last_resort": False,

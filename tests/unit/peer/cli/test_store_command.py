@@ -87,7 +87,8 @@ def test_damage_is_reported_and_removed(run: Run, store: ContentStore, tmp_path:
     assert found.exit_code == 1
     assert f"{content[:16]}: its file was damaged and set aside" in found.stderr
     assert "incomplete damaged" in run("ls").stdout
-    assert "awaits its repair" in run("verify").stderr
+    again = run("verify")
+    assert again.exit_code == 1 and "awaits its repair" in again.stderr
 
 
 def test_a_mistyped_directory_is_not_created(tmp_path: Path) -> None:

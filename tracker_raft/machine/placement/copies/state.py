@@ -91,7 +91,9 @@ class CopyState:
         names = registry.names_of(push.base, BASE_NAMES_MAX)
         seen = (name for name in names if self._namespaces.sees(agent.about.actor, name))
         records = (one for name in seen for one in registry.records_of(name))
-        return next((one for one in records if one.content == push.base), None)
+        base = next((one for one in records if one.content == push.base), None)
+        # Without a whole copy anywhere, a damaged one may still have all that the push inherits.
+        return base if base and (base.origin or self.swarm.is_seeded(push.base)) else None
 
     def next_content(self, demand: Demand, agent: AgentRow) -> bytes:
         """Return the content that an agent works on for a demand."""
