@@ -12,6 +12,8 @@ from pathlib import Path
 import deletion_logs as logs
 import msgpack
 import pytest
+from copy_logs import random_log
+from machine_driver import Driver
 from rollout_logs import RolloutLog
 
 from tracker_raft.versions import SOFTWARE
@@ -41,7 +43,16 @@ def rollouts(seed, version):
     return log.applied
 
 
+def copies(seed, version):
+    """Its demands have labels, and its agents fail and drain."""
+    driver, applied = Driver(), sha256()
+    for reply in random_log(driver, seed, version, entries=500):
+        applied.update(msgpack.packb([reply, driver.machine.state_hash]))
+    return applied
+
+
 LOGS = {
+    **{f"copies-at-{one}": partial(copies, one, one) for one in (6, 7, 8)},
     **{f"fleet-{seed}": partial(logs.fleet, seed) for seed in range(3)},
     "fleet-from-6": partial(logs.fleet, 9, 6),
     "fleet-from-7": partial(logs.fleet, 7, 7),

@@ -281,6 +281,7 @@ class ReadCopies(Operation):
     "apart": text}``. ``wanted`` is 0 unless it is kept. ``hosts``: the agents chosen for that, as
     in ``rollout``; ``held`` of them hold it. ``holders``: the first 100 agents that hold it.
     ``checked``, if there are any: those of the ``held`` that hash their copies again for a push.
+    ``on``, if there are any: the labels that the chosen agents must have.
     """
 
     name: str

@@ -48,7 +48,7 @@ class VersionCopies(AsJson):
     checked: tuple[str, ...] = ()
     """The peer ids of those that are :attr:`held`, and that hash their copies again for a push."""
     on: str = ""
-    """The labels that the chosen agents must have."""
+    """The labels that the chosen agents must have. Only :meth:`~CopyCalls.copies` reads them."""
 
     @property
     def is_complete(self) -> bool:

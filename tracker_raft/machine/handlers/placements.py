@@ -141,7 +141,7 @@ def keep(op: ops.KeepVersion, tables: Tables, call: Call) -> Reply:
 @handler
 def copies(op: ops.ReadCopies, tables: Tables, call: Call) -> Reply:
     require_seen(op.name, tables, call)
-    return tables.placements.copies.copies_of(op.name)
+    return tables.placements.copies.read_copies(op.name)
 
 
 @handler

@@ -56,7 +56,6 @@ def copies_of(state: CopyState, rules: Rules, name: str) -> dict[str, Any]:
         ],
         "holders": nsmallest(PEERS_SHOWN, state.demands.counted(content)),
         "apart": demand.apart,
-        **({"on": demand.on} if demand.on else {}),
         **({"checked": checked} if checked else {}),
     }
 

@@ -410,6 +410,13 @@ class CopyTable:
             [name for *_, name in nsmallest(FAILING_MAX, failed)],
         )
 
+    def read_copies(self, name: str) -> dict[str, Any]:
+        """Return the reply to ``copies``. ``keep`` answers without ``on``, because a write's reply
+        is replicated state, and old logs must give the same one."""
+        found = self.copies_of(name)
+        demand = self.demands.all.get((self._registry.by_name_or_staged(name).versioned, KEPT))
+        return {**found, "on": demand.on} if demand and demand.on else found
+
     def copies_of(self, name: str) -> dict[str, Any]:
         """Return the reply to ``copies``. Raises :class:`NotFound`."""
         return replies.copies_of(self._state, self._rules, name)
