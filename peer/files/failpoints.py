@@ -2,7 +2,8 @@
 content store survives.
 
 ``P2P_FAILPOINT=NAME`` sends SIGKILL at the first arrival at NAME, ``NAME:7`` at the seventh.
-Without it a failpoint costs one comparison.
+Consecutive pieces are written together, and count as one arrival each. Without the variable, a
+failpoint costs one comparison.
 """
 
 from __future__ import annotations
@@ -25,7 +26,12 @@ FETCH: Final = (
     "finish.moved",  # the content has its final name
     "finish.cleared",  # what it replaced is gone
 )
-PIECE: Final = ("piece.verified", "piece.half", "piece.written", "piece.told")
+PIECE: Final = (
+    "piece.verified",  # received, and not written
+    "piece.half",  # the write has ended after half of its bytes
+    "piece.written",  # written, and not counted
+    "piece.told",  # counted as verified
+)
 MERGE: Final = ("merge.moved",)  # one entry that --include selects has its final name
 STORE: Final = (
     "store.removed",  # a content has left the store, its files are there
@@ -42,19 +48,23 @@ _name, _, _count = os.environ.get(ENVIRONMENT, "").partition(":")
 _left = int(_count or 1)
 if _name and _name not in NAMES:
     raise ValueError(f"{ENVIRONMENT}={_name}: expected one of {', '.join(NAMES)}")
-AT_PIECES: Final = _name in (*PIECE, "file.made")
-"""Whether the chosen failpoint counts pieces, so that they must be written one by one."""
 
 
-def is_chosen(name: str) -> bool:
-    return name == _name
-
-
-def reach(name: str) -> None:
-    """Kill this process if a test has chosen the failpoint ``name``, and its count is reached."""
+def is_due(name: str, arrivals: int = 1) -> bool:
+    """Count arrivals at the failpoint ``name``, and return whether the chosen one is among them."""
     global _left
-    if name == _name:
-        with _lock:
-            _left -= 1
-            if _left == 0:
-                os.kill(os.getpid(), signal.SIGKILL)
+    if name != _name:
+        return False
+    with _lock:
+        _left -= arrivals
+        return _left <= 0 < _left + arrivals
+
+
+def kill() -> None:
+    os.kill(os.getpid(), signal.SIGKILL)
+
+
+def reach(name: str, arrivals: int = 1) -> None:
+    """Kill this process if a test has chosen the failpoint ``name``, and its count is reached."""
+    if name == _name and is_due(name, arrivals):
+        kill()

@@ -24,7 +24,7 @@ import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
-from itertools import chain, repeat
+from itertools import chain
 from pathlib import Path
 
 from peer.content.file_filter import select_files
@@ -217,11 +217,14 @@ class PieceFiles:
         """
         place = written = 0
         right = spans[: self._count_right(spans, data, digest)]
-        in_steps = failpoints.AT_PIECES
         try:  # no context manager: there may be many small files
-            for span, count in zip(right, repeat(1)) if in_steps else joined(right):
-                part = data[place : place + span.length]
-                (self._write_in_steps if in_steps else self._write)(span, part)
+            for span, count in joined(right):
+                failpoints.reach("piece.verified", count)
+                is_torn = failpoints.is_due("piece.half", count)
+                self._write(span, data[place : place + span.length // (2 if is_torn else 1)])
+                if is_torn:
+                    failpoints.kill()
+                failpoints.reach("piece.written", count)
                 written += count
                 place += span.length
         except (FileNotFoundError, NotADirectoryError, IsADirectoryError):
@@ -235,6 +238,7 @@ class PieceFiles:
         finally:
             if written:
                 self._add(spans[0].piece, written)
+        failpoints.reach("piece.told", written)
         return written
 
     def _count_right(self, spans: Sequence[Span], data: memoryview, digest: bytes | None) -> int:
@@ -264,15 +268,6 @@ class PieceFiles:
             if span.length == source.length and self.put([span], data, digest):
                 yield span
 
-    def _write_in_steps(self, span: Span, data: memoryview) -> None:
-        failpoints.reach("piece.verified")
-        if failpoints.is_chosen("piece.half"):
-            self._write(span._replace(length=len(data) // 2), data[: len(data) // 2])
-            failpoints.reach("piece.half")
-        self._write(span, data)
-        failpoints.reach("piece.written")
-        failpoints.reach("piece.told")
-
     def _write(self, span: Span, data: memoryview) -> None:
         entry = self.manifest.files[span.file]
         if self._tree and entry.size == span.length <= self.manifest.piece_bytes:
@@ -285,7 +280,7 @@ class PieceFiles:
                 os.close(fd)
             return
         with self._files.use(span.file, lambda: self._open_large(span.file)) as fd:
-            failpoints.reach("file.made")
+            failpoints.reach("file.made", -(-span.length // self.manifest.piece_bytes))
             with self._touches.writing(span.file, fd):
                 (write_sparse if span.file in self.zeros else write_all)(fd, data, span.offset)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import hashlib
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -12,7 +13,6 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-import piece_kills
 import pytest
 from peer_world import PIECE, World, world_in
 
@@ -20,6 +20,7 @@ from peer.content.manifest import Manifest
 from peer.files import failpoints
 from peer.files.scan import scan
 from peer.files.store import part_path
+from peer.limits import RUN_PIECES_MAX
 from peer.transfer.download.downloader import Download, DownloadOptions
 from peer.transfer.download.interfaces import TrackerView
 from tracker_raft.protocol.commands import PeerRecord
@@ -27,13 +28,11 @@ from tracker_raft.protocol.commands import PeerRecord
 FETCH = """
 import sys
 from pathlib import Path
-import piece_kills
 from peer.transfer.download.downloader import Download, DownloadOptions
 from peer.transfer.download.interfaces import TrackerView
 from tracker_raft.protocol.commands import PeerRecord
 content, destination, address = sys.argv[1:]
 record = PeerRecord("seeder", address, True)
-piece_kills.arm()
 Download(
     bytes.fromhex(content), Path(destination), TrackerView(lambda: [record]),
     PeerRecord("f", "", False), DownloadOptions(update=True, durable=True),
@@ -71,16 +70,13 @@ def make_old(top: Path, source: Path) -> None:
 
 def fetch(world: World, content: bytes, failpoint: str) -> subprocess.CompletedProcess[str]:
     """As a process, which is killed there."""
-    root = str(Path(__file__).resolve().parents[4])
     address = str(world.seeders["seeder"].address)
-    within = failpoint.partition(":")[0] in piece_kills.NAMES
-    variable = piece_kills.ENVIRONMENT if within else failpoints.ENVIRONMENT
     return subprocess.run(
         [sys.executable, "-c", FETCH, content.hex(), str(world.directory / "copy"), address],
         capture_output=True,
         text=True,
         timeout=60,
-        env={**os.environ, "PYTHONPATH": f"{root}:{root}/tests/drivers", variable: failpoint},
+        env={**os.environ, failpoints.ENVIRONMENT: failpoint},
     )
 
 
@@ -112,7 +108,7 @@ def verified_on_disk(manifest: Manifest, top: Path) -> int:
 
 
 STAGES = [name for name in failpoints.FETCH if name != "file.made"]
-STAGES += [f"{name}:{time}" for name in piece_kills.NAMES for time in (1, 9)]
+STAGES += [f"{name}:{time}" for name in failpoints.PIECE for time in (1, 9)]
 STAGES += ["file.made:1", "file.made:12", "piece.told:50"]
 
 
@@ -147,11 +143,11 @@ def test_a_killed_fetch_is_gone_on_with(world: World, stage: str) -> None:
 def test_every_failpoint_is_reached_by_a_test_and_stands_in_the_code() -> None:
     """Broken if a stage is renamed in the code, and its test kills nothing any more."""
     # Those of the content store have a test of their own: test_store_and_fetches.
-    assert {stage.partition(":")[0] for stage in STAGES} == {*failpoints.FETCH, *piece_kills.NAMES}
+    assert {stage.partition(":")[0] for stage in STAGES} == {*failpoints.FETCH, *failpoints.PIECE}
     package = Path(failpoints.__file__).parents[1]
     code = "".join(path.read_text() for path in package.rglob("*.py"))
     for name in failpoints.NAMES:
-        assert f'reach("{name}")' in code, name
+        assert re.search(rf'failpoints\.(reach|is_due)\("{name}"', code), name
 
 
 def test_a_mistyped_failpoint_is_refused(world: World) -> None:
@@ -164,21 +160,23 @@ def test_a_mistyped_failpoint_is_refused(world: World) -> None:
 
 def test_a_file_is_gone_on_with_after_many_kills(world: World) -> None:
     """Broken if a fetch that is killed again and again does not come to its end."""
-    path = world.random_file(60)
+    pieces = 4 * (10 + RUN_PIECES_MAX)  # a kill comes after a whole write
+    path = world.random_file(pieces)
     content = world.seed(path)
     manifest = scan(path, piece_bytes=PIECE).manifest
     part = part_path(world.directory / "copy", content)
     before = 0
     for _ in range(4):
         assert fetch(world, content, "piece.told:10").returncode == -signal.SIGKILL
+        data = part.read_bytes()
         on_disk = sum(
-            hashlib.sha256(part.read_bytes()[span.offset : span.offset + span.length]).digest()
+            hashlib.sha256(data[span.offset : span.offset + span.length]).digest()
             == manifest.hash_of(0, span.piece_of_file)
-            for span in manifest.pieces.spans(0, 60)
+            for span in manifest.pieces.spans(0, pieces)
         )
         assert on_disk >= before + 10
         before = on_disk
-    assert resume(world, content) == (before * PIECE, (60 - before) * PIECE)
+    assert resume(world, content) == (before * PIECE, (pieces - before) * PIECE)
     assert (world.directory / "copy").read_bytes() == path.read_bytes()
 
 
