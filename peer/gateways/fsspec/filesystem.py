@@ -11,13 +11,14 @@ import math
 import os
 import weakref
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, suppress
+from contextlib import AbstractContextManager, ExitStack, nullcontext, suppress
 from datetime import datetime
 from pathlib import Path
-from typing import Any, Final, NoReturn
+from typing import Any, BinaryIO, Final, NoReturn
 
 from fsspec.callbacks import DEFAULT_CALLBACK
 from fsspec.spec import AbstractFileSystem
+from fsspec.utils import isfilelike
 
 from peer.api import PeerSettings
 from peer.files.delivery import whole_file
@@ -275,15 +276,16 @@ class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no 
             plan.append((rpath, lpath))
             return
         kwargs.update(whole=True, cache_type="none")
-        is_path = isinstance(lpath, str | os.PathLike) and kwargs.get("outfile") is None
-        target = Path(os.path.realpath(lpath)) if is_path else None
-        is_directory = kwargs.get("opened") is None and self.isdir(rpath)
-        if target is None or is_directory or (target.exists() and not target.is_file()):
-            super().get_file(rpath, lpath, callback=callback, **kwargs)
+        file = kwargs.pop("outfile", None) or (lpath if isfilelike(lpath) else None)
+        if file is None and kwargs.get("opened") is None and self.isdir(rpath):
+            Path(lpath).mkdir(parents=True, exist_ok=True)
             return
-        target.parent.mkdir(parents=True, exist_ok=True)
-        with whole_file(target) as file:
-            super().get_file(rpath, file, callback=callback, **kwargs)
+        # The base class takes an open file only from fsspec 2026.9 on.
+        with self.open(rpath, "rb", **kwargs) as source, _written(file, lpath) as target:
+            callback.set_size(source.size)
+            while data := source.read(self.blocksize):
+                target.write(data)
+                callback.relative_update(len(data))
 
     # -- writing ----------------------------------------------------------------------------------
 
@@ -295,6 +297,17 @@ class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no 
         )
 
     mkdir = makedirs = rmdir = rm = rm_file = mv = cp_file = put_file = pipe_file = touch = _refuse
+
+
+def _written(file: BinaryIO | None, path: str) -> AbstractContextManager[BinaryIO]:
+    """Open the target of a copy, unless the caller has opened it as ``file``."""
+    if file is not None:
+        return nullcontext(file)
+    target = Path(os.path.realpath(path))
+    if target.exists() and not target.is_file():  # such as a pipe
+        return target.open("wb")
+    target.parent.mkdir(parents=True, exist_ok=True)
+    return whole_file(target)
 
 
 def _part(file: P2PFile, start: int | None, end: int | None) -> bytes:
