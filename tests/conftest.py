@@ -50,6 +50,7 @@ def pytest_addoption(parser):
         "--pauses", action="store_true", help="Freeze processes for 0.5 s at random moments."
     )
     group.addoption("--jitter", action="store_true", help="Delay threads where they meet.")
+    parser.addoption("--cold", action="store_true", help="Fork no process from a preloaded one.")
 
 
 def pytest_configure(config):
@@ -69,6 +70,8 @@ def pytest_configure(config):
         config.option.chaos_seed = CHAOS_SEED
     config.pluginmanager.register(kept_logs)
     config.pluginmanager.register(leftovers)
+    if sys.platform == "linux" and not config.getoption("--cold"):
+        config.pluginmanager.import_plugin("preloaded")
     if config.getoption("--pauses"):
         config.pluginmanager.register(pauses)
     if config.getoption("--jitter"):

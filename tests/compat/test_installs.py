@@ -9,7 +9,7 @@ import sys
 import pytest
 from releases import ROOT, Release
 
-pytestmark = [pytest.mark.full, pytest.mark.seconds(40)]
+pytestmark = [pytest.mark.extended, pytest.mark.seconds(40)]
 
 WITHOUT_LINUX_CALLS = """
 import ctypes, os, socket

@@ -8,7 +8,7 @@ from releases import ROOT, Release
 
 from tracker_raft.versions import META_SINCE, NEWEST
 
-pytestmark = [pytest.mark.full, pytest.mark.seconds(40)]
+pytestmark = [pytest.mark.extended, pytest.mark.seconds(40)]
 
 RELEASED, TAGGED = "0d155c02", "m@stable"
 WAIT = ("--wait", "--timeout", "60s")

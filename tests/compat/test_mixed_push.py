@@ -14,6 +14,7 @@ pytestmark = [pytest.mark.full, pytest.mark.seconds(30)]
 NAME, TAGGED = "team/m", "team/m@stable"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("older", ["agent", "push"])
 def test_a_push_with_an_older(older, tmp_path):
     old, new = Release.of("4ce05f42", tmp_path), Release(ROOT, tmp_path)

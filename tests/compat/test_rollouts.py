@@ -137,6 +137,7 @@ def test_a_staged_push_a_halt_and_the_switch_journals_open_whole(old, new):
         assert (new.home / host / "paths" / TAGGED).read_text() == "good"
 
 
+@pytest.mark.extended
 def test_released_agents_take_turns_halt_and_count_as_down(old, new):
     with new.cluster("data", trackers=1):
         new.wait_for_version(NEWEST)
@@ -155,6 +156,7 @@ def test_released_agents_take_turns_halt_and_count_as_down(old, new):
             assert commands(new)[2:] == [*tried, (other_than(down), 4)]
 
 
+@pytest.mark.extended
 def test_released_agents_run_no_command_for_a_preheat(old, new):
     with new.cluster("data", trackers=1):
         new.wait_for_version(NEWEST)
@@ -166,6 +168,7 @@ def test_released_agents_run_no_command_for_a_preheat(old, new):
     assert commands(new, "m@v1") == []
 
 
+@pytest.mark.extended
 def test_agents_take_turns_and_halt_under_released_trackers(old, new):
     with old.cluster("data", trackers=1), agents(new):
         old.wait_for_version(RELEASED_VERSION)

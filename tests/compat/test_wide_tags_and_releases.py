@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 
 import pytest
-from releases import PROGRAMS_OF, ROOT, Release
+from releases import PROGRAMS_OF, ROOT, Release, newest_in_each_run
 
 from tracker_raft.versions import NEWEST
 
@@ -27,7 +27,7 @@ def new(tmp_path):
     return Release(ROOT, tmp_path)
 
 
-@pytest.mark.parametrize("commit", PROGRAMS_OF)
+@pytest.mark.parametrize("commit", newest_in_each_run(PROGRAMS_OF))
 def test_a_released_client_lists_watches_and_fetches(commit, new, tmp_path):
     old = Release.of(commit, tmp_path)
     if commit == PROGRAMS_OF[0]:  # it needs a cluster without identity
@@ -45,7 +45,7 @@ def test_a_released_client_lists_watches_and_fetches(commit, new, tmp_path):
     assert (tmp_path / "copy").read_text() == "first"
 
 
-@pytest.mark.parametrize("commit", PROGRAMS_OF[1:])
+@pytest.mark.parametrize("commit", newest_in_each_run(PROGRAMS_OF[1:]))
 def test_a_released_agent_fetches_the_version_of_a_placed_tag(commit, new, tmp_path):
     old = Release.of(commit, tmp_path)
     with new.cluster("data"):
@@ -59,6 +59,7 @@ def test_a_released_agent_fetches_the_version_of_a_placed_tag(commit, new, tmp_p
     assert [one["complete"] for one in listed] == [True]
 
 
+@pytest.mark.extended
 def test_trackers_of_0_3_0_refuse_what_they_cannot_do(new, tmp_path):
     with Release.of("4ce05f42", tmp_path).cluster("data"):
         with pytest.raises(AssertionError, match="error: no file is named 'm'"):

@@ -55,7 +55,7 @@ def test_a_correction_that_does_nothing_is_noticed(fails: str, says: str) -> Non
         ByTest(without, shown.test, fails).reproduce()
 
 
-@pytest.mark.full
+@pytest.mark.extended
 @pytest.mark.seconds(15)
 @pytest.mark.parametrize("promise", [one for one in RECORD if TESTED.keys() & RECORD[one]])
 def test_each_defect_is_reproduced(promise: str) -> None:

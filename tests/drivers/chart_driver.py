@@ -11,7 +11,7 @@ import yaml
 from pods import ROOT
 
 pytestmark = [
-    pytest.mark.full,
+    pytest.mark.extended,
     pytest.mark.skipif(
         not (shutil.which("helm") and shutil.which("kubectl")), reason="helm or kubectl is missing"
     ),

@@ -32,6 +32,12 @@ DATA_OF = ("bdaa75d2", *PROGRAMS_OF)
 """What these commits stored opens whole. The first is 0.1.0."""
 
 
+def newest_in_each_run(commits):
+    """For ``pytest.mark.parametrize``: the programs of older releases are ``extended`` tests."""
+    *older, newest = commits
+    return [*(pytest.param(one, marks=pytest.mark.extended) for one in older), newest]
+
+
 def unpacked(commit: str, place: Path) -> Path:
     """The packages of ``commit`` below ``place``. Tests share them and their bytecode."""
     source = place / f"release-{commit}"

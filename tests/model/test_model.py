@@ -9,7 +9,7 @@ from tests.model.search import CAN_COMPLETE, Violation, explore
 from tests.model.world import Budget
 from tracker_raft.machine.placement.rollouts import transitions
 
-pytestmark = pytest.mark.full
+pytestmark = pytest.mark.extended
 
 EVENT_OF = {
     "restarts": "restarts",

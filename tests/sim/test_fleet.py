@@ -66,7 +66,7 @@ def test_mixed_faults(seeds, tmp_path):
     )
 
 
-@pytest.mark.full
+@pytest.mark.extended
 @pytest.mark.parametrize("mutant", MUTANTS)
 def test_a_mutant_is_caught(mutant, tmp_path):
     broken = MUTANTS[mutant].hunt(tmp_path / "fleet")

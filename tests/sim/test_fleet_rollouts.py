@@ -58,7 +58,7 @@ def test_mixed_faults(seeds, tmp_path):
 
 @pytest.mark.parametrize(
     "mutant",
-    [one if one in IN_PLAIN_RUN else pytest.param(one, marks=pytest.mark.full) for one in MUTANTS],
+    [o if o in IN_PLAIN_RUN else pytest.param(o, marks=pytest.mark.extended) for o in MUTANTS],
 )
 def test_a_mutant_is_caught(mutant, tmp_path):
     broken = MUTANTS[mutant].hunt(tmp_path / "fleet")

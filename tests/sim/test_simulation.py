@@ -41,23 +41,6 @@ MEETING = {
 """Seeds that meet everything in :mod:`tests.sim.sometimes`, by kind of run: each kind but the first
 what only it can meet. After a change of the simulation others may, and the test takes longer."""
 KINDS = list(MEETING)
-FOUND = [1, 1034]
-"""Seeds that failed when a defect was found. Clients ask for more since, so each plays another
-history now; the corrections have unit tests of their own.
-
-1: a follower with a conflict in its log never caught up, because later requests undid the one that
-helped. 1034: a node that is alone committed the no-op of its election before it was durable, and
-entries that a killed process had written and not synced counted as durable in the next one."""
-FOUND_WITH_MEMBERS = [53, 1054, 1125, 858769330]
-"""The same, while members change. 53: who was removed before it had learned anything was not told.
-1054: a snapshot was taken of what is applied, whose members were forgotten because newer ones were
-committed already. 1125: a node that lagged refused the leader that was removed and added meanwhile.
-858769330: a learner whose snapshot was older than its leader's vote refused that leader for good.
-That was a defect of the simulation: its joining nodes had settings that named no member."""
-FOUND_WITH_IDENTITY = [1, 33]
-"""The same, with certificates. 1: after a failover, the audit trail had a tracker's note
-twice. 33: a tracker that was started again took answers to the process before it for its own.
-"""
 
 
 def only(kind: str) -> dict[str, bool]:
@@ -98,7 +81,7 @@ def test_a_seed_with_identity_holds() -> None:
     assert outcome.counts["a revoked key refused by a tracker"], "nobody was revoked"
 
 
-@pytest.mark.full
+@pytest.mark.extended
 @pytest.mark.seconds(70)
 @pytest.mark.parametrize("kind", KINDS)
 def test_fixed_seeds_hold(kind: str) -> None:
@@ -130,34 +113,13 @@ def test_everything_is_met(kind: str) -> None:
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("seed", FOUND_WITH_MEMBERS)
-def test_what_a_seed_found_of_members_stays_mended(seed: int) -> None:
-    """Broken: a defect that the simulation found is back."""
-    assert run(seed, members=True).violation is None
-
-
-@pytest.mark.full
-@pytest.mark.parametrize("seed", FOUND_WITH_IDENTITY)
-def test_what_a_seed_found_of_identity_stays_mended(seed: int) -> None:
-    """Broken: a defect that the simulation found is back."""
-    assert run(seed, identity=True).violation is None
-
-
-@pytest.mark.full
-@pytest.mark.parametrize("seed", FOUND)
-def test_what_a_seed_found_stays_mended(seed: int) -> None:
-    """Broken: a defect that the simulation found is back."""
-    assert run(seed).violation is None
-
-
-@pytest.mark.full
 def test_a_seed_replays_the_same_in_any_process() -> None:
     """Broken: a failing seed cannot be looked into, because it does something else each time."""
     shown = {simulate("--seed", "7", hash_seed=seed).stdout for seed in ("0", "1", "77")}
     assert len(shown) == 1 and "trace" in shown.pop()
 
 
-@pytest.mark.full
+@pytest.mark.extended
 @pytest.mark.seconds(10)
 @pytest.mark.parametrize("name", MUTANTS)
 def test_a_mutant_is_caught(name: str) -> None:
@@ -214,7 +176,7 @@ def test_only_the_faults_that_matter_are_left() -> None:
         assert found == needed
 
 
-@pytest.mark.full
+@pytest.mark.extended
 def test_a_failing_run_is_shrunk_to_what_it_takes() -> None:
     """Broken: the same, because a run with fewer faults is another one."""
     mutant = MUTANTS["a look-up of an older version"]

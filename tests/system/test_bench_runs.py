@@ -32,7 +32,7 @@ needs_faketime = pytest.mark.skipif(
 needs_py_spy = pytest.mark.skipif(not py_spy(), reason="py-spy is not installed")
 
 
-def run(line: str, figure: str, *marks: pytest.MarkDecorator, size=pytest.mark.full):
+def run(line: str, figure: str, *marks: pytest.MarkDecorator, size=pytest.mark.extended):
     """The words after ``python -m bench``, and a figure that they give."""
     return pytest.param(line, figure, id=line.split()[0], marks=[size, *marks])
 

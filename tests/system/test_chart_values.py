@@ -12,7 +12,7 @@ import yaml
 from pods import ROOT
 
 pytestmark = [
-    pytest.mark.full,
+    pytest.mark.extended,
     pytest.mark.skipif(not shutil.which("helm"), reason="helm is missing"),
 ]
 CHART = ROOT / "deploy" / "chart"

@@ -24,7 +24,7 @@ DEPLOY = ROOT / "deploy"
 needs_machines = pytest.mark.skipif(why_no_machines() is not None, reason=str(why_no_machines()))
 
 
-@pytest.mark.full
+@pytest.mark.extended
 def test_the_image_gets_all_that_the_program_needs(tmp_path: Path) -> None:
     """Broken: the image cannot be built, or its program lacks a module or a file."""
     for names, target in re.findall(r"^COPY (.+) /src/(\w*)$", IMAGE, re.MULTILINE):
@@ -54,7 +54,7 @@ def test_the_build_context_has_all_that_the_image_copies() -> None:
         assert any(Path(name).is_relative_to(one) for one in admitted), name
 
 
-@pytest.mark.full
+@pytest.mark.extended
 @needs_machines
 def test_the_switch_commands_run_from_the_path_of_the_image(tmp_path: Path) -> None:
     """Broken: the image lacks a switch command, or the module that they share."""
@@ -127,7 +127,7 @@ def services() -> dict[str, Any]:
     return found
 
 
-@pytest.mark.full
+@pytest.mark.extended
 @needs_machines
 def test_the_release_of_the_readme_works_in_compose(installed: Path, tmp_path: Path) -> None:
     """Broken: ``docker compose up`` starts three clusters of one tracker, or no agent that could

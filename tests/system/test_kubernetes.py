@@ -33,7 +33,7 @@ EXAMPLES = ("placed-model", "hf-endpoint", "secret-identity")
 WEIGHTS = "not many weights"
 
 
-@pytest.mark.full
+@pytest.mark.extended
 def test_kubernetes_takes_the_manifests() -> None:
     """Broken: ``kubectl apply`` refuses a file, ignores a misspelt field, or lacks an image."""
     schemas = pytest.importorskip("kubernetes_validate", reason="pip install -e '.[deploy]'")
@@ -103,7 +103,7 @@ def output_of(job: Container) -> str:
 @pytest.mark.parametrize(
     "net",
     [
-        pytest.param("fd00::", marks=pytest.mark.full),
+        pytest.param("fd00::", marks=pytest.mark.extended),
         pytest.param("10.0.0.", marks=pytest.mark.slow),
     ],
 )

@@ -50,7 +50,7 @@ def run(*command: object) -> str:
     [
         pytest.param("3.12", CLIENT_TESTS, marks=pytest.mark.slow),
         pytest.param("3.13", CLIENT_TESTS, marks=pytest.mark.slow),
-        pytest.param("3.13", None, marks=[pytest.mark.full, pytest.mark.seconds(40)]),
+        pytest.param("3.13", None, marks=[pytest.mark.extended, pytest.mark.seconds(40)]),
     ],
 )
 def test_it_works_on_another_python(release: str, tests: str | None, tmp_path: Path) -> None:
