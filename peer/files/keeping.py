@@ -32,7 +32,7 @@ from peer.files.final_name import RENAME_EXCHANGE, give_name
 from peer.files.leftovers import owner_of
 from peer.files.open_files import sync_name, sync_path
 from peer.files.partial import is_held
-from peer.files.removal import make_writable
+from peer.files.removal import make_writable, writable
 from peer.files.written import KnownFiles, WrittenVersions
 from tracker_raft.support.output.last_resort import always_heard
 from tracker_raft.support.system import syscalls
@@ -182,9 +182,9 @@ class _Switch:
             if self._known.has(path, place):
                 place.unlink(missing_ok=True)
         elif path in self._known.directories and not is_partial(place.name):
-            make_writable(place)
-            for one in [*place.iterdir()]:
-                self._prune(one, _join(path, one.name))
+            with writable(place):
+                for one in [*place.iterdir()]:
+                    self._prune(one, _join(path, one.name))
             with suppress(OSError):  # it holds foreign entries
                 place.rmdir()
 

@@ -22,7 +22,7 @@ from peer.files.deletions import announce, deleted_by
 from peer.files.destination import exists, is_directory, is_partial
 from peer.files.final_name import KEPT, give_name
 from peer.files.open_files import sync_path
-from peer.files.removal import make_writable, remove
+from peer.files.removal import make_writable, remove, writable
 from peer.files.selection import Selection
 from tracker_raft.errors import LocalError
 
@@ -48,8 +48,20 @@ def deliver(
     gone = old.difference(new)
     deleted = deleted_by(part, destination, only=old)
     changed = {(destination / path).parent for path in (*new, *gone)}
-    for directory in changed:
-        make_writable(directory)
+    with contextlib.ExitStack() as modes:
+        for directory in sorted(changed):
+            modes.enter_context(writable(directory))
+        _exchange(part, destination, selection, new, gone)
+    announce(destination, deleted)
+    if durable:
+        for directory in changed:
+            sync_path(directory)
+    return True
+
+
+def _exchange(
+    part: Path, destination: Path, selection: Selection, new: list[str], gone: set[str]
+) -> None:
     for path in sorted(new, reverse=True):  # replacing "a" may use the name "a.old" in the partial
         make_writable(destination / path)  # a directory that moves has its ".." rewritten
         give_name(part / path, destination / path, update=selection.takes(path))
@@ -60,11 +72,6 @@ def deliver(
                 f"{destination / path} is not in this version and cannot be removed; delete it "
                 f"yourself"
             )
-    announce(destination, deleted)
-    if durable:
-        for directory in changed:
-            sync_path(directory)
-    return True
 
 
 def _replace_whole(part: Path, destination: Path) -> bool:

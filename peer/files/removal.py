@@ -37,6 +37,21 @@ def remove(path: str | Path) -> bool:
     return True
 
 
+@contextlib.contextmanager
+def writable(directory: Path) -> Iterator[None]:
+    """Let the owner change a directory inside the block. Its mode returns if it is still there."""
+    before = os.lstat(directory)
+    make_writable(directory)
+    try:
+        yield
+    finally:
+        if before.st_mode & 0o700 != 0o700:
+            with contextlib.suppress(OSError), contextlib.ExitStack() as ends:
+                ends.callback(os.close, fd := os.open(directory, _DIRECTORY))
+                if os.path.samestat(os.fstat(fd), before):
+                    os.fchmod(fd, stat.S_IMODE(before.st_mode))
+
+
 def make_writable(place: str | Path, dir_fd: int | None = None) -> None:
     """Let the owner of a directory list and change it, if possible. Anything else stays."""
     with contextlib.suppress(OSError):

@@ -279,3 +279,14 @@ def test_without_unnamed_files_a_replacement_is_private_and_a_failure_leaves_not
         assert [*map(mode, top.glob(".*"))] == [0o600]
         raise KeyboardInterrupt
     assert [one.read_text() for one in top.iterdir()] == ["one"]
+
+
+@pytest.mark.parametrize("is_followed", [False, True])
+def test_a_read_only_directory_that_only_loses_a_file_keeps_its_mode(top, fetch, is_followed):
+    dest = top / "dest"
+    options = {"written": WrittenVersions(dest)} if is_followed else {}
+    fetch(version(top, "one", "f", "d/f"), dest, **options)
+    (dest / "d/own").touch()
+    (dest / "d").chmod(0o550)
+    fetch(version(top, "two", "f"), dest, **options or {"include": ["f"]})
+    assert ([one.name for one in (dest / "d").iterdir()], mode(dest / "d")) == (["own"], 0o550)
