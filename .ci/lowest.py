@@ -1,4 +1,4 @@
-"""Prints the lowest release of each dependency that pyproject.toml allows, as constraints for pip."""
+"""Prints the lowest release of each dependency that pyproject.toml allows, as constraints."""
 
 # ruff: noqa: T201
 

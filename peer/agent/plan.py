@@ -10,7 +10,8 @@ Rules
 * A placed name is ready once its link has switched. A kept version is ready once it is durable.
 * If a name needs a turn, the plan only fetches and prepares its version.
   :mod:`peer.agent.switching` decides the rest.
-* A version that a push wants checked is hashed again, unless its fetch has just done that.
+* A version that a push wants checked is hashed again, unless its fetch has just done that. No
+  name switches to it before.
 * A version that is no longer placed stays until the store needs its room. So a tag can move back
   without a fetch.
 * A failed task is retried after a growing pause, or at once when its cause may have gone.
@@ -283,13 +284,18 @@ def _remember(seen: Observed) -> Memory:
 
 
 def _task_for(
-    duty: Duty, seen: Observed, *, prepared: Container[bytes], switched: Container[bytes]
+    duty: Duty,
+    seen: Observed,
+    *,
+    prepared: Container[bytes],
+    switched: Container[bytes],
+    unchecked: Container[bytes],
 ) -> Task | None:
     """Return the next task of an accepted duty, or None if it is done or waits for its turn."""
     content = duty.record.content
     if content not in seen.stored:
         return Task(Action.FETCH, content)
-    if duty.check and (content, duty.check) not in seen.memory.checked:
+    if content in unchecked and (duty.check or duty.mark not in switched):
         return Task(Action.CHECK, content)
     if duty.is_placed and duty.mark in seen.held:
         return None if duty.mark in prepared else preparation(duty)
@@ -302,12 +308,15 @@ def plan(seen: Observed) -> PassPlan:
     """Decide which tasks begin and end, what the agent reports, and what it remembers."""
     memory = _remember(seen)
     switched = set(memory.switched.values())
+    unchecked = {content for content, _ in checks_of(seen.duties) - memory.checked}
     result, failed = PassPlan(), dict[bytes, AgentReport]()
     for duty in seen.duties:
         content = duty.record.content
         if duty.refusal:
             failed.setdefault(content, failure_report(content, duty.refusal))
-        elif task := _task_for(duty, seen, prepared=memory.prepared, switched=switched):
+        elif task := _task_for(
+            duty, seen, prepared=memory.prepared, switched=switched, unchecked=unchecked
+        ):
             result.needed.setdefault(task, duty.reference)
         else:
             if duty.is_placed and duty.mark not in seen.held:

@@ -28,7 +28,7 @@ from tracker_raft.cli.selection import cluster_meant, settings_given, trackers_o
 from tracker_raft.cli.value_types import Parsed
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound
-from tracker_raft.protocol.reasons import Reason
+from tracker_raft.protocol.reasons import Pressure, Reason, standing
 from tracker_raft.support.output.printing import echo, print_table
 from tracker_raft.support.output.units import duration, first_few, size
 from tracker_raft.support.system.stopping import stopped_by_signals
@@ -290,6 +290,8 @@ def gc(limit: int | None, store: Path | None, trackers: str | None, as_json: boo
 def _show_staying(opened: ContentStore, staying: Mapping[bytes, Stays], reasons: _Reasons) -> None:
     known = _Versions(opened)
     listed = sorted([*opened.contents(), *opened.unfinished()], key=lambda one: -one.size)
+    needed = (one for one, why in reasons.items() if standing(why, Pressure.ROOM))
+    staying = {**staying, **{one: Stays.NEEDED for one in needed if staying.get(one) is Stays.FITS}}
     for why, reason in REASONS.items():
         if these := [one for one in listed if staying.get(one.content) is why]:
             stay = "1 version stays" if len(these) == 1 else f"{len(these)} versions stay"

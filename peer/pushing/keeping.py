@@ -96,7 +96,7 @@ def misfit(client: TrackerClient, record: FileRecord, agents: Sequence[str], cop
     if (tagged := len({version for _, version in record.tags})) > kept:
         cure = f"{tagged} tagged versions stay; free old ones with 'p2p-cluster untag NAME@TAG'"
     return (
-        f"retention keeps {kept} versions of {record.name}, and a push needs room for one more. "
-        f"The stores have room for about {fit} of {size(record.size)}, unless they share files. "
-        f"{cure}"
+        f"retention keeps {kept} version{'s' * (kept > 1)} of {record.name}, and a push needs room "
+        f"for one more. The stores have room for about {max(fit, 1)} of {size(record.size)}, "
+        f"unless they share files. {cure}"
     )

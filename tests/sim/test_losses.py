@@ -7,7 +7,9 @@ import pytest
 from hypothesis import HealthCheck, Phase, seed, settings
 from hypothesis.stateful import run_state_machine_as_test
 
-from tests.sim.fleet.versions import SIZE
+from peer.agent.fetches import Fetches
+from tests.sim.fleet.turns import wait_until
+from tests.sim.fleet.versions import SIZE, read
 from tests.sim.losses.commands import Commands
 from tests.sim.losses.oracle import Lost
 from tests.sim.losses.world import BROKEN, World
@@ -354,3 +356,77 @@ def test_a_push_replaces_the_file_that_its_base_has_lost(fleet):
     assert holder.verify() == ["notes"]
     world.run(8)
     assert push(world, {"notes": b"new"}, base="m", copies=1).version == 2
+
+
+def is_rotten(world, host):
+    files = world.versions["m", 1]
+    return read(host.places_of(files)["weights"]) != files.files["weights"]
+
+
+def hash_slowly(world, monkeypatch, seconds, hosts):
+    def check_again(fetches, content):
+        is_slow = any(fetches is host.core.fetches for host in hosts)
+        until_s = world.now_s() + seconds * is_slow
+        wait_until(lambda: world.now_s() >= until_s)
+        return check(fetches, content)
+
+    check = Fetches.check_again
+    monkeypatch.setattr(Fetches, "check_again", check_again)
+
+
+def test_the_end_of_a_killed_push_does_not_end_the_check_of_another(fleet, monkeypatch):
+    world = fleet(None)
+    push(world, model(0))
+    world.start(model(0), "m", stands_at="commit_stage").kill()
+    world.run(5)
+    world.rot(host := world.hosts["h0"], ("m", 1), "weights")
+    hash_slowly(world, monkeypatch, 33, [host])
+    push(world, model(0), "m@v1")  # the oracle reads the disk
+
+
+@pytest.mark.parametrize("meta", [{}, {"run": "2"}])
+def test_a_holder_that_the_push_has_not_chosen_repairs_before_it_switches(fleet, monkeypatch, meta):
+    world = fleet(None, None, placed=True)
+    (chosen,) = push(world, model(0), tag="stable", copies=1).holders
+    (other,) = (host for host in world.hosts.values() if host.peer != chosen.peer)
+    world.rot(other, ("m", 1), "weights")
+    hash_slowly(world, monkeypatch, 20, [other])
+    version = push(world, model(0), tag="stable", copies=1, meta=meta).version
+    assert is_rotten(world, other), "the push does not wait for it"
+    assert world.operator.rollout("m@stable").is_complete == (version == 1)
+    assert world.run(60, lambda: not is_rotten(world, other))
+    assert world.run(60, lambda: world.operator.rollout("m@stable").is_complete)
+    world.run(40)
+    assert not world.operator.assignments(other.peer).kept
+
+
+@pytest.mark.parametrize(("is_retired", "left"), [(False, [1, 3, 4]), (True, [3, 4])])
+def test_a_gone_host_keeps_its_version_running_until_it_is_retired(fleet, is_retired, left):
+    world = fleet(None, None, placed=True)
+    push(world, model(0), tag="stable", keep=1, copies=1, on="zone=h0")
+    if is_retired:
+        world.operator.drain("h1")
+    world.lose(world.hosts["h1"])
+    world.run(150)
+    for number in (1, 2, 3):
+        push(world, model(number), tag="stable", keep=1)
+    assert listed(world) == left
+
+
+def test_no_refusal_advises_removing_a_version_that_is_being_released(fleet):
+    world = fleet(2)
+    push(world, model(0))
+    push(world, model(1), tag="stable")
+    world.operator.place("m@stable", on="zone=elsewhere", ahead=True)
+    large = model(2, more=model(3)["weights"])
+    assert "rm m@" not in str(attempt(world, large).error)
+
+
+def test_a_drain_counts_the_last_copies_that_the_backup_needs(fleet):
+    world = fleet(None, None)
+    (holder,) = push(world, model(0), tag="latest", keep=1, copies=1).holders
+    world.back_up()
+    push(world, model(1), tag="latest", keep=1, copies=1)
+    assert world.operator.drain(holder.peer).backed_up == 1
+    world.back_up()
+    assert world.operator.draining(holder.peer).backed_up == 0

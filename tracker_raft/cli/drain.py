@@ -70,6 +70,12 @@ def drain(
         if found.agents and not found.is_complete:
             again = command_line("drain", host, "--wait")
             echo(f"to wait until the host can be switched off, run: {again}", err=True)
+    if found.backed_up and found.is_complete and not undo:
+        echo(
+            f"warning: only {host} has files that a restore of the latest backup would need. Take "
+            f"a new backup before you retire the host",
+            err=True,
+        )
     if waits and not found.is_complete:
         cure = ". Start an agent on another host, or remove those versions" if lacking else ""
         back = command_line("drain", host, "--undo")

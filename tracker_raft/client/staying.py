@@ -81,4 +81,6 @@ def way_to_make_room(versions: list[Staying], fits_without: Callable[[set[bytes]
     if not (names := [one.version for one in versions if one.content in going]):
         return ""
     command = quoted_command("rm", names[0])
-    return f"{len(names)} must go, first {command}" if names[1:] else f"To make room: {command}"
+    if names[1:]:  # copies may move to other hosts as soon as the first has gone
+        return f"Up to {len(names)} must go; try again after {command}"
+    return f"To make room: {command}"

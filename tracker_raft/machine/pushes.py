@@ -267,7 +267,7 @@ class PushTable(TimedPart):
             asked = registry.versions_kept(history._replace(keep=keep))
             keep = keep if asked > max(len(history.kept), registry.versions_kept(history)) else None
         registry.release(name, version if is_new else None, tags, actor, keep)
-        self._copies.checks.close(attempt.versioned)
+        self._copies.checks.settle(attempt.versioned)
         self._release_base(attempt)
         self._won(attempt, [*wanted.tags, *[NEWEST] * is_newest])
         self._copies.follow_names(now_ms)

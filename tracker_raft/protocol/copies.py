@@ -230,6 +230,7 @@ class ReadNeededCopies(Operation):
     Reply: ``{"copies": [{"name", "planned": bool}...], "after": content}``. ``name`` is
     ``NAME@vN``. ``planned``: the trackers replace the copy by themselves. ``after`` is for the next
     page, and empty on the last. ``not_found`` unless the agent is registered and has reported.
+    ``backed_up``, unless it is 0, counts the page's last copies that the latest backup needs.
     """
 
     agent: str

@@ -102,6 +102,9 @@ class Draining(AsJson):
     """The versions that would have too few copies without this host, as ``NAME@vN``."""
     unknown: tuple[str, ...]
     """Agents whose copies are not known: they have just started, or run release 0.2.0."""
+    backed_up: int = 0
+    """The number of versions that only this host has, and that the latest backup's names and tags
+    point at. They do not hold up the drain, and may not move."""
 
     @property
     def is_complete(self) -> bool:
@@ -233,24 +236,29 @@ class CopyCalls:
         live = (one for one in self.agents(deadline_s=deadline_s) if one.state is AgentState.LIVE)
         peers = tuple(one.peer for one in live if host in (one.peer, one.host))
         needed, unknown = dict[str, bool](), list[str]()
+        backed_up = 0
         for peer in peers:
             try:
-                needed.update(self._needed(peer, deadline_s))
+                for rows, count in self._needed(peer, deadline_s):
+                    needed.update(rows)
+                    backed_up += count
             except NotFound:
                 unknown.append(peer)
         for name, is_planned in needed.items():
             if rescue and not is_planned:
                 with suppress(NotFound):  # removed a moment ago
                     self.keep(name, 1, deadline_s=deadline_s)
-        return Draining(host, peers, tuple(sorted(needed)), tuple(unknown))
+        return Draining(host, peers, tuple(sorted(needed)), tuple(unknown), backed_up)
 
-    def _needed(self, peer: str, deadline_s: Duration | None) -> Iterator[tuple[str, bool]]:
+    def _needed(
+        self, peer: str, deadline_s: Duration | None
+    ) -> Iterator[tuple[list[tuple[str, bool]], int]]:
         after = b""
         while True:
             operation = commands.ReadNeededCopies(peer, after)
             reply = self.call(operation, deadline_s=deadline_s)
-            rows, after = read_reply(operation, reply, _needed_page)
-            yield from rows
+            rows, after, backed_up = read_reply(operation, reply, _needed_page)
+            yield rows, backed_up
             if not after:
                 return
             check_advance(operation, reply, (operation.after,), (after,))
@@ -366,6 +374,7 @@ def _held(row: dict[str, Any]) -> tuple[bytes, bool]:
     return check_content("content", row["content"]), flag_of(row, "needed")
 
 
-def _needed_page(body: dict[str, Any]) -> tuple[list[tuple[str, bool]], bytes]:
+def _needed_page(body: dict[str, Any]) -> tuple[list[tuple[str, bool]], bytes, int]:
     rows = [(str(row["name"]), flag_of(row, "planned")) for row in body["copies"]]
-    return rows, check_content("after", body["after"]) if body["after"] else b""
+    after = check_content("after", body["after"]) if body["after"] else b""
+    return rows, after, int(body.get("backed_up", 0))

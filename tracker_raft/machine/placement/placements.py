@@ -583,7 +583,7 @@ class PlacementTable(TimedPart):
     def _kept(self, agent: agents.AgentRow, names: Iterable[str]) -> list[dict[str, Any]]:
         return [
             {"name": name, "file": _signed(self._show(self._registry.by_name_or_staged(name)))}
-            | ({"check": number} if (number := self.copies.checks.number(name)) else {})
+            | ({"check": n} if (n := self.copies.checks.number_for(agent.peer, name)) else {})
             for name in names
             if self._sees(agent, name)
         ]

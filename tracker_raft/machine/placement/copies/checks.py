@@ -4,11 +4,14 @@ A stored file can rot unnoticed, and a push is the last moment at which its publ
 So a push opens a *check* of its version, with a number that no earlier check had. The chosen agents
 get the version as an assignment until they report that number. Agents before release 0.8.0 cannot
 check; their copies count, and the push says so.
+
+Other holders on which the name is placed get the check too, because they would switch to their
+copies unread. The push does not wait for them, and they repair from the chosen agents.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from itertools import takewhile
 
 from tracker_raft.machine.placement.copies.conditions import check_peer_and_number
@@ -26,19 +29,29 @@ class Checks:
     def __init__(self, digest: Digest, demands: DemandTable, wake: Callable[[str], None]) -> None:
         self._open = KeyedRows[int]("checks", digest)
         self._passed = KeyedRows[int]("checks_passed", digest)
+        self._others = KeyedRows[int]("checks_of_others", digest)
         self._able = KeyedRows[int]("checkers", digest)
         self._inherited = KeyedRows[str]("inherited", digest)
         self._demands, self._wake = demands, wake
 
-    def open(self, demand: Demand, number: int, inherited: str) -> None:
+    def open(self, demand: Demand, number: int, inherited: str, others: Iterable[str]) -> None:
         if self.number(demand.name) and self._inherited.get(demand.name) != inherited:
             inherited = ""  # two pushes share this check, and have supplied different files
-        self.close(demand.name)
+        self._close(demand.name)
         self._open.put((demand.name,), number)
         self._inherited.put((demand.name,), inherited or None)
+        for peer in sorted(filter(self.is_able, others)):
+            self._others.put((peer, demand.name), number)
+            self._wake(peer)
 
-    def close(self, versioned: str) -> None:
-        """End the check of a version, and forget the version if it is no longer kept."""
+    def settle(self, versioned: str) -> None:
+        """End the check of a version if its chosen agents have passed, or if it is no longer kept.
+        Nothing else ends a check, because several pushes may wait for it."""
+        demand = self._demands.all.get((versioned, KEPT))
+        if demand is None or len(self.confirmed(demand)) >= max(len(demand.chosen), demand.least):
+            self._close(versioned)
+
+    def _close(self, versioned: str) -> None:
         self._open.put((versioned,), None)
         keys = (key for key, _ in self._passed.after((versioned,)))
         for key in [*takewhile(lambda key: key[0] == versioned, keys)]:
@@ -46,8 +59,11 @@ class Checks:
         if (versioned, KEPT) not in self._demands.all:
             self._inherited.put((versioned,), None)
 
-    def report(self, said: ReportCopies) -> list[Demand]:
-        """Record the checks that an agent has passed, and return their demands."""
+    def open_ones(self) -> list[str]:
+        return [versioned for (versioned,), _ in self._open.after(None)]
+
+    def report(self, said: ReportCopies) -> None:
+        """Record the checks that an agent has passed."""
         if said.can_check and not self.is_able(said.peer):
             self._wake(said.peer)
         self.set_able(said.peer, is_able=said.can_check)
@@ -60,10 +76,20 @@ class Checks:
         for demand in passed:
             self._passed.put((demand.name, said.peer), 1)
             self._wake(said.peer)
-        return passed
+        for versioned, number in self._asked_of(said.peer):
+            demand = self._demands.all.get((versioned, KEPT))
+            if demand is None or (demand.content, number) in said.checked:
+                self._others.put((said.peer, versioned), None)
+                self._wake(said.peer)
+
+    def _asked_of(self, peer: str) -> list[tuple[str, int]]:
+        rows = takewhile(lambda row: row[0] == peer, (r for _, r in self._others.after((peer,))))
+        return [(versioned, number) for _, versioned, number in rows]
 
     def set_able(self, peer: str, *, is_able: bool) -> None:
         self._able.put((peer,), 1 if is_able else None)
+        for versioned, _ in () if is_able else self._asked_of(peer):
+            self._others.put((peer, versioned), None)
 
     def is_able(self, peer: str) -> bool:
         return bool(self._able.get(peer))
@@ -71,6 +97,10 @@ class Checks:
     def number(self, versioned: str) -> int:
         """Return the number of a version's open check, or 0."""
         return self._open.get(versioned) or 0
+
+    def number_for(self, peer: str, versioned: str) -> int:
+        """Return the number under which an agent is to check a version, or 0."""
+        return self.number(versioned) or self._others.get(peer, versioned) or 0
 
     def owes(self, demand: Demand, peer: str) -> bool:
         is_asked = demand.is_kept and bool(self.number(demand.name)) and self.is_able(peer)
@@ -82,9 +112,13 @@ class Checks:
 
     def owed_by(self, peer: str) -> Iterator[Demand]:
         """Yield the versions that an agent holds, and has yet to check."""
-        for (versioned,), _ in self._open.after(None):
+        for versioned in self.open_ones():
             demand = self._demands.all.get((versioned, KEPT))
             if demand is not None and peer in demand.holding and self.owes(demand, peer):
+                yield demand
+        for versioned, _ in self._asked_of(peer):
+            demand = self._demands.all.get((versioned, KEPT))
+            if demand is not None and self._demands.counts(peer, demand.content):
                 yield demand
 
     def inherited(self, content: bytes) -> str:
@@ -95,10 +129,12 @@ class Checks:
 
     def tables(self) -> tuple[Table, ...]:
         """Describe the snapshot tables ``checks`` (NAME@vN, number), ``checks_passed`` (NAME@vN,
-        peer, 1), ``checkers`` (peer, 1) and ``inherited`` (NAME@vN, runs)."""
+        peer, 1), ``checks_of_others`` (peer, NAME@vN, number), ``checkers`` (peer, 1) and
+        ``inherited`` (NAME@vN, runs)."""
         return (
             self._open.table(_check_open),
             self._passed.table(_check_passed),
+            self._others.table(lambda peer, name, number: _check_passed(name, peer, number)),
             self._able.table(check_peer_and_number),
             self._inherited.table(_check_inherited),
         )

@@ -32,6 +32,10 @@ class Servers:
         successor runs. The text is empty if there is no such version."""
         return ""
 
+    def is_placed_on(self, name: str, peer: str) -> bool:
+        """Whether a placement of any reference of ``name`` selects this agent."""
+        return False
+
     def is_released(self, name: str, content: bytes) -> bool:
         """Whether a placed reference of ``name`` names this content, and has not halted."""
         return False

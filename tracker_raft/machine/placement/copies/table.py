@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
+from functools import partial
 from heapq import nsmallest
 from itertools import islice
 from typing import Any, Final
@@ -217,10 +218,11 @@ class CopyTable:
                 self.demands.set_held(peer, content, held=True)
             else:
                 refused.append(content)
-        for demand in self.checks.report(said):
-            is_pushed = self._registry.attempts.running_with(demand.content)  # its commit ends it
-            if not is_pushed and len(self.checks.confirmed(demand)) == len(demand.chosen):
-                self.checks.close(demand.name)
+        self.checks.report(said)
+        for versioned in self.checks.open_ones():
+            content = self.demands.resolve(versioned, staged=True)[0]
+            if not self._registry.attempts.running_with(content):  # else the push's end settles it
+                self.checks.settle(versioned)
         after = holder._replace(has_reported=True, room_bytes=said.room_bytes, ready=said.ready)
         revision = self.holders.revise(after, now_ms)
         self._rules.copies_reported(said, holder, now_ms)
@@ -282,7 +284,10 @@ class CopyTable:
         contents, more = self._page(wanted.agent, wanted.after)
         needs = filter(None, (self.need(wanted.agent, content) for content in contents))
         rows = [{"name": one.name, "planned": one.is_planned} for one in needs]
-        return {"copies": rows, "after": contents[-1] if more else b""}
+        last = (one for one in contents if not self._state.count_others(wanted.agent, one, 1))
+        saved = sum(map(self._registry.backed_up.needs, last))
+        after = contents[-1] if more else b""
+        return {"copies": rows, "after": after, **({"backed_up": saved} if saved else {})}
 
     def _page(self, peer: str, after: bytes) -> tuple[list[bytes], bool]:
         contents = [*islice(self.holders.contents(peer, after), ops.CONTENTS_MAX + 1)]
@@ -297,7 +302,7 @@ class CopyTable:
         key = self._registry.by_name(wanted.name).versioned, KEPT
         if not wanted.copies:
             self.demands.drop(key)
-            self.checks.close(key[0])
+            self.checks.settle(key[0])
             self._rules.keeping_ended(now_ms)
             return self.copies_of(wanted.name)
         self.require_room(key[0])
@@ -323,7 +328,9 @@ class CopyTable:
         on, copies, apart = wanted.on, wanted.copies, wanted.apart
         demand = self.demands.put(Demand(key, on, copies, copies, apart))
         if wanted.check:
-            self.checks.open(demand, self._registry.index, wanted.inherited)
+            is_placed = partial(self._state.servers.is_placed_on, wanted.name.partition("@")[0])
+            others = filter(is_placed, self.demands.counted(demand.content))
+            self.checks.open(demand, self._registry.index, wanted.inherited, others)
         if base and not demand.chosen:
             holders = sorted({*self.holders.of(base)}.intersection(able or ()))
             self.demands.choose(
@@ -348,7 +355,7 @@ class CopyTable:
             self.repair(self.demands.put(Demand(key, *before)))
         else:
             self.demands.drop(key)
-        self.checks.close(versioned)
+        self.checks.settle(versioned)
         self.reconsider(now_ms)
 
     def is_complete(self, versioned: str) -> bool:
@@ -372,7 +379,7 @@ class CopyTable:
                     continue
                 if one.is_kept:
                     self.demands.drop(one.key)
-                    self.checks.close(one.name)
+                    self.checks.settle(one.name)
                 else:
                     self.demands.put(Demand(one.key, one.on, one.copies, one.least))
                 self.reconsider(now_ms)

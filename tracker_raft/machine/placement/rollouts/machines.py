@@ -8,6 +8,8 @@ what ended the machine, and an autoscaler would feed it one new host after anoth
 
 from __future__ import annotations
 
+from collections import Counter
+
 from tracker_raft.machine.placement.agents.table import AgentRow, AgentTable
 from tracker_raft.machine.placement.copies.conditions import AWAY_MS
 from tracker_raft.machine.placement.rollouts.members import Members
@@ -50,6 +52,12 @@ class Machines:
         if not self._agents.is_drained(row.peer, row.host):
             return row
         return row._replace(is_skipped=True, verdict=0)
+
+    def running(self, rollout: Rollout) -> set[int]:
+        """Return the versions that hosts run or switch to. A host whose agent has gone may still
+        serve, unless its machine has ended."""
+        rows = filter(None, (rollout.rows.get(agent.peer) for agent in self._agents.gone()))
+        return {*rollout.versions - Counter(row.runs for row in rows if self._has_ended(row))}
 
     def _has_ended(self, row: HostRow) -> bool:
         is_revoked = bool(row.key) and self._agents.is_revoked(row.key)

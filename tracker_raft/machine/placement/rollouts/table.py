@@ -639,6 +639,9 @@ class RolloutTable(Servers):
     def _of_name(self, name: str) -> list[Rollout]:
         return [self.all[reference] for reference in sorted(self._by_name.get(name, ()))]
 
+    def is_placed_on(self, name: str, peer: str) -> bool:
+        return any(self._members.is_member(one.name, peer) for one in self._of_name(name))
+
     def is_released(self, name: str, content: bytes) -> bool:
         going = (one for one in self._of_name(name) if not one.is_halted)
         return any(one.target and one.target.content == content for one in going)
@@ -658,13 +661,15 @@ class RolloutTable(Servers):
         for one in rollouts:
             target, undo = one.target.version if one.target else 0, self.recorder.way_back(one)
             yield from ((target, Reason.RELEASED), (undo, Reason.UNDO))
+            if not one.is_halted:
+                yield target, Reason.RUNNING
             if one.good is not None and one.good.version != target:
                 yield one.good.version, Reason.UNDO
             if one.good is not None and one.good.before != undo:
                 yield one.good.before, Reason.EARLIER_GOOD
         history = self._registry.history(name)
         coming = self._coming(name) - {one.target.version for one in rollouts if one.target}
-        running = coming.union(*(one.versions for one in rollouts))
+        running = coming.union(*map(self.review.machines.running, rollouts))
         tagged = running & {version for _, version in history.tags}
         others = sorted(filter(history.has, running - tagged))[-self._registry.versions_max :]
         yield from ((version, Reason.RUNNING) for version in (*sorted(tagged), *others))
