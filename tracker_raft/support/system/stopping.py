@@ -16,9 +16,12 @@ from __future__ import annotations
 import atexit
 import os
 import signal
+import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
+from types import FrameType
 
 DOUBLE_S = 0.5
 STATUS_FORCED = 130
@@ -68,14 +71,33 @@ def stopped_by_signals() -> Iterator[None]:
     before = {number: signal.getsignal(number) for number in _meant()}
     for number in before:
         signal.signal(number, stopper)
+    report = sys.unraisablehook
+    sys.unraisablehook = partial(_raise_again, report)
     try:
         yield
     finally:
+        sys.unraisablehook = report
         if stopper.came:
             atexit.register(_ignore, tuple(before))
         else:
             for number, handler in before.items():
                 signal.signal(number, handler)
+
+
+def _raise_again(
+    report: Callable[[sys.UnraisableHookArgs], object], ignored: sys.UnraisableHookArgs
+) -> None:
+    """Python discards an interrupt that meets a finalizer or the callback of a weak reference, and
+    the command would run on. So the next call raises it again."""
+    if ignored.exc_type is KeyboardInterrupt:
+        sys.setprofile(_interrupt_a_call)
+    else:
+        report(ignored)
+
+
+def _interrupt_a_call(_frame: FrameType, event: str, _argument: object) -> None:
+    if event in ("call", "c_call"):
+        raise KeyboardInterrupt  # this also removes the profile function
 
 
 def _ignore(numbers: tuple[signal.Signals, ...]) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
+import sys
 from collections.abc import Iterator
 
 import pytest
@@ -55,3 +56,17 @@ def test_what_is_ignored_stays_so_and_all_comes_back() -> None:
         os.kill(os.getpid(), signal.SIGHUP)
         assert signal.getsignal(signal.SIGTERM) is not before
     assert signal.getsignal(signal.SIGTERM) is before
+
+
+def test_a_signal_that_meets_a_finalizer_still_stops_the_command(monkeypatch):
+    class Garbage:
+        def __del__(self):
+            handlers[signal.SIGTERM](signal.SIGTERM, None)
+
+    handlers, later_calls = {}, []
+    monkeypatch.setattr(signal, "signal", handlers.__setitem__)
+    monkeypatch.setattr("atexit.register", lambda *_: None)
+    with pytest.raises(KeyboardInterrupt), stopped_by_signals():
+        Garbage()
+        later_calls.append("one")
+    assert not later_calls and sys.getprofile() is None
