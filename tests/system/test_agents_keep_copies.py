@@ -5,6 +5,7 @@ import random
 import shutil
 import signal
 import socket
+import subprocess
 from contextlib import ExitStack
 
 import pytest
@@ -89,7 +90,7 @@ def test_clones_count_separately_and_end_when_they_lose_their_store_or_socket(si
     first, peer = site.agent("first")
     first.send_signal(signal.SIGSTOP)  # or it may rename a file that is about to be copied
     os.waitid(os.P_PID, first.pid, os.WSTOPPED)
-    shutil.copytree(site.directory / "first", site.directory / "clone", symlinks=True)
+    subprocess.run(["cp", "-a", "first", "clone"], cwd=site.directory, check=True)
     first.send_signal(signal.SIGCONT)
     clone, same = site.agent("clone")
     assert same == peer

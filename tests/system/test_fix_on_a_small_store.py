@@ -1,9 +1,9 @@
-"""A store with room for two versions takes the next release, and the fix of a halted one."""
+"""A store with room for two versions refuses a third, until the advised one is given up."""
 
 import os
 
 import pytest
-from advice import typed
+from advice import follow, typed
 
 import peer
 from tracker_raft import TrackerClient
@@ -11,7 +11,7 @@ from tracker_raft.testing import ChaosCluster
 
 
 @pytest.mark.full
-def test_the_halted_version_gives_way_to_its_fix(own_machine, tmp_path):
+def test_the_fix_arrives_once_the_halted_version_is_given_up(own_machine, tmp_path):
     def release(label):
         (top := tmp_path / label).mkdir()
         (top / "w").write_bytes(os.urandom(1_000_000))
@@ -28,12 +28,16 @@ def test_the_halted_version_gives_way_to_its_fix(own_machine, tmp_path):
         release("good")
         with pytest.raises(peer.NotRolledOut, match="halted"):
             release("broken")
-        assert release("fix") == 3
+        with pytest.raises(peer.NotPushed, match="rm m@v2") as refused:
+            release("fix")
+        assert client.copies("m@v2").holders
+        follow(str(refused.value), "rm")
+        assert release("fix again") == client.lookup("m@stable").version > 2
 
 
 @pytest.mark.full
 @pytest.mark.parametrize("how", ["push", "share"])
-def test_the_way_back_gives_way_to_the_next_release(own_machine, tmp_path, how):
+def test_the_way_back_gives_way_only_to_a_published_release(own_machine, tmp_path, how):
     with ChaosCluster.up(1, agents=1) as cluster, cluster.as_default(), TrackerClient() as client:
         (name,) = cluster.agents.names
         cluster.agents.kill(name)
@@ -42,6 +46,10 @@ def test_the_way_back_gives_way_to_the_next_release(own_machine, tmp_path, how):
         client.place("m@stable", at_once=1, ahead=True)
         for version in range(1, 6):
             (file := tmp_path / f"v{version}").write_bytes(os.urandom(1_000_000))
+            if how == "push" and version > 2:
+                with pytest.raises(peer.NotPushed, match=f"rm m@v{version - 2}") as refused:
+                    peer.push(file, "m", tag="stable", keep=1, wait=True, agent=False)
+                follow(str(refused.value), "rm")
             if how == "push":
                 peer.push(file, "m", tag="stable", keep=1, wait=True, agent=False)
             else:

@@ -158,10 +158,12 @@ def test_the_cures_for_a_full_store_make_room(cluster, source):
     follow(failed, "rm", NAME="m", vN="v1")
     push(3)
 
-    keep = advised(failed, "--keep")[1:]
-    assert keep == advised_option(warned, "--keep")
-    follow(push(4, *keep, fits=False), "untag", NAME="m", TAG="old")
+    keep = advised_option(warned, "--keep")
+    failed = push(4, *keep, fits=False)  # it applies only once the push has had room
+    follow(failed, "untag", NAME="m", TAG="old")
+    follow(push(4, *keep, fits=False), "rm")
     assert "room" not in push(4, *keep)
+    assert "room" not in push(5, *keep)
 
 
 @pytest.mark.full
@@ -174,8 +176,8 @@ def test_the_cures_for_a_store_that_other_names_fill_make_room(cluster, source, 
     monkeypatch.setenv("P2P_AGENT", "none")
     monkeypatch.setenv("P2P_TRACKERS", ",".join(cluster.endpoints))
     data = random.Random(1)
-    source.write_bytes(data.randbytes(STORE_BYTES * 2 // 5))
-    with peer.share(source, "placed"):
+    (shared := source.with_name("shared")).write_bytes(data.randbytes(STORE_BYTES * 2 // 5))
+    with peer.share(shared, "placed"):
         typed("place", "placed")
         typed("rollout", "placed", "--wait")
         push("m")

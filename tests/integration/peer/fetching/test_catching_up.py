@@ -151,7 +151,7 @@ def trainer(trackers, tmp_path, monkeypatch):
 def once_all_has_arrived(monkeypatch, happen):
     due = [happen]
     monkeypatch.setattr(
-        failpoints, "reach", lambda stage: stage == "finish.begun" and due and due.pop()()
+        failpoints, "reach", lambda stage, *_: stage == "finish.begun" and due and due.pop()()
     )
 
 
