@@ -5,10 +5,12 @@ from __future__ import annotations
 
 import gc
 import os
+import re
 import signal
 import sys
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import cache
 from pathlib import Path
 from types import ModuleType
 from unittest import mock
@@ -102,12 +104,27 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """CI runs ``-m full`` after the plain run; a slow test among those would take too long. The
     longest begin first, so that no process is left with one while the others have nothing to do."""
     for item in items:
-        if {mark.name for mark in item.iter_markers()} >= {"full", "slow"}:
-            raise pytest.UsageError(f"{item.nodeid} is marked full and slow: one of the two")
+        marks = {mark.name for mark in item.iter_markers()}
+        if "slow" in marks and marks & {"full", "extended"}:
+            raise pytest.UsageError(f"{item.nodeid} is marked slow, and also for CI: choose one")
+        if "extended" in marks and is_due_in_each_run(item):
+            raise pytest.UsageError(f"{item.nodeid} checks a promise, so it cannot be extended")
         if item.get_closest_marker("slow"):
             item.add_marker(pytest.mark.timeout(3600))
         item.add_marker(pytest.mark.tracker_cluster(fresh=True))
     items.sort(key=seconds, reverse=True)
+
+
+def is_due_in_each_run(item: pytest.Item) -> bool:
+    return item.nodeid.startswith(promised_tests()) or "open_whole" in item.name
+
+
+@cache
+def promised_tests() -> tuple[str, ...]:
+    """The chaos tests, and those that ``safety.md`` names. Of ``tests/compat``, only the tests of
+    stored data count."""
+    page = Path(__file__).parents[1].joinpath("docs/safety.md").read_text(encoding="utf-8")
+    return "tests/chaos/", *{*re.findall(r"`(tests/[\w/.]+)`", page)} - {"tests/compat/"}
 
 
 def seconds(item: pytest.Item) -> float:
@@ -140,6 +157,16 @@ def _constants_come_back():
     vars(DEFAULT_TUNING).update(tuning)
     for (module, name), value in found.items():
         setattr(module, name, value)
+
+
+@pytest.fixture(autouse=True)
+def _variables_come_back():
+    """The same for the environment, which ``as_default`` and ``monkeypatch`` both restore."""
+    found = {key: value for key, value in os.environ.items() if key.startswith("P2P_")}
+    yield
+    for key in [key for key in os.environ if key.startswith("P2P_") and key not in found]:
+        del os.environ[key]
+    os.environ.update(found)
 
 
 @pytest.fixture(scope="session", autouse=True)

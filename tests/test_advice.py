@@ -105,6 +105,7 @@ def fault_of(line: str, *, may_name: bool = True) -> str:
     return f"missing: {missing}" if missing else ""
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("package", ["peer", "tracker_raft"])
 def test_the_commands_in_messages_and_help_texts_parse(package: str) -> None:
     """Broken: a user pastes the advice, and gets a usage error."""

@@ -18,6 +18,9 @@ import pytest
 from tracker_raft import errors
 from tracker_raft.protocol import commands
 
+pytestmark = pytest.mark.full
+
+
 ROOT = Path(__file__).resolve().parent.parent
 PACKAGES = ("tracker_raft", "peer")
 

@@ -23,6 +23,7 @@ import time
 from contextlib import suppress
 from importlib import import_module
 from inspect import signature
+from itertools import chain
 from pathlib import Path
 
 DRIVERS = Path(__file__).resolve().parent
@@ -91,8 +92,8 @@ def program_of(words):
 
 def has_modules(directory):
     """Whether a Python that starts in ``directory`` might import something foreign from there."""
-    names = os.listdir(directory)  # noqa: PTH208  # without a path for each of thousands
-    return directory != ROOT and any(o.endswith(".py") or o in sys.modules for o in names)
+    modules = chain(directory.glob("*.py"), directory.glob("*/__init__.py"))
+    return directory != ROOT and any(modules)
 
 
 class Starter:
@@ -128,7 +129,7 @@ class Starter:
             return None
         words = [*map(os.fsdecode, given["args"])]
         if is_tied := words[1:4] == ["-I", "-S", "-c"] and words[5:6] == [str(self._pid)]:
-            words = words[6:]  # cluster.command_process
+            words = words[6:]  # of cluster.command_process; it ends with this process
         if not words or (program := program_of(words)) is None:
             return None
         given_environment = os.environ if given["env"] is None else given["env"]
@@ -136,13 +137,8 @@ class Starter:
         directory = Path(given["cwd"] or ".").resolve()
         ends = given["p2cread"], given["c2pwrite"], given["errwrite"]
         descriptors = {number: number if end < 0 else end for number, end in enumerate(ends)}
-        if (
-            (is_tied and threading.current_thread() is not threading.main_thread())
-            or any(map(os.isatty, descriptors.values()))
-            or has_modules(directory)
-            or circumstances() != self._circumstances
-            or not self._would_import_alike(environment)
-        ):
+        is_at_terminal = any(map(os.isatty, descriptors.values()))
+        if is_at_terminal or has_modules(directory) or not self._fits(environment):
             return None
         umask = re.search(r"Umask:\s*(\d+)", Path("/proc/self/status").read_text())[1]
         group = given["process_group"]
@@ -158,7 +154,12 @@ class Starter:
             "is_tied": is_tied,
         }
 
-    def _would_import_alike(self, environment):
+    def is_outdated(self):
+        """Whether the server has started, and this process has changed since."""
+        return bool(self._read) and not self._fits(os.environ)
+
+    def _fits(self, environment):
+        """Whether a process that starts now with ``environment`` would be like the server."""
         with self._lock:
             if self._read is None:  # the server sends them when it is ready
                 self._read = json.loads(self._channel.recv(MESSAGE_BYTES) or "false")
@@ -166,6 +167,7 @@ class Starter:
         paths = {*environment.get("PYTHONPATH", "").split(os.pathsep)}
         return (
             self._read is not False
+            and circumstances() == self._circumstances
             and paths <= {"", str(ROOT), str(DRIVERS)}
             and not any(key in self._read or READ_BY_C.match(key) for key in changed)
         )

@@ -248,6 +248,7 @@ def test_operations_are_declared_as_released(golden):
     assert {op: declared(op) for op in expected} == expected
 
 
+@pytest.mark.full
 def test_the_log_has_every_operation_succeed(golden, replay):
     """Broken: the comparison below passes over an operation."""
     run = {op for op, line in golden["operations"].items() if "logged" in line or "read:" in line}

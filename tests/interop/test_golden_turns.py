@@ -33,11 +33,13 @@ def replay(seed, version=5):
     return log.trace.hexdigest()[:32]
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("seed", GOLDEN)
 def test_a_log_with_turns_gives_what_it_gave(seed):
     assert replay(seed) == GOLDEN[seed]
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("seed", GOLDEN_6)
 def test_a_log_with_rollouts_gives_what_it_gave(seed):
     assert replay(seed, 6) == GOLDEN_6[seed]

@@ -77,6 +77,7 @@ def test_a_client_of_the_release_before_reads_signed_names() -> None:
     assert release_before("record", record) == "a@v1"
 
 
+@pytest.mark.full
 def test_a_tracker_of_the_release_before_refuses_signed_names() -> None:
     """Broken: it drops the signatures from its state and diverges, instead of stopping. In the log,
     an entry that raises the cluster version comes before the first signature."""

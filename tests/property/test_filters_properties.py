@@ -20,6 +20,9 @@ from hypothesis import strategies as st
 
 from tracker_raft.raft.engine import filters
 
+pytestmark = pytest.mark.full
+
+
 Terms = tuple[int, ...]
 """A log as the terms of its entries, entry 1 first: by log matching that is all there is to it."""
 

@@ -63,6 +63,7 @@ def compare_with_git(top, texts):
     return refused
 
 
+@pytest.mark.full
 @pytest.mark.skipif(not shutil.which("git"), reason="needs git")
 def test_patterns_select_what_git_selects(tmp_path):
     rng = random.Random(1)

@@ -14,6 +14,7 @@ from collections import Counter
 from typing import Any
 from unittest.mock import patch
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from journal_driver import IDENTITY, Files, HeldWriter, Memory, State, ignore, reopened, state
@@ -263,6 +264,7 @@ def run(seed: int) -> StoppedAnywhere:
     return anywhere
 
 
+@pytest.mark.full
 @settings(max_examples=300, deadline=None)
 @given(seed=st.integers(0, 2**32))
 def test_whenever_it_stops_what_was_durable_is_there_and_nothing_else(seed: int) -> None:
@@ -271,6 +273,7 @@ def test_whenever_it_stops_what_was_durable_is_there_and_nothing_else(seed: int)
     run(seed)
 
 
+@pytest.mark.full
 def test_the_runs_see_what_they_are_for() -> None:
     """Broken: the test above passes because nothing happens in it."""
     seen: Counter[str] = Counter()

@@ -21,6 +21,9 @@ from tracker_raft.testing.linearizability import (
     check,
 )
 
+pytestmark = pytest.mark.full
+
+
 OPERATIONS_MAX = 6
 """Of a history that is judged by trying every order: 720 of them, times what never happened."""
 

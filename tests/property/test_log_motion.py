@@ -7,6 +7,7 @@ import time
 from pathlib import Path
 from typing import Any
 
+import pytest
 from engine_driver import Member, acknowledgement, append, entry
 from hypothesis import settings
 from hypothesis import strategies as st
@@ -132,4 +133,4 @@ class MovesLikeTheLibrary(RuleBasedStateMachine):
 MovesLikeTheLibrary.TestCase.settings = settings(
     max_examples=150, stateful_step_count=30, deadline=None
 )
-TestMovesLikeTheLibrary = MovesLikeTheLibrary.TestCase
+TestMovesLikeTheLibrary = pytest.mark.full(MovesLikeTheLibrary.TestCase)

@@ -386,5 +386,5 @@ class MachineAgainstModel(RuleBasedStateMachine):
             assert self.machine.lease_left_ms(peer) == left_ms
 
 
-TestMachineAgainstModel = MachineAgainstModel.TestCase
+TestMachineAgainstModel = pytest.mark.full(MachineAgainstModel.TestCase)
 TestMachineAgainstModel.settings = settings(max_examples=100, stateful_step_count=40)

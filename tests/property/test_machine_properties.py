@@ -25,6 +25,9 @@ from tracker_raft.errors import BY_CODE
 from tracker_raft.machine import LOG_OPERATIONS, TrackerMachine
 from tracker_raft.protocol.commands import BY_NAME, Peers
 
+pytestmark = pytest.mark.full
+
+
 # -- total ----------------------------------------------------------------------------------------
 
 
@@ -123,7 +126,6 @@ def test_replicas_stay_equal_also_through_a_snapshot(log: list[Logged], data: An
     assert restored.state_hash == one.state_hash
 
 
-@pytest.mark.full
 @given(logs(), logs())
 def test_the_state_hash_is_equal_exactly_when_the_state_is(
     log: list[Logged], other_log: list[Logged]
@@ -173,7 +175,6 @@ def recorded(machine: TrackerMachine) -> dict[int, int]:
 # -- exactly once ---------------------------------------------------------------------------------
 
 
-@pytest.mark.full
 @given(logs())
 def test_repeating_an_entry_at_once_changes_nothing(log: list[Logged]) -> None:
     """If this fails, an operation sent through two trackers runs twice.

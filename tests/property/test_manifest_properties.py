@@ -9,6 +9,7 @@ from __future__ import annotations
 import hashlib
 import os.path
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -49,12 +50,14 @@ def manifests(draw: st.DrawFn) -> Manifest:
     return Manifest(Kind.TREE, PIECE, tuple(files), tuple(directories), tuple(links))
 
 
+@pytest.mark.full
 @given(manifests())
 def test_what_is_encoded_is_read_back(manifest: Manifest) -> None:
     """Broken if a tree that can be shared cannot be fetched."""
     assert decode(manifest.encode()) == manifest
 
 
+@pytest.mark.full
 @given(manifests(), st.data())
 def test_changed_bytes_are_refused_or_mean_something_else(
     manifest: Manifest, data: st.DataObject
@@ -97,6 +100,7 @@ def test_no_accepted_link_leads_out(directories: list[str], target_segments: lis
     assert not target.startswith("/")
 
 
+@pytest.mark.full
 @given(st.lists(st.integers(0, 50), max_size=12), st.integers(1, 16))
 def test_pieces_cover_every_byte_once(sizes: list[int], piece_bytes: int) -> None:
     """Broken if a byte of a file belongs to no piece, or to two."""

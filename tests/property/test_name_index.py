@@ -70,7 +70,7 @@ class AgainstASet(RuleBasedStateMachine):
 
 
 AgainstASet.TestCase.settings = settings(max_examples=100, stateful_step_count=30)
-TestAgainstASet = AgainstASet.TestCase
+TestAgainstASet = pytest.mark.full(AgainstASet.TestCase)
 
 
 def test_a_hundred_thousand_names_are_in_few_runs() -> None:

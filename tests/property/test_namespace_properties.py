@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
@@ -227,7 +228,7 @@ class Teams(RuleBasedStateMachine):
 
 
 Teams.TestCase.settings = settings(max_examples=60, stateful_step_count=40)
-TestTeams = Teams.TestCase
+TestTeams = pytest.mark.full(Teams.TestCase)
 
 
 def finds(machine: TrackerMachine, user: str, name: str) -> bool:
@@ -256,6 +257,7 @@ strangers = st.one_of(
 owners = st.sampled_from(["refuse", "publish", "found anew", "admit bob"])
 
 
+@pytest.mark.full
 @given(st.lists(st.tuples(st.just("stranger"), strangers) | st.tuples(st.just("owner"), owners)
                 | st.tuples(st.just("days"), st.integers(1, 4)), max_size=20))  # fmt: skip
 def test_a_closed_namespace_and_none_look_alike(story: Sequence[tuple[str, Any]]) -> None:

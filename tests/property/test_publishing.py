@@ -125,6 +125,7 @@ def test_together_or_one_after_the_other_is_the_same(log: list[list[Any]]) -> No
     assert restored.state_hash == together.state_hash
 
 
+@pytest.mark.full
 @given(st.lists(runs() | st.lists(arrays(), max_size=8), max_size=6))
 def test_an_array_does_what_the_map_of_its_fields_does(log: list[list[Any]]) -> None:
     """Broken: what a publish does depends on the version of the tracker that logged it."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 import msgpack
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from machine_logs import (
@@ -70,6 +71,7 @@ def counted(machine: TrackerMachine) -> dict[bytes, tuple[int, int]]:
     return found
 
 
+@pytest.mark.full
 @given(stories().map(lambda log: (log, ROOMY)) | logs().map(lambda log: (log, LIMITS)))
 def test_counts_equal_a_recount(story: tuple[list[Logged], MachineLimits]) -> None:
     """Broken: after some order of publishes, replacements and removals a user has less room than
@@ -84,6 +86,7 @@ def test_counts_equal_a_recount(story: tuple[list[Logged], MachineLimits]) -> No
     assert counted(restored.for_new_cluster(1 << 40)) == counted(machine)
 
 
+@pytest.mark.full
 @given(stories())
 def test_nobody_passes_a_quota_by_publishing(log: list[Logged]) -> None:
     """Broken: some way to publish is not stopped. A quota that is lowered, and names that others

@@ -74,20 +74,20 @@ def play(log, entries, version=6):
     return log
 
 
+OF_OLDER_VERSIONS = [
+    *[(0, 6, 6), (1, 6, 6), (2, 5, 6), (3, 5, 6)],
+    *[(4, 7, 7), (6, 6, 7), (7, 5, 7), (9, 6, 8), (10, 7, 8)],
+]
+
+
 @pytest.mark.full
 @pytest.mark.parametrize(
     ("seed", "first", "last"),
     [
-        (0, 6, 6),
-        (1, 6, 6),
-        (2, 5, 6),
-        (3, 5, 6),
-        (4, 7, 7),
-        (6, 6, 7),
-        (7, 5, 7),
+        *(pytest.param(*one, marks=pytest.mark.extended) for one in OF_OLDER_VERSIONS),
         (8, 8, 8),
-        (9, 6, 8),
-        (10, 7, 8),
+        (11, 9, 9),
+        (12, 8, 9),
     ],
 )
 def test_replicas_agree_and_wake_every_agent_whose_assignments_change(seed, first, last):

@@ -20,6 +20,8 @@ from tracker_raft.config import MachineLimits
 from tracker_raft.machine import SnapshotCursor, TrackerMachine
 from tracker_raft.machine.snapshot import blocks as snapshot_format
 
+pytestmark = pytest.mark.full
+
 
 @pytest.fixture(scope="module", autouse=True)
 def short_blocks() -> Iterator[None]:

@@ -7,6 +7,7 @@ import os
 import tempfile
 from pathlib import Path
 
+import pytest
 from content_store_driver import check_store, put, stored_files
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
@@ -102,7 +103,7 @@ class Host(RuleBasedStateMachine):
         self.directory.cleanup()
 
 
-TestHost = Host.TestCase
+TestHost = pytest.mark.full(Host.TestCase)
 TestHost.settings = settings(
     max_examples=25,
     stateful_step_count=15,

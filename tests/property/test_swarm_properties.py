@@ -232,7 +232,7 @@ class SwarmModel(RuleBasedStateMachine):
         raise AssertionError(f"not done: {self.swarm!r}")
 
 
-TestSwarm = SwarmModel.TestCase
+TestSwarm = pytest.mark.full(SwarmModel.TestCase)
 
 
 def run_pieces(run: Run) -> range:

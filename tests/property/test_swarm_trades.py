@@ -12,6 +12,7 @@ IDEAL_S = PIECES * PIECE / RATE
 """The seeder has to send one copy, however well the others trade."""
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("seed", range(1, 3))
 def test_a_fresh_swarm_trades(seed: int) -> None:
     """Broken if eight newcomers take eight copies from the seeder, or wait for it."""
@@ -24,6 +25,7 @@ def test_a_fresh_swarm_trades(seed: int) -> None:
     assert received < 1.1 * 8 * PIECES * PIECE, "pieces are sent twice"
 
 
+@pytest.mark.full
 def test_slow_peers_hold_up_nobody() -> None:
     """Broken if a download is as slow as the slowest peer it asked."""
     world = World(5, PIECES, [RATE] * 5 + [RATE / 100] * 4)

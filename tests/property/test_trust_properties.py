@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -40,6 +41,7 @@ def test_no_stall_meets_the_loop_without_a_run_and_a_pause_behind_the_last(
             now_s += pause_s
 
 
+@pytest.mark.full
 @given(st.floats(0.01, 4.0), st.floats(STALL_S, 1.0))
 def test_a_disk_that_stalls_regularly_is_soon_left_to_the_thread(
     period_s: float, stall_s: float
@@ -58,6 +60,7 @@ def test_a_disk_that_stalls_regularly_is_soon_left_to_the_thread(
     assert met <= 4
 
 
+@pytest.mark.full
 @given(SYNCS)
 def test_a_disk_that_is_fast_again_is_trusted_again(
     syncs: list[tuple[float, int, float, int]],

@@ -159,6 +159,7 @@ def test_a_hash_is_read_in_either_case(digest, prefix) -> None:
 WORDS = [*'0159.,_-+e kMGiBbs/hw:="\0\u0663\u00b2\u212a\ud800', "bit", "ps", "inf", "nan"]
 
 
+@pytest.mark.full
 @settings(quick, max_examples=300)
 @given(st.lists(st.sampled_from(WORDS), max_size=5).map("".join), st.sampled_from(["", "1"]))
 def test_any_text_gives_a_value_in_range_or_a_refusal(text, first) -> None:

@@ -46,6 +46,7 @@ def decode(chunks: Iterable[bytes], frame_bytes_max: int = FRAME_BYTES_MAX) -> l
     return [message for chunk in chunks for message in decoder.feed(chunk)]
 
 
+@pytest.mark.full
 @given(st.lists(messages, max_size=4), st.lists(st.integers(0, 10_000), max_size=12))
 def test_any_chunking_gives_the_same_messages(sent: list[wire.Message], cuts: list[int]) -> None:
     """Broken: how TCP happens to cut the stream changes what is read."""
@@ -53,6 +54,7 @@ def test_any_chunking_gives_the_same_messages(sent: list[wire.Message], cuts: li
     assert decode(chunks_of(stream, cuts), 64 * 1024) == sent
 
 
+@pytest.mark.full
 @given(st.lists(messages, max_size=2), st.binary(max_size=200), st.lists(st.integers(0, 10_000)))
 def test_arbitrary_bytes_are_messages_or_a_definite_refusal(
     good: list[wire.Message], garbage: bytes, cuts: list[int]
@@ -70,6 +72,7 @@ def test_arbitrary_bytes_are_messages_or_a_definite_refusal(
         assert all(type(key) is str for key in message)
 
 
+@pytest.mark.full
 @given(
     st.lists(messages, min_size=1, max_size=2),
     st.binary(max_size=3),
@@ -166,6 +169,7 @@ def test_a_web_server_is_recognized() -> None:
         list(wire.FrameDecoder(100).feed(b"HTTP/1.1 400 Bad Request"))
 
 
+@pytest.mark.full
 @given(messages, st.integers(0, 300))
 def test_what_is_encoded_is_within_the_limit_or_refused(message: wire.Message, limit: int) -> None:
     """Broken: a sender emits a frame that the receiver must refuse."""
@@ -199,6 +203,7 @@ def test_one_byte_at_a_time_stays_linear(monkeypatch: pytest.MonkeyPatch) -> Non
     assert looked_at["body_bytes"] == len(stream) - 3 * wire.HEADER_BYTES
 
 
+@pytest.mark.full
 @given(st.lists(messages, min_size=1, max_size=3), st.integers(0, 200))
 def test_the_decoder_never_keeps_more_than_one_incomplete_frame(
     sent: list[wire.Message], missing: int

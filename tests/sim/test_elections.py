@@ -32,6 +32,7 @@ KILLED_S = 0.04
 """Within this a killed leader is replaced, whatever the time-out."""
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("nodes", [3, 5])
 def test_half_connected_followers_depose_nobody(seed: int, nodes: int) -> None:
@@ -48,6 +49,7 @@ def test_half_connected_followers_depose_nobody(seed: int, nodes: int) -> None:
         steady(it, leader, elections)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("seed", SEEDS)
 def test_flapping_links_and_pauses_of_followers_depose_nobody(seed: int) -> None:
     """Broken: a bad cable or a follower that stands still now and then costs the leader."""
@@ -65,6 +67,7 @@ def test_flapping_links_and_pauses_of_followers_depose_nobody(seed: int) -> None
         steady(it, leader, elections)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("seed", SEEDS)
 def test_clocks_that_drift_depose_nobody(seed: int) -> None:
     """Broken: a clock a fifth too slow or too fast looks like a dead leader."""
@@ -104,6 +107,7 @@ def test_a_killed_leader_is_replaced_in_milliseconds(seed: int, nodes: int) -> N
         assert it.world.now_s - began_s < KILLED_S, f"{(it.world.now_s - began_s) * 1e3:.0f} ms"
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("seed", seeds(*range(8)))
 @pytest.mark.parametrize("nodes", [3, 5])
 def test_a_silent_leader_is_replaced_within_two_time_outs(seed: int, nodes: int) -> None:
@@ -195,6 +199,7 @@ def come_back_from_the_future(it: Scene) -> SimNode:
     return lost
 
 
+@pytest.mark.full
 def test_a_member_of_a_higher_term_is_taken_back_by_the_same_leader() -> None:
     """Broken: it ignores the leader for ever; or costs the cluster its leader."""
     with scene(1) as it:
@@ -299,6 +304,7 @@ def test_a_leader_hands_over_in_milliseconds_and_nothing_fails(seed: int, nodes:
         assert it.watch.elections == elections + 1, "the old leader stood against its successor"
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("seed", SEEDS)
 def test_what_arrives_while_a_leader_hands_over_waits_for_the_next_one(seed: int) -> None:
     """Broken: it is given back at once, as if there had been no leader for long."""

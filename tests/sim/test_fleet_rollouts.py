@@ -23,6 +23,7 @@ def _short_logs(caplog):
     caplog.set_level(logging.ERROR)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("story", STORIES)
 def test_a_story(story, tmp_path):
     with RolloutFleet(tmp_path / "fleet") as fleet:
@@ -56,6 +57,7 @@ def test_mixed_faults(seeds, tmp_path):
     assert set().union(*each) >= {"halted", "interrupted", "together", "retention", "went past"}
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     "mutant",
     [o if o in IN_PLAIN_RUN else pytest.param(o, marks=pytest.mark.extended) for o in MUTANTS],

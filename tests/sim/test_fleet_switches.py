@@ -22,6 +22,7 @@ def _short_logs(caplog):
     caplog.set_level(logging.ERROR)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("story", STORIES)
 def test_a_story(story, tmp_path):
     with SwitchFleet(tmp_path / "fleet") as fleet:

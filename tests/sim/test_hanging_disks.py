@@ -13,6 +13,8 @@ from tests.sim.steadiness import leading, until
 from tests.sim.workload import SimClient
 from tests.sim.world import World
 
+pytestmark = pytest.mark.full
+
 
 @contextmanager
 def busy_cluster(seed, size=3):
@@ -84,7 +86,6 @@ def test_disks_that_are_all_slow_keep_their_leader_and_can_elect_another(sync_s)
         assert leading(cluster)[0].replica.term <= term + 2
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("seed", seeds(*range(12)))
 def test_every_promise_holds_while_disks_hang_and_power_fails(seed):
     outcome = run(seed, draw(seed, ids_of(seed), FAULTY_S, weights=HANGING))

@@ -68,6 +68,7 @@ def stored(world):
     return sorted(number for _, number in world.oracle.before.stored)
 
 
+@pytest.mark.full
 def test_a_push_may_build_on_the_version_that_its_keep_drops(fleet):
     world = fleet(None)
     for number in range(3):
@@ -108,6 +109,7 @@ def test_a_base_outlasts_the_retention_of_another_push(fleet):
     assert listed(world) == [2]
 
 
+@pytest.mark.full
 def test_the_fix_of_a_halted_release_is_refused_until_that_is_given_up(fleet):
     world = fleet(2, 2, placed=True)
     push(world, model(0), tag="stable")
@@ -121,6 +123,7 @@ def test_the_fix_of_a_halted_release_is_refused_until_that_is_given_up(fleet):
     assert {host.runs["m@stable"] for host in world.hosts.values()} == {("m", 3)}
 
 
+@pytest.mark.full
 def test_the_only_copy_of_the_way_back_stays(fleet):
     world = fleet(2, placed=True)
     for number in range(2):
@@ -130,6 +133,7 @@ def test_the_only_copy_of_the_way_back_stays(fleet):
     assert world.run(20, lambda: world.hosts["h0"].runs["m@stable"] == ("m", 1))
 
 
+@pytest.mark.full
 def test_the_oracle_notices_a_table_that_gives_up_the_way_back(fleet, monkeypatch):
     for reason in (Reason.UNDO, Reason.ONLY_SOURCE):
         monkeypatch.setitem(RULES, reason, Rule("", (Pressure.NEXT_PUSH,)))
@@ -137,6 +141,7 @@ def test_the_oracle_notices_a_table_that_gives_up_the_way_back(fleet, monkeypatc
         test_the_only_copy_of_the_way_back_stays(fleet)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("places", [(3,), (2, 2, 2)])
 def test_releases_go_on_in_small_stores(fleet, places):
     world = fleet(*places, placed=True)
@@ -146,6 +151,7 @@ def test_releases_go_on_in_small_stores(fleet, places):
     assert listed(world) == [4, 5]
 
 
+@pytest.mark.full
 def test_a_tag_keeps_the_last_copy_of_an_earlier_good_version(fleet):
     world = fleet(2, placed=True)
     for number in range(1, 4):
@@ -165,6 +171,7 @@ def test_a_tag_keeps_the_last_copy_of_an_earlier_good_version(fleet):
         world.operator.undo_rollout("m@stable")
 
 
+@pytest.mark.full
 def test_a_push_takes_no_copy_from_another_name(fleet):
     world = fleet(2, 2)
     for number in range(2):
@@ -200,6 +207,7 @@ def test_a_push_does_not_build_on_a_version_that_was_rolled_back(fleet):
     assert {*world.contents[job.pushed.record.content].files} == {"good", "more"}
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     ("name", "more", "base"),
     [("m", {}, None), ("m@v1", {}, None), ("d", {}, None), ("m", {"a": b"1"}, None),
@@ -218,6 +226,7 @@ def test_a_push_names_the_holders_that_older_trackers_cannot_ask_to_check(fleet)
     assert [one.peer for one in push(fleet(None, version=8), model(0)).unchecked] == ["h0"]
 
 
+@pytest.mark.full
 def test_an_old_retention_waits_for_the_next_version_or_setting(fleet):
     world = fleet(None, version=7, placed=True)
     for number in range(4):
@@ -246,6 +255,7 @@ def test_a_restore_drops_nothing(fleet, version):
     assert listed(world) == [1, 2]
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(("moves_max", "kept"), [(100, [1, 4]), (1, [1, 2, 3, 4])])
 def test_stores_keep_what_the_latest_backup_needs(fleet, monkeypatch, moves_max, kept):
     monkeypatch.setattr(backed_up, "MOVES_MAX", moves_max)
@@ -278,6 +288,7 @@ def killed(world, files, **options):
     world.run(100)
 
 
+@pytest.mark.full
 def test_a_halted_version_that_gave_way_displaces_nothing_when_it_returns(fleet):
     world = fleet(3, 3, placed=True)
     for files in (model(0), model(1), model(2, **{BROKEN: b"yes"})):
@@ -286,6 +297,7 @@ def test_a_halted_version_that_gave_way_displaces_nothing_when_it_returns(fleet)
     assert listed(world) == stored(world) == [1, 2, 3]
 
 
+@pytest.mark.full
 def test_a_surplus_copy_displaces_nothing_when_it_returns(fleet):
     world = fleet(2, None)
     world.share(model(9), "d", world.hosts["h0"])
@@ -303,6 +315,7 @@ def test_idle_agents_check_once_the_cluster_version_has_risen(fleet):
     assert push(world, model(0)).unchecked == ()
 
 
+@pytest.mark.full
 def test_unplacing_a_halted_reference_leaves_its_good_version(fleet):
     world = fleet(None, placed=True)
     for files in (model(0), model(1, **{BROKEN: b"yes"})):
@@ -311,6 +324,7 @@ def test_unplacing_a_halted_reference_leaves_its_good_version(fleet):
     assert listed(world) == [1, 2]
 
 
+@pytest.mark.full
 def test_another_host_takes_a_push_for_which_the_holder_of_the_base_is_full(fleet):
     world = fleet(2, None)
     for number, name in enumerate("md"):
@@ -319,6 +333,7 @@ def test_another_host_takes_a_push_for_which_the_holder_of_the_base_is_full(flee
     assert [one.peer for one in pushed.holders] == ["h1"]
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(("keep", "left"), [(10, [1, 2, 3, 4]), (1, [3, 4])])
 def test_an_overtaken_push_only_widens_the_retention(fleet, keep, left):
     world = fleet(None)
@@ -330,6 +345,7 @@ def test_an_overtaken_push_only_widens_the_retention(fleet, keep, left):
     assert listed(world) == left
 
 
+@pytest.mark.full
 def test_no_version_is_advised_to_go_in_vain(fleet):
     world = fleet(2, placed=True)
     for number in range(2):
@@ -338,6 +354,7 @@ def test_no_version_is_advised_to_go_in_vain(fleet):
     assert "m@v1 (undo" in error and "rm m@" not in error
 
 
+@pytest.mark.full
 def test_a_refusal_names_the_killed_push_that_has_the_room(fleet):
     world = fleet(2)
     push(world, model(0))
@@ -348,6 +365,7 @@ def test_a_refusal_names_the_killed_push_that_has_the_room(fleet):
     push(world, model(2))
 
 
+@pytest.mark.full
 def test_a_push_replaces_the_file_that_its_base_has_lost(fleet):
     world = fleet(None, None)
     push(world, model(0, notes=b"old"), copies=1)

@@ -150,12 +150,14 @@ def test_a_second_change_waits_until_the_first_is_committed(seed: int) -> None:
         assert it.until(lambda: {"m1", "m2"} <= set(it.voters()))
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_node_that_learns_is_in_nobodys_way(seed: int) -> None:
     """Broken: a new node that is slow or dead costs the majority, or votes before it knows."""
     a_learner_dies_and_a_voter_too(seed)
 
 
+@pytest.mark.full
 def test_a_learner_that_counts_is_noticed() -> None:
     """Broken: the story above does not get to the point."""
     with mutated(LEARNERS_VOTE), pytest.raises(Violation) as caught:
@@ -179,6 +181,7 @@ def a_learner_dies_and_a_voter_too(seed: int) -> None:
         it.votes("m1")
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("seed", SEEDS)
 def test_who_was_removed_while_cut_off_disturbs_nobody_and_stops(seed: int) -> None:
     """Broken: a node that does not know that it was removed raises terms for ever."""
@@ -231,6 +234,7 @@ def test_one_becomes_three_and_one_again(seed: int) -> None:
             it.remove(it.led(), "n1")
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("seed", SEEDS)
 def test_what_would_leave_no_majority_is_refused(seed: int) -> None:
     """Broken: a healthy node is removed while another is dead, and the cluster stands still."""
@@ -260,6 +264,7 @@ def test_the_operator_empties_no_node_while_another_is_being_removed() -> None:
         assert other.storage_ids == 1
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_node_that_lags_far_behind_follows_a_leader_it_never_heard_of(seed: int) -> None:
     """Broken: whoever was away while all others were replaced can never come back."""
@@ -283,6 +288,7 @@ def test_a_node_that_lags_far_behind_follows_a_leader_it_never_heard_of(seed: in
         assert it.of(away).in_force == it.watch.changes.newest
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("seed", SEEDS[:2])
 def test_a_node_that_sleeps_through_its_own_removal_and_all_others_learns_it(seed: int) -> None:
     """Broken: a removed node that knows nobody who is left runs on for ever; or it ends by the
@@ -333,6 +339,7 @@ def test_what_a_disk_had_before_it_was_emptied_counts_as_said() -> None:
         assert not follower.has_on_disk(index + 1, term)
 
 
+@pytest.mark.full
 def test_members_are_equal_on_all_who_are_there() -> None:
     """Broken: two nodes that applied the same take others for their members."""
     with scene(0) as it:

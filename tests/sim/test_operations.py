@@ -5,6 +5,7 @@ from __future__ import annotations
 from random import Random
 
 import msgpack
+import pytest
 from machine_driver import Driver
 
 from tests.sim.history import result_of
@@ -52,6 +53,7 @@ def play() -> tuple[Kinds, Kinds]:
     return asked, done
 
 
+@pytest.mark.full
 def test_clients_ask_every_operation() -> None:
     """Broken: an operation is in no simulated history, so no campaign proves anything of it."""
     random = Random(1)
@@ -63,6 +65,7 @@ def test_clients_ask_every_operation() -> None:
     assert asked | NOT_DRAWN.keys() == {*BY_NAME.values()}, "draw it, or say why no client can"
 
 
+@pytest.mark.full
 def test_what_clients_ask_succeeds() -> None:
     """Broken: the histories have nothing but refusals of some operation, which prove little."""
     asked, done = play()

@@ -58,6 +58,7 @@ def test_replacing_each_tracker_when_the_last_is_ready_keeps_the_majority(seed, 
         assert stalls(it, it.world.random.sample(it.cluster.ids, nodes)) == []
 
 
+@pytest.mark.full
 def test_the_majority_is_lost_if_only_the_greater_id_dials() -> None:
     """Broken: the stale names of the simulation keep nobody apart."""
 

@@ -68,6 +68,7 @@ def check(done: subprocess.CompletedProcess[str], seeds: int) -> dict[str, Any]:
     return report
 
 
+@pytest.mark.full
 def test_a_few_seeds_hold() -> None:
     """Broken: acknowledged writes are lost, replicas differ, or a cluster does not come back."""
     check(simulate("--seeds", "6", "--jobs", "2", "--json"), 6)
@@ -158,6 +159,7 @@ def test_an_operation_that_raises_is_noticed() -> None:
     assert "an operation raised" in str(outcome.violation)
 
 
+@pytest.mark.full
 def test_a_late_acknowledgement_counts_only_for_a_mutant() -> None:
     """Broken: an acknowledgement of a lost leadership commits in a later one (S2)."""
     told = [Story(seed).tell() for seed in STORY_SEEDS]

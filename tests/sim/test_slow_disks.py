@@ -113,6 +113,7 @@ def test_a_busy_machine_deposes_nobody(seed: int) -> None:
         assert watch.elections <= elections + 1
 
 
+@pytest.mark.full
 def test_a_full_disk_is_said_once_and_another_leads(caplog: pytest.LogCaptureFixture) -> None:
     """Broken: a full disk shows as a cluster without a leader, and the log has no word of it."""
 

@@ -27,6 +27,9 @@ from tracker_raft.identity import authority, credentials
 from tracker_raft.protocol.plain_words import reworded
 from tracker_raft.settings import Settings, joined_identity
 
+pytestmark = pytest.mark.full
+
+
 ASK = ("tag", "models/a", "stable")
 NOT_FOUND = "no file is named 'models/a'"
 """What the trackers answer to those whom they serve."""
@@ -124,7 +127,6 @@ def test_a_user_is_revoked_with_all_machines_and_guests(
     assert "later" not in p2p("user", "certs", *founded).stdout
 
 
-@pytest.mark.full
 def test_a_host_is_revoked_by_its_host_name(
     founded: list[str], p2p: Command, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -143,7 +145,6 @@ def test_a_host_is_revoked_by_its_host_name(
         assert len([*client.agents()]) == 2  # the key of gpu2 still works
 
 
-@pytest.mark.full
 def test_a_tag_after_a_colon_gets_a_hint(founded: list[str], p2p: Command) -> None:
     for words in ("tag", "m:v3", "x"), ("rollout", "m:v3"), ("placements", "m:v3"):
         assert "m@v3" in p2p(*words, *founded).stderr
@@ -174,7 +175,6 @@ def test_a_lost_machine_may_have_let_in_others(
     assert "the join line has ended" in ended and "revoked reader third" in ended
 
 
-@pytest.mark.full
 def test_an_operator_limits_what_a_user_uses(founded: list[str], p2p: Command) -> None:
     """Broken: one user fills the cluster, and the operator cannot see or stop it."""
     line = p2p("invite", "--as", "publisher", *founded).stdout
@@ -255,7 +255,6 @@ def test_who_needs_a_role_asks_for_it(
     assert "refused this request" in p2p("namespace", "request", "models").stderr
 
 
-@pytest.mark.full
 def test_the_cures_for_a_refused_user_work(founded: list[str], tmp_path: Path) -> None:
     """Broken: a user and an operator follow the advice, and the user is still refused."""
 
@@ -299,7 +298,6 @@ def test_the_cures_for_a_refused_user_work(founded: list[str], tmp_path: Path) -
     typed("ls")
 
 
-@pytest.mark.full
 def test_the_cures_for_a_missing_role_and_a_reached_quota_work(founded: list[str]) -> None:
     def publish(name: str) -> None:
         with TrackerClient() as ann:
@@ -323,7 +321,6 @@ def test_the_cures_for_a_missing_role_and_a_reached_quota_work(founded: list[str
     publish("models/b")
 
 
-@pytest.mark.full
 def test_doctor_names_the_hosts_that_cannot_keep_a_copy(
     founded: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -346,7 +343,6 @@ def test_doctor_names_the_hosts_that_cannot_keep_a_copy(
     wait_until(lambda: "Start the agent on" in doctor(), "doctor names the host")
 
 
-@pytest.mark.full
 def test_the_cures_for_an_old_authority_and_too_few_trackers_work(
     founded: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -318,6 +318,7 @@ def test_wrong_use_is_status_2_and_says_why(
     assert not (tmp_path / "d").exists()
 
 
+@pytest.mark.full
 def test_an_unknown_node_is_answered_with_the_known_ones(p2p: Command, tmp_path: Path) -> None:
     """Broken: a typing error in ``kill`` is not noticed, or hits another node."""
     with Cluster.up(1, data_dir=tmp_path / "c") as cluster:
@@ -328,6 +329,7 @@ def test_an_unknown_node_is_answered_with_the_known_ones(p2p: Command, tmp_path:
         assert cluster.leader() == "n1"
 
 
+@pytest.mark.full
 def test_obstacles_are_status_1_and_leave_nothing(p2p: Command, tmp_path: Path) -> None:
     """Broken: a port or directory in the way ends in a traceback or in half a cluster."""
     with socket.create_server(("127.0.0.1", 0)) as server:

@@ -19,6 +19,7 @@ pytestmark = pytest.mark.usefixtures("own_machine")
 SIZES = {"size": 10, "manifest_bytes": 100, "piece_bytes": 1 << 19}
 
 
+@pytest.mark.full
 def test_a_release_reaches_the_hosts_and_a_deployment_waits_for_it(own_machine: Path) -> None:
     """Broken: somebody releases a version, and does not learn which hosts run it."""
     with (

@@ -11,7 +11,7 @@ ROOT = Path(__file__).parents[2]
 PAGES = ["README.md", "docs/library.md", "docs/asyncio.md", "docs/chaos-tests.md"]
 
 
-@pytest.mark.full
+@pytest.mark.extended
 @pytest.mark.seconds(20)
 def test_every_call_in_the_guides_passes_mypy(tmp_path):
     programs = []

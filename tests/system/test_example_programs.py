@@ -36,7 +36,7 @@ def short_directory():
         yield directory
 
 
-@pytest.mark.full
+@pytest.mark.extended
 @pytest.mark.seconds(90)
 @pytest.mark.parametrize("test", ["is_lost", "long_outage", "broken_checkpoint"])
 def test_the_chaos_test_of_the_trainer_and_the_server_passes(
@@ -48,7 +48,7 @@ def test_the_chaos_test_of_the_trainer_and_the_server_passes(
     assert "1 passed" in run("-m", "pytest", "-q", "-k", test, "-p", "no:cacheprovider", cwd=copy)
 
 
-@pytest.mark.full
+@pytest.mark.extended
 @pytest.mark.seconds(60)
 def test_the_examples_pass_strict_mypy(packages):
     assert "Success" in run("-m", "mypy", "--strict", *EXAMPLES.glob("*.py"), cwd=ROOT)

@@ -229,7 +229,7 @@ def secret_of(join_line: str) -> str:
     return join_line.rpartition("/")[2]
 
 
-@pytest.mark.full
+@pytest.mark.extended
 @needs_machines
 @pytest.mark.seconds(130)
 @pytest.mark.timeout(1200)
@@ -250,7 +250,7 @@ def test_the_guide_as_written(installed: Path, tmp_path: Path) -> None:
             getattr(effects, heading.lower().replace(" ", "_"))()
 
 
-@pytest.mark.full
+@pytest.mark.extended
 @needs_machines
 @pytest.mark.seconds(30)
 @pytest.mark.timeout(1200)

@@ -148,6 +148,7 @@ def test_a_killed_reader_leaves_nothing(host, folder, tmp_path_factory):
     wait_until(lambda: not [*own.glob("p2p-scratch-*")], "its data is removed")
 
 
+@pytest.mark.extended
 @pytest.mark.skipif(not find_spec("torch"), reason="install the extra 'examples'")
 def test_fewer_ranks_resume_after_a_machine_is_lost(host, fleet, monkeypatch, tmp_path):
     monkeypatch.setenv("TMPDIR", str(tmp_path))

@@ -56,6 +56,7 @@ def place(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
         yield Path(made)
 
 
+@pytest.mark.full
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as another user")
 def test_another_user_of_the_machine_gets_nothing(place: Path) -> None:
     """Broken: who has an account on the machine reads and changes the names of everybody there."""

@@ -25,6 +25,7 @@ def test_a_patched_program_watches_transfers_and_keeps_its_deadlines(case, tmp_p
     assert "Traceback" not in ended.stderr
 
 
+@pytest.mark.full
 def test_a_partial_gevent_patch_fails_with_the_cure(tmp_path):
     code = (
         "from gevent import monkey; monkey.patch_all(thread=False)\n"

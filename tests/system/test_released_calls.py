@@ -12,6 +12,9 @@ import tracker_raft
 from peer.cli.group import main
 from tracker_raft import BadRequest, Cluster, FileRecord, PeerPage, TrackerClient
 
+pytestmark = pytest.mark.full
+
+
 FILE = {"content": bytes(32), "size": 1, "manifest_bytes": 100, "piece_bytes": 1 << 19}
 
 
@@ -69,7 +72,6 @@ def test_retention_takes_and_shows_its_former_names(client):
     assert client.retention().remove_unseeded_after_s == 900
 
 
-@pytest.mark.full
 def test_the_command_retention_takes_its_former_flags(run):
     done = run("retention", "--unsourced-after", "600", "--remove-unsourced-after", "0", "--json")
     assert "--unsourced-after is deprecated; use --unseeded-after" in done.stderr
@@ -84,7 +86,6 @@ def test_the_command_retention_takes_its_former_flags(run):
     assert "unsourced" not in run("retention", "--help").output
 
 
-@pytest.mark.full
 def test_an_empty_selector_ends_no_placement_with_labels(client, run):
     client.publish("placed", **FILE)
     client.place("placed", "gpu=h200")

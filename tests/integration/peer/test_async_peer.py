@@ -28,6 +28,8 @@ from peer.transfer.download.arriving import ArrivingFile
 from tracker_raft import Cluster, NotFound, testing
 from tracker_raft.client.transport.requester import Requester
 
+pytestmark = pytest.mark.full
+
 
 @pytest.fixture
 def cluster():

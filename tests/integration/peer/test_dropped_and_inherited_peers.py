@@ -19,6 +19,7 @@ def model(tmp_path):
     return tmp_path / "model"
 
 
+@pytest.mark.full
 def test_a_child_uses_the_peer_of_its_parent_and_ends_no_share(tracker_cluster, model):
     with peer.Peer(tracker_cluster.endpoints, agent=False, bind="127.0.0.1:0") as one:
         shared, parent = one.share(model, "forks/a"), one.id
@@ -36,6 +37,7 @@ def test_a_child_uses_the_peer_of_its_parent_and_ends_no_share(tracker_cluster, 
         assert parent in [found.peer for found in one.client.peers("forks/a")]
 
 
+@pytest.mark.full
 def test_a_dropped_peer_works_until_its_share_and_its_file_end(tracker_cluster, model):
     shared = peer.Peer(tracker_cluster.endpoints, agent=False).share(model, "forks/c")
     file = peer.Peer(tracker_cluster.endpoints, agent=False).open("forks/c")

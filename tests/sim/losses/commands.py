@@ -9,6 +9,7 @@ from random import Random
 
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
+from in_memory import MEMORY
 
 from tests.sim.fleet.versions import SIZE
 from tests.sim.losses.world import BROKEN, World
@@ -22,7 +23,6 @@ TAG_LISTS = of([("stable",), ("stable",), ("stable", "2.0"), ()])
 REFERENCES = of(["m@stable", "m@stable", "m", "d@stable"])
 ANY = st.integers(0, 11)
 """Chooses one of the hosts, versions or files that exist by then."""
-MEMORY = "/dev/shm" if Path("/dev/shm").is_dir() else None
 Push = namedtuple("Push", "name files tag keep copies on expect base end")
 PUSHES = st.tuples(
     NAMES,

@@ -97,6 +97,7 @@ def pass_when_read(gate: Gate, monkeypatch: pytest.MonkeyPatch, *pieces: int) ->
     monkeypatch.setattr(Download, "prefer", preferred)
 
 
+@pytest.mark.full
 def test_eight_programs_get_a_content_once(
     trackers: MachineClient, socket: Path, tmp_path: Path
 ) -> None:
@@ -236,6 +237,7 @@ def test_what_the_agent_may_not_read_is_fetched_without_it(
     assert caplog.text == ""  # nothing was expected of it
 
 
+@pytest.mark.full
 def test_an_agent_of_another_release(trackers: MachineClient, socket: Path, tmp_path: Path) -> None:
     """Broken: after an update of the programs, but not of the agent, nothing can be fetched."""
     shared = made(tmp_path / "a")
@@ -495,6 +497,7 @@ def test_the_store_command_finds_the_store_of_the_agent(
     assert json.loads(found.stdout)["directory"] == str(tmp_path / "mine")
 
 
+@pytest.mark.full
 def test_files_can_be_read_while_they_arrive(
     trackers: MachineClient, socket: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -612,6 +615,7 @@ def test_one_file_of_a_directory_is_fetched_alone(
         assert agent.store.contents() == agent.store.unfinished() == []
 
 
+@pytest.mark.full
 def test_a_reader_goes_on_when_the_agent_ends(
     trackers: MachineClient, socket: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -4,6 +4,7 @@ import os
 from collections import Counter
 from contextlib import ExitStack
 
+import pytest
 from agent_world import running_agent, socket_directory
 from machine_client import MachineClient
 from waiting import LIMIT_S, wait_until
@@ -17,6 +18,7 @@ from peer.transfer.swarm import budget
 HOSTS, NAMES = 4, 30
 
 
+@pytest.mark.full
 def test_many_names_share_their_connections_and_need_few_requests(tmp_path, monkeypatch):
     for name in ("CONNECT_S", "ANSWER_S"):  # no peer is overdue, however slow this machine is
         monkeypatch.setattr(budget, name, LIMIT_S)

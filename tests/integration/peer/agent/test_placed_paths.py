@@ -17,6 +17,7 @@ import pytest
 from agent_world import running_agent, socket_directory
 from content_store_driver import put, rot, stored_files
 from faulty_disk import FaultyDisk, PowerCut
+from in_memory import tmp_path as tmp_path
 from machine_client import MachineClient
 from peer_limits import be_patient
 from peer_world import QUICK, small_pieces
@@ -439,6 +440,7 @@ def test_a_slow_switch_does_not_undo_a_later_call(host: Host, is_placed) -> None
     assert host.bound("m@stable") == host.paths.current("m@stable") == expected
 
 
+@pytest.mark.full
 def test_one_name_costs_the_same_among_many(host: Host) -> None:
     def calls(reference: str) -> int:
         before = len(host.disk.calls)
@@ -495,6 +497,7 @@ def test_the_directory_is_of_one_store_alone(host: Host) -> None:
     assert {file.stat().st_nlink for file in stored_files(host.store)} == {1}
 
 
+@pytest.mark.full
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can become another user")
 def test_other_users_read_the_paths_and_nothing_else() -> None:
     def reads(file: Path, group: int) -> bool:

@@ -55,6 +55,7 @@ def test_only_an_assigned_version_uses_the_reserve_down_to_its_floor(tmp_path):
     assert add(store(180_000), is_assigned=True)
 
 
+@pytest.mark.full
 def test_a_store_evicts_for_inodes(tmp_path):
     class FewInodes(Disk):
         def free_inodes(self, directory):

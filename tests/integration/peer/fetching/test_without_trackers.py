@@ -97,6 +97,7 @@ def world(tmp_path: Path, socket: Path) -> Iterator[World]:
         yield World(tmp_path, socket, ends)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("with_agent", [False, True])
 def test_each_call_works_without_trackers(world: World, with_agent: bool) -> None:
     world.trackers.away = True
@@ -231,6 +232,7 @@ def test_bindings_of_evicted_contents_are_pruned(world: World, monkeypatch) -> N
     assert list((world.store.directory / "bindings").iterdir()) == []
 
 
+@pytest.mark.full
 def test_links_that_are_there_are_not_read(world: World, monkeypatch) -> None:
     world.get(link=True)
     world.publish("two")

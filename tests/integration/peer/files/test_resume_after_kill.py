@@ -158,6 +158,7 @@ def test_a_mistyped_failpoint_is_refused(world: World) -> None:
     assert "P2P_FAILPOINT=no.such.place: expected one of partial.made" in done.stderr
 
 
+@pytest.mark.full
 def test_a_file_is_gone_on_with_after_many_kills(world: World) -> None:
     """Broken if a fetch that is killed again and again does not come to its end."""
     pieces = 4 * (10 + RUN_PIECES_MAX)  # a kill comes after a whole write
@@ -180,6 +181,7 @@ def test_a_file_is_gone_on_with_after_many_kills(world: World) -> None:
     assert (world.directory / "copy").read_bytes() == path.read_bytes()
 
 
+@pytest.mark.full
 def test_what_is_in_a_partial_is_believed_by_its_hash_alone(world: World) -> None:
     """Broken if a damaged partial, or a foreign file in it, gets into the destination."""
     source, copy = world.directory / "source", world.directory / "copy"

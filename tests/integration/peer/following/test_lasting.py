@@ -28,6 +28,7 @@ def hasty(tracker_cluster, monkeypatch):
         yield host
 
 
+@pytest.mark.full
 def test_a_follower_and_a_watch_log_an_outage_once(
     tracker_cluster, publisher, hasty, tmp_path, caplog
 ):
@@ -49,6 +50,7 @@ def test_a_follower_and_a_watch_log_an_outage_once(
     assert caplog.text.count("until they are back") == caplog.text.count("answer again") == 2
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("options", [{}, {"seed": True}, {"load": str}], ids=str)
 def test_a_restart_in_an_outage_begins_with_the_kept_version(
     tracker_cluster, publisher, hasty, tmp_path, options
@@ -64,6 +66,7 @@ def test_a_restart_in_an_outage_begins_with_the_kept_version(
         assert next(versions).version == 2
 
 
+@pytest.mark.full
 def test_without_an_intact_version_a_start_fails(tracker_cluster, publisher, hasty, tmp_path):
     publisher.share("one")
     (next(peer.follow("m", tmp_path / "d")).path / "weights").write_text("own")
@@ -71,6 +74,7 @@ def test_without_an_intact_version_a_start_fails(tracker_cluster, publisher, has
         next(hasty.follow("m", tmp_path / "d"))
 
 
+@pytest.mark.full
 def test_a_restart_does_not_begin_with_a_version_of_another_signer(
     tracker_cluster, publisher, hasty, tmp_path, caplog
 ):
@@ -86,6 +90,7 @@ def test_a_restart_does_not_begin_with_a_version_of_another_signer(
     assert re.search("cannot begin with v1 of the last run: .* signed", caplog.text)
 
 
+@pytest.mark.full
 def test_a_version_without_a_source_is_reported_once(publisher, caplog):
     publisher.share("one").close()
     with peer.follow("m", load=Program().load, stall_timeout_s=1) as versions:
@@ -95,6 +100,7 @@ def test_a_version_without_a_source_is_reported_once(publisher, caplog):
     assert caplog.text.count("cannot fetch v1") == caplog.text.count("v1 has arrived") == 1
 
 
+@pytest.mark.full
 def test_ctrl_c_ends_only_the_wait_and_files_change_only_in_the_next(
     publisher, tmp_path, monkeypatch
 ):
@@ -120,6 +126,7 @@ def test_ctrl_c_ends_only_the_wait_and_files_change_only_in_the_next(
     assert publisher.host.bytes_served == 6
 
 
+@pytest.mark.full
 def test_hundreds_of_watches_share_few_threads_and_all_get_the_change(publisher):
     async def main():
         async with AsyncTrackerClient(deadline_s=120) as client:
@@ -136,6 +143,7 @@ def test_hundreds_of_watches_share_few_threads_and_all_get_the_change(publisher)
     asyncio.run(main())
 
 
+@pytest.mark.full
 def test_calls_take_paths_and_references_as_people_type_them(publisher, tmp_path, monkeypatch):
     publisher.share("one")
     monkeypatch.setenv("HOME", str(tmp_path))

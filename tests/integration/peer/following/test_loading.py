@@ -19,6 +19,7 @@ pytestmark = pytest.mark.tracker_cluster(nodes=1, fresh=True)
 WORKER = [sys.executable, services.__file__]
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("exists", [False, True])
 def test_the_old_version_stays_across_a_failure_and_a_restart(publisher, tmp_path, caplog, exists):
     dest, program, restarted = tmp_path / "d", Program(), Program()
@@ -37,6 +38,7 @@ def test_the_old_version_stays_across_a_failure_and_a_restart(publisher, tmp_pat
     assert (dest / "weights").read_text() == "three"
 
 
+@pytest.mark.full
 def test_a_program_without_any_version_tries_again(publisher, monkeypatch, caplog):
     monkeypatch.setattr("peer.following.loading.RELOAD_S", 0.01)
     program = Program("one")
@@ -47,6 +49,7 @@ def test_a_program_without_any_version_tries_again(publisher, monkeypatch, caplo
     assert caplog.text.count("did not load") == 1
 
 
+@pytest.mark.full
 def test_a_hanging_load_is_reported_and_lets_the_program_end(publisher, monkeypatch, caplog):
     for limit in ("SLOW_S", "CLOSE_S"):
         monkeypatch.setattr(f"peer.following.load_call.{limit}", 0.01)
@@ -56,6 +59,7 @@ def test_a_hanging_load_is_reported_and_lets_the_program_end(publisher, monkeypa
     released.set()
 
 
+@pytest.mark.full
 def test_workers_share_their_files_and_old_versions_leave(publisher):
     with peer.follow("m", load=str) as one, peer.follow("m", load=str) as other:
         for number in range(8):
@@ -64,6 +68,7 @@ def test_workers_share_their_files_and_old_versions_leave(publisher):
     assert len([*path.parents[1].rglob("weights")]) == 2
 
 
+@pytest.mark.full
 def test_the_files_of_a_worker_that_stays_behind_are_not_removed(publisher):
     def start(program):
         return peer.follow("m", load=program.load)
@@ -78,6 +83,7 @@ def test_the_files_of_a_worker_that_stays_behind_are_not_removed(publisher):
         assert behind.text == "one"
 
 
+@pytest.mark.full
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
 def test_the_shelf_of_another_user_blocks_no_follower(publisher, tmp_path):
     for text in ("one", "two"):
@@ -87,6 +93,7 @@ def test_the_shelf_of_another_user_blocks_no_follower(publisher, tmp_path):
         subprocess.run(["chown", "-R", "54321", tmp_path / ".d.versions"], check=True)
 
 
+@pytest.mark.full
 def test_an_async_load_runs_in_the_programs_loop_and_ends_with_it(publisher):
     async def main():
         async def load(fetched):

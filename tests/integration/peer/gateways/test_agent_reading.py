@@ -253,6 +253,7 @@ def world(tmp_path, monkeypatch):
         yield world
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("may_publish", [True, False])
 def test_readers_share_one_read_of_the_origin(world, may_publish):
     world.client.bind_origin(NAME, world.server.url, sha256=hashlib.sha256(DATA).hexdigest())

@@ -50,6 +50,7 @@ def files_of(host, api):
     return {row["path"]: row for row in rows if row["type"] == "file"}
 
 
+@pytest.mark.full
 @BOTH
 @pytest.mark.parametrize("expand", [False, True])
 def test_paths_info_takes_2000_paths_as_json_or_form(world, repo, expand):
@@ -286,6 +287,7 @@ def test_a_name_lists_the_hashes_of_its_files(world):
     )
 
 
+@pytest.mark.full
 def test_a_large_file_is_hashed_when_it_is_sent_whole(world):
     host = world.host()
     host.read("d/weights", "team/a", Range="bytes=-8")
@@ -311,6 +313,7 @@ def test_a_list_hashes_only_so_much_and_a_link_any_file(world, monkeypatch):
         assert ("lfs" in files_of(host, OWN)["d/weights"]) is is_hashed
 
 
+@pytest.mark.full
 def test_links_stand_for_their_targets(world, monkeypatch):
     for link, target in {"l": "d/weights", "e": "d", "d/up": "..", "gone": "nowhere"}.items():
         (world.top / link).symlink_to(target)

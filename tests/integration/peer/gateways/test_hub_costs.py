@@ -59,6 +59,7 @@ def fetched_as_origin(world, monkeypatch, url):
     return {path: (world.directory / "got" / path).read_bytes() for path in FILES}
 
 
+@pytest.mark.full
 def test_a_branch_is_asked_for_once_for_each_token(world):
     host = world.host()
     assert {path: host.read(path) for path in SMALL} == SMALL
@@ -144,6 +145,7 @@ def test_an_origin_may_use_sha256(world, monkeypatch):
     assert fetched_as_origin(world, monkeypatch, "hf://org/new") == FILES
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(("path", "count"), [("", 5), ("/d", 5), ("/d/4.json", 1)])
 @pytest.mark.parametrize("siblings", [0, 2])
 def test_short_siblings_give_a_whole_snapshot(world, tmp_path, siblings, path, count):

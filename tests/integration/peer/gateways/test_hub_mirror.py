@@ -113,6 +113,7 @@ def test_errors_have_the_codes_of_the_hub(world, monkeypatch, listed_max, target
         assert reply.headers["X-Repo-Commit"] == world.commit
 
 
+@pytest.mark.full
 def test_a_large_repository_is_paged_and_not_listed_for_one_file(world, monkeypatch):
     monkeypatch.setattr(upstream, "LISTED_MAX", 1)
     host, rows = world.host(), []
@@ -151,6 +152,7 @@ def test_the_fleet_reads_each_byte_once_also_after_restarts(world):
     assert world.hub.sent == len(WEIGHTS)
 
 
+@pytest.mark.full
 def test_a_host_that_requires_signatures_shares_files_of_the_hub(world):
     """Broken: nobody signs them, so each such host reads them alone."""
     first = world.host("a")
@@ -160,6 +162,7 @@ def test_a_host_that_requires_signatures_shares_files_of_the_hub(world):
     assert world.hub.sent == len(WEIGHTS)
 
 
+@pytest.mark.full
 def test_a_damaged_file_is_fetched_again_and_offered(world):
     world.read_lost_parts_soon()
     host = world.host()
@@ -182,6 +185,7 @@ def test_bytes_stream_while_they_arrive(world, down):
     assert first + reply.read() == WEIGHTS
 
 
+@pytest.mark.full
 def test_a_response_never_falls_silent(world, monkeypatch):
     """Broken: clients give up after 10 s behind a slow uplink, or while a large file is hashed."""
     monkeypatch.setattr(bodies, "DRIP_S", 0.01)
@@ -197,6 +201,7 @@ def test_a_response_never_falls_silent(world, monkeypatch):
 # -- wrong bytes ----------------------------------------------------------------------------------
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("path", ["weights", "config.json"])
 @pytest.mark.parametrize("wanted", [{}, {"Range": "bytes=0-5"}], ids=["whole", "range"])
 def test_wrong_bytes_of_the_hub_never_end_as_a_complete_response(world, path, wanted):
@@ -211,6 +216,7 @@ def test_wrong_bytes_of_the_hub_never_end_as_a_complete_response(world, path, wa
     assert host.read(path) == FILES[path]
 
 
+@pytest.mark.full
 def test_a_lying_reader_poisons_nobody_not_even_who_resumes(world, tmp_path, monkeypatch):
     world.read_lost_parts_soon()
     lie = bytes(100) + WEIGHTS[100:]
@@ -237,6 +243,7 @@ def test_a_lying_reader_poisons_nobody_not_even_who_resumes(world, tmp_path, mon
         host = world.host()
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("down", [False, True], ids=["together", "alone"])
 def test_a_partial_that_is_written_to_meanwhile_is_not_stored(world, down):
     world.read_lost_parts_soon()
@@ -267,6 +274,7 @@ def test_a_partial_that_is_written_to_meanwhile_is_not_stored(world, down):
 # -- outages --------------------------------------------------------------------------------------
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(("status", "told"), [(503, 503), (429, 429)])
 def test_known_revisions_are_served_without_the_hub(world, status, told):
     first, second = world.host("a"), world.host("b")

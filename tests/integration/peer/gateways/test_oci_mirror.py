@@ -33,6 +33,7 @@ def world(tmp_path, monkeypatch):
         yield world
 
 
+@pytest.mark.full
 def test_two_hosts_and_both_forms_take_a_layer_once(world):
     a, b = world.host("a"), world.host("b")
     assert a.get(BLOB).data == LAYER
@@ -93,6 +94,7 @@ def test_a_known_public_image_outlasts_an_outage_and_a_restart(world, monkeypatc
     assert (host.get(TAG).data, host.get(BLOB).data) == (world.image.manifest, LAYER)
 
 
+@pytest.mark.full
 def test_a_refusal_ends_what_is_known(world):
     host, registry = world.host(), world.registry
     registry.add_image("team/app", "2", [b"two"])
@@ -133,6 +135,7 @@ def test_the_registry_decides_about_each_caller(world, caplog, auth, shared):
     assert ann["Authorization"].split()[1] not in f"{kept}{caplog.text}{host.said}"
 
 
+@pytest.mark.full
 def test_a_repository_that_claims_a_shared_layer_does_not_get_it(world):
     world.read_lost_parts_soon()
     registry = world.registry

@@ -38,6 +38,7 @@ def counts(host):
     return host.peer.sources.counters.mirrored.read()
 
 
+@pytest.mark.full
 def test_two_hosts_cost_one_pull_and_one_plain_request_for_a_layer(world):
     a, b, registry = world.host("a"), world.host("b"), world.registry
     for host in (a, b, b):
@@ -50,6 +51,7 @@ def test_two_hosts_cost_one_pull_and_one_plain_request_for_a_layer(world):
     assert counts(b)["store"] == len(LAYER)
 
 
+@pytest.mark.full
 def test_a_new_host_pulls_by_digest_in_an_outage_but_only_from_that_repository(world):
     a, b, c = (world.host(one) for one in "abc")
     pinned = f"manifests/{world.image.digest}"
@@ -87,6 +89,7 @@ def test_a_layer_needs_neither_ranges_nor_a_length(world):
     assert (host.get(TAG).status, host.get(BLOB).data) == (200, LAYER)
 
 
+@pytest.mark.full
 def test_a_client_that_cannot_fall_back_waits_for_a_late_first_byte(world, monkeypatch):
     for name in ("FIRST_S", "LEAD_S", "ANSWER_S", "CROWDED_S", "LOOK_S"):
         monkeypatch.setattr(bodies, name, 0)
@@ -103,6 +106,7 @@ def test_a_client_that_cannot_fall_back_waits_for_a_late_first_byte(world, monke
     assert host.ask(f"/v2/{world.registry.host}/team/app/{BLOB}").data == LAYER
 
 
+@pytest.mark.full
 def test_a_login_takes_over_when_the_anonymous_quota_ends(world):
     registry, host = world.registry, world.host()
     ann = registry.bearer("ann", "team/app")

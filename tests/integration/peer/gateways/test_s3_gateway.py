@@ -241,6 +241,7 @@ def test_any_text_is_a_marker(site, s3):
     assert s3.listed(after="a" * 900) == ["b"]
 
 
+@pytest.mark.full
 def test_a_longer_name_hides_the_files_at_its_place(site, s3):
     hidden = "dir/both", "dir/only", "file/a", "leaf", "dir@v1/a"
     site.publish("m", dict.fromkeys((*hidden, "dir2/a", "dir@other/a"), b"1"))
@@ -254,6 +255,7 @@ def test_a_longer_name_hides_the_files_at_its_place(site, s3):
     assert {f"m@v1/{path}" for path in hidden} < set(s3.listed("m@v1/"))
 
 
+@pytest.mark.full
 def test_a_name_without_a_source_fails_only_its_own_listing(site, s3, monkeypatch, caplog):
     def list_files(request):
         if request.name == lost:

@@ -101,6 +101,7 @@ def test_only_a_digest_is_bound_without_access(world, registry):
     assert registry.requests == []
 
 
+@pytest.mark.full
 def test_a_corrupt_layer_is_never_published(world, registry, tmp_path, monkeypatch):
     claim_part = world.client.claim_part
 

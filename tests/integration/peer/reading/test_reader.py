@@ -81,7 +81,7 @@ def steps_of(work):
     return steps
 
 
-@pytest.mark.full
+@pytest.mark.extended
 @pytest.mark.parametrize("stored", [False, True], ids=["from peers", "from the store"])
 def test_a_small_file_costs_the_same_in_a_set_of_100_and_of_100_000(world, tmp_path, stored):
     def cost(count):

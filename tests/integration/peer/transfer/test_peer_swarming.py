@@ -217,6 +217,7 @@ def test_a_content_reads_like_a_file(sharing: Peer, other: Peer, tmp_path: Path)
         file.read()
 
 
+@pytest.mark.full
 def test_what_is_read_first_is_fetched_first(
     trackers: FakeClient, other: Peer, tmp_path: Path
 ) -> None:

@@ -546,6 +546,7 @@ def test_requests_behind_one_that_would_wait_are_given_back_too(
             two.reply(4)
 
 
+@pytest.mark.full
 def test_a_crowd_takes_turns(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """Broken if a download does not understand that it has to wait, or misses its turn."""
     fix_uplink(monkeypatch, runs=1, late_s=0.2)

@@ -114,6 +114,7 @@ def test_a_tree_arrives_as_it_is(world: World) -> None:
     assert os.access(fetched.path / "run", os.X_OK)
 
 
+@pytest.mark.full
 def test_a_tree_of_a_thousand_small_files_arrives(world: World) -> None:
     """Broken if small files are mixed up in the runs they share."""
     top = world.directory / "tree"
@@ -162,6 +163,7 @@ def test_two_and_three_seeders_share_the_work(
     assert sum(hooked.opened for hooked in hooks) == 400
 
 
+@pytest.mark.full
 def test_a_seeder_that_dies_is_replaced(world: World) -> None:
     """Broken if a download ends with the seeder it began with."""
     path = world.random_file(2000)
@@ -371,6 +373,7 @@ def test_what_the_machine_refuses_ends_a_download_at_once(
         world.fetch(content)
 
 
+@pytest.mark.full
 def test_a_fetch_in_another_process_needs_little_memory(world: World) -> None:
     """Broken if memory grows with the file: a peer holds one piece for each connection."""
     path = world.directory / "source"

@@ -59,6 +59,7 @@ def test_a_blocking_program_does_not_import_asyncio():
     assert subprocess.run([sys.executable, "-c", program], timeout=LIMIT_S).returncode == 0
 
 
+@pytest.mark.full
 @in_loop
 async def test_calls_and_listings_give_what_the_blocking_ones_give(cluster, monkeypatch):
     monkeypatch.setattr(tracker_client, "FILES_PAGE", 2)
@@ -78,6 +79,7 @@ async def test_calls_and_listings_give_what_the_blocking_ones_give(cluster, monk
         await client.status()
 
 
+@pytest.mark.full
 @in_loop
 async def test_a_watch_outlasts_cancelled_steps_and_loses_no_change(cluster, monkeypatch):
     polls = calls_of(monkeypatch, Requester, "wait")
@@ -103,6 +105,7 @@ async def test_a_watch_outlasts_cancelled_steps_and_loses_no_change(cluster, mon
         assert await rest == "ended"
 
 
+@pytest.mark.full
 @in_loop
 async def test_a_watch_needs_no_with_statement(cluster):
     async with async_client(cluster) as client:
@@ -115,6 +118,7 @@ async def test_a_watch_needs_no_with_statement(cluster):
         assert [change async for change in changes] == []
 
 
+@pytest.mark.full
 @in_loop
 async def test_cancelling_ends_each_call_that_waits_for_a_silent_tracker(cluster, monkeypatch):
     async with async_client(cluster) as client:

@@ -95,6 +95,7 @@ def test_a_pickled_client_connects_again_and_holds_no_key(client):
         assert (copy.lookup("k").version, copy.config.deadline_s) == (1, 60)
 
 
+@pytest.mark.full
 def test_completion_shows_every_call(client):
     words = rlcompleter.Completer({"c": client}).attr_matches("c.re")
     assert {"c.remove(", "c.retry_rollout("} <= set(words)

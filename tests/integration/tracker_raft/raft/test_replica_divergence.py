@@ -23,6 +23,7 @@ async def past_a_check(nodes: list[Node]) -> None:
     await until(lambda: all(node.machine.applied >= goal or node.fatal for node in nodes))
 
 
+@pytest.mark.full
 @story
 async def test_a_replica_whose_state_was_changed_stops_and_names_the_entry(tmp_path: Path) -> None:
     """Broken: a replica that diverged answers reads, and one day leads."""

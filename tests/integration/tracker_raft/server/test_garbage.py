@@ -268,6 +268,7 @@ def test_more_clients_than_allowed_are_told_to_come_back(tmp_path: Path) -> None
     run(story())
 
 
+@pytest.mark.full
 def test_a_client_that_does_not_read_is_cut_off(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

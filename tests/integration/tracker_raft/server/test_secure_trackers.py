@@ -31,6 +31,9 @@ from tracker_raft.protocol import wire
 from tracker_raft.protocol.commands import OpenSession
 from tracker_raft.raft.membership.identity import NodeHello
 
+pytestmark = pytest.mark.full
+
+
 WAIT_S = 60.0
 HALF_HANDSHAKES = 1000
 
@@ -175,7 +178,6 @@ def test_a_connection_in_the_clear_is_told_how_to_join(alone: Trackers) -> None:
                 connection.reply()
 
 
-@pytest.mark.full
 def test_a_tracker_links_as_itself_only(trackers: Trackers) -> None:
     """Broken: one tracker can cast the votes of all."""
     n3 = trackers.authorities.credentials(AccessRole.TRACKER, "n3")
@@ -212,7 +214,6 @@ def test_requests_need_the_right_role(alone: Trackers) -> None:
         assert reply["error"] == "forbidden" and "p2p-cluster join" in reply["message"]
 
 
-@pytest.mark.full
 def test_changes_are_audited_by_certificate(trackers: Trackers) -> None:
     """Broken: nobody can tell who changed a name, or one client writes as another."""
     ann, bob = (trackers.authorities.credentials(AccessRole.PUBLISHER, name) for name in ("a", "b"))
@@ -239,7 +240,6 @@ def test_changes_are_audited_by_certificate(trackers: Trackers) -> None:
         assert (last.action, last.detail) == ("set_retention", "versions_kept = 7")
 
 
-@pytest.mark.full
 def test_a_change_of_members_is_audited(trackers: Trackers) -> None:
     """Broken: a tracker is gone, and nobody can tell who removed it."""
     cluster = trackers.cluster
@@ -253,7 +253,6 @@ def test_a_change_of_members_is_audited(trackers: Trackers) -> None:
         assert found == (cluster.identity.principal.key, "remove_node", follower)
 
 
-@pytest.mark.full
 def test_a_team_decides_who_writes_its_names(trackers: Trackers) -> None:
     """Broken: a publisher replaces the names of a team, or a tracker refuses a member because it is
     behind."""
@@ -334,7 +333,6 @@ def test_requests_are_encrypted_on_one_machine_too(alone: Trackers) -> None:
     assert name.encode() not in middle.seen
 
 
-@pytest.mark.full
 def test_half_handshakes_disturb_nobody(trackers: Trackers) -> None:
     """Broken: a stranger who begins handshakes stops consensus, or keeps clients out."""
     cluster = trackers.cluster

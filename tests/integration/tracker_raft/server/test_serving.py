@@ -454,6 +454,7 @@ async def snapshot(client: Client, session: int, seq: int) -> wire.Message:
     return await client.ask(op="snapshot", hold=True, deadline_ms=DEADLINE_MS)
 
 
+@pytest.mark.full
 def test_nobody_is_kept_from_a_backup(tmp_path: Path) -> None:
     """Broken: who holds all snapshots, or waits for ones that never come, leaves a cluster without
     backups for as long as they like."""

@@ -274,6 +274,7 @@ def test_a_client_that_does_not_read_is_closed(monkeypatch: pytest.MonkeyPatch) 
     run(story)
 
 
+@pytest.mark.full
 def test_a_long_response_is_made_while_it_is_read() -> None:
     """Broken: a file is read into memory for a client that does not read, or one request after it
     gets the wrong answer."""
@@ -350,6 +351,7 @@ def test_events_reach_all_listeners_but_slow_ones_are_dropped() -> None:
     run(story)
 
 
+@pytest.mark.full
 def test_thousands_of_connections() -> None:
     """Broken: whoever opens many connections makes a tracker unobservable."""
 

@@ -135,6 +135,7 @@ def test_it_runs_as_a_module(logs: tuple[Path, Path]) -> None:
     assert "contradict each other" in ran.stdout
 
 
+@pytest.mark.full
 def test_python_runs_the_commands_of_the_chart_by_their_former_path():
     command = [sys.executable, "-m", "tracker_raft.admin.kubernetes", "--help"]
     assert "beside-server" in subprocess.check_output(command, text=True)

@@ -190,6 +190,7 @@ def test_nothing_comes_while_reading_is_paused(authorities: Authorities) -> None
     run(authorities, story)
 
 
+@pytest.mark.full
 def test_all_bytes_that_wait_are_counted(authorities: Authorities) -> None:
     """Broken: a client that reads no replies fills the memory, and no limit notices."""
 

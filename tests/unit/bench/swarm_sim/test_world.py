@@ -41,6 +41,7 @@ def test_everybody_gets_everything(name: str, choice: str, seed: int) -> None:
     assert 1.0 <= outcome.sent_copies < 1.6 or name in ("gone", "churn")
 
 
+@pytest.mark.full
 def test_a_seed_replays_a_run() -> None:
     """Broken: what a simulated swarm did could not be looked at again."""
     churn = RUNS["churn"]

@@ -5,6 +5,7 @@ import os
 
 import pytest
 from core_host import Host
+from in_memory import tmp_path as tmp_path
 
 from peer.agent import ownership
 from peer.store.local.bindings import Bindings
@@ -12,6 +13,8 @@ from tracker_raft.errors import LimitReached, LocalError, NoTracker
 from tracker_raft.protocol.commands import REPORTS_MAX
 from tracker_raft.support.system.own_files import open_own
 from tracker_raft.versions import NEWEST
+
+pytestmark = pytest.mark.full
 
 
 @pytest.fixture

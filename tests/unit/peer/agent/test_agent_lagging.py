@@ -4,6 +4,7 @@ import logging
 from types import SimpleNamespace
 
 import pytest
+from in_memory import tmp_path as tmp_path
 from switched_server import HAS, Server
 from virtual_runner import Pending
 
@@ -91,6 +92,7 @@ def host(tmp_path, request):
     return Slow(tmp_path, *request.param)
 
 
+@pytest.mark.full
 def test_a_single_correction_takes_effect_at_once(host):
     host.push(2, 3)
     assert host.fetching() == {3}
@@ -98,6 +100,7 @@ def test_a_single_correction_takes_effect_at_once(host):
     assert (host.linked(), host.row()) == (3, HAS)
 
 
+@pytest.mark.full
 def test_a_lagging_host_finishes_versions_and_is_ready_only_with_the_newest(host):
     host.push(2, 3, 4, 5)
     host.finish_fetches()
@@ -112,6 +115,7 @@ def test_a_lagging_host_finishes_versions_and_is_ready_only_with_the_newest(host
     assert host.loaded == ([1, 3, 5, 6] if host.command else [])
 
 
+@pytest.mark.full
 def test_a_correction_after_a_burst_takes_effect_at_once(host):
     host.push(2, 3, 4)
     host.finish_fetches()
@@ -184,6 +188,7 @@ def queued(tmp_path):
     return host
 
 
+@pytest.mark.full
 def test_a_queued_host_keeps_its_place_and_loads_the_newest_version(queued):
     queued.push(3)
     sent = len(queued.turns_sent())
@@ -195,6 +200,7 @@ def test_a_queued_host_keeps_its_place_and_loads_the_newest_version(queued):
     assert queued.loaded == [1, 6]
 
 
+@pytest.mark.full
 def test_a_queued_host_loads_its_version_if_it_cannot_fetch_the_newest(queued):
     queued.push(3)
     queued.push(4, has_source=False)
@@ -214,6 +220,7 @@ def test_a_version_that_has_halted_elsewhere_is_never_loaded(tmp_path):
     assert (host.loaded, host.fetching()) == ([1], {4})
 
 
+@pytest.mark.full
 def test_a_slow_load_is_followed_by_the_newest_version(tmp_path):
     host = Slow(tmp_path)
     host.is_slow = False
@@ -243,6 +250,7 @@ def stored(host):
     return host.versions(host.store.snapshot().stored)
 
 
+@pytest.mark.full
 def test_another_name_does_not_evict_the_last_good_version(ahead):
     ahead.place("data", "data")
     ahead.wait(30)

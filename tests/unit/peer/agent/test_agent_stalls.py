@@ -5,6 +5,7 @@ from contextlib import contextmanager
 
 import pytest
 from core_host import Host
+from in_memory import tmp_path as tmp_path
 
 from peer.agent.heartbeat import LEASE_S
 from peer.agent.stalls import BUSY_BYTES, HANG_S
@@ -93,6 +94,7 @@ def test_a_slow_call_fails_nothing_while_the_disk_writes(host, monkeypatch):
     assert late == ["failed"]
 
 
+@pytest.mark.full
 def test_a_call_that_hangs_for_one_name_fails_no_other(host, monkeypatch):
     def meanwhile():
         with only(host, lambda name: name != "agent-paths"):  # it waits for the same path
@@ -112,6 +114,7 @@ def test_a_call_that_hangs_for_one_name_fails_no_other(host, monkeypatch):
     assert late == ["failed", "has"]
 
 
+@pytest.mark.full
 def test_a_download_that_hangs_outside_the_seam_is_reported(host, monkeypatch):
     def probed():
         host.wait(int(HANG_S) + 5)

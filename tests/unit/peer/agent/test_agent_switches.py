@@ -3,6 +3,7 @@
 import errno
 
 import pytest
+from in_memory import tmp_path as tmp_path
 from switched_server import FAILED, HAS, Server
 
 from peer.store.disk import DISK
@@ -57,6 +58,7 @@ def test_a_restart_and_a_mended_link_run_no_command_and_take_no_turn(host):
     assert (host.loaded, host.row(), host.turns_sent()) == ([1], HAS, sent)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("at_once", [None, 1])
 def test_a_failure_returns_the_host_and_waits_for_a_retry(host, at_once):
     host.broken[2] = "shape mismatch"
@@ -102,6 +104,7 @@ def test_a_first_version_that_fails_keeps_its_link(tmp_path):
     assert (host.ran[-1].previous_path, host.row()) == (None, HAS)
 
 
+@pytest.mark.full
 def test_a_host_returns_without_trackers_and_reports_later(host):
     host.broken[2] = "no"
     host.during.append(lambda: setattr(host.trackers, "away", True))
@@ -114,6 +117,7 @@ def test_a_host_returns_without_trackers_and_reports_later(host):
     assert (host.loaded, host.row()) == ([1, 2, 1], FAILED)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(("at_once", "alone"), [(None, [1, 2, 2]), (1, [1, 2])])
 def test_an_interrupted_command_runs_again_and_needs_trackers_only_if_paced(host, at_once, alone):
     second = host.cut_power_in_the_command("v2", at_once=at_once)
@@ -125,6 +129,7 @@ def test_an_interrupted_command_runs_again_and_needs_trackers_only_if_paced(host
     assert (host.loaded, host.row()) == ([1, 2, 2], HAS)
 
 
+@pytest.mark.full
 def test_an_interrupted_switch_returns_if_the_rollout_has_halted(host):
     second = host.cut_power_in_the_command("v2", at_once=2)
     host.other_host(TurnStep.FAILED, 2, second)
@@ -136,6 +141,7 @@ def test_an_interrupted_switch_returns_if_the_rollout_has_halted(host):
     assert host.turns_sent() == sent
 
 
+@pytest.mark.full
 def test_an_interrupted_switch_returns_if_the_next_version_does_not_come(host):
     host.cut_power_in_the_command("v2", at_once=1)
     host.place("m", "v3", has_source=False, at_once=1)
@@ -144,6 +150,7 @@ def test_an_interrupted_switch_returns_if_the_next_version_does_not_come(host):
     assert [*host.trackers.switches()] == []
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("command", ["reload", None])
 def test_a_host_keeps_its_version_until_its_turn_comes(host, command):
     host.command = command
@@ -189,6 +196,7 @@ def test_a_turn_that_arrives_after_its_lease_begins_nothing(host):
     assert (host.loaded, host.row()) == ([1, 2], HAS)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("place", [SWITCHES, "bindings"])
 def test_a_full_disk_gives_the_turn_back_and_halts_nothing(host, place):
     host.disk.fail(errno.ENOSPC, only=lambda call: call.op == "create" and place in str(call.path))
@@ -244,6 +252,7 @@ def test_an_unplaced_name_keeps_its_link_until_the_command_ends(host):
     assert not [*(host.store.directory / SWITCHES).iterdir()]
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("then", ["tag", "unplace", "remove"])
 def test_a_server_keeps_its_version_when_the_broken_one_is_removed_with_its_tag(host, then):
     trackers, host.broken[2] = host.trackers, "no"
@@ -297,6 +306,7 @@ def test_names_with_one_command_switch_one_after_the_other(host):
     assert (seen, [one.name for one in host.ran]) == ([2], ["m", "m", "n"])
 
 
+@pytest.mark.full
 def test_an_older_cluster_gets_the_failure_as_a_report(tmp_path):
     host = Server(tmp_path.resolve(), version=4)
     host.release("v1")

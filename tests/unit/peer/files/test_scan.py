@@ -37,6 +37,7 @@ def test_a_directory_becomes_a_manifest(tmp_path: Path) -> None:
     assert [Path(source.path).name for source in found.sources] == ["z.a", "b"]
 
 
+@pytest.mark.full
 def test_hashing_does_not_depend_on_the_threads(tmp_path: Path) -> None:
     """Broken if slices of large files are put together in the order they were finished."""
     (tmp_path / "large").write_bytes(os.urandom(40 * 1024 * 1024 + 1))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -45,6 +46,7 @@ def test_what_is_kept_is_never_removed() -> None:
     assert to_evict(holdings, {b"x": 10}, 29) is None
 
 
+@pytest.mark.full
 @given(HOLDINGS, FILES, st.integers(0, 40))
 def test_no_more_goes_than_has_to(
     holdings: list[Holding], new: dict[bytes, int], limit: int

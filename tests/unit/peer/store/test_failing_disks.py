@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from content_store_driver import check_store, put, random_file, rot
 from faulty_disk import FaultyDisk, PowerCut
+from in_memory import tmp_path as tmp_path
 from store_driver import PIECE, make_tree
 
 from peer.store import ContentStore, integrity

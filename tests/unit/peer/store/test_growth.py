@@ -39,6 +39,7 @@ def look(store):
     return store.snapshot(), store.contents(), store.used_bytes(), store.room_bytes()
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("is_full", [False, True])
 def test_one_fetch_costs_the_same_in_a_larger_store(tmp_path, is_full):
     calls = []
@@ -53,6 +54,7 @@ def test_one_fetch_costs_the_same_in_a_larger_store(tmp_path, is_full):
     assert calls[1] <= calls[0] + 5  # a directory of files may exist or not
 
 
+@pytest.mark.full
 def test_gc_grows_with_the_contents(tmp_path):
     calls = []
     for count in (5, 50):

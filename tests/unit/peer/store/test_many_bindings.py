@@ -1,10 +1,13 @@
 """The bindings of evicted versions do not pile up."""
 
+import pytest
+
 from peer.store import ContentStore
 from peer.store.local import bindings
 from tracker_raft.protocol.commands import ContentId, FileRecord
 
 
+@pytest.mark.full
 def test_only_the_newest_bindings_wait_for_their_content(tmp_path, monkeypatch):
     monkeypatch.setattr(bindings, "REFRESH_S", 0)
     known = bindings.Bindings(ContentStore(tmp_path / "store").directory)

@@ -58,6 +58,7 @@ def test_a_rare_option_is_named_by_help_explained_by_help_all_and_completed(name
     assert not any(one.required for one in main.commands[name].params if rare & set(one.opts))
 
 
+@pytest.mark.full
 def test_every_command_takes_help_all_and_none_explains_many_options_without_it():
     for name, command in main.commands.items():
         for path in ([name], *([name, inner] for inner in getattr(command, "commands", ()))):

@@ -214,6 +214,7 @@ def test_no_trackers_or_too_many_are_refused(count: int) -> None:
         rotation(*(Address("127.0.0.1", 7000 + number) for number in range(count)))
 
 
+@pytest.mark.full
 @given(st.data())
 def test_every_round_ends_and_never_asks_one_endpoint_twice(data: st.DataObject) -> None:
     """Broken: some order of answers and failures makes a round endless or skips a live tracker."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -12,6 +13,7 @@ from tracker_raft.machine.wide_dict import WideDict, any_in, set_each, set_each_
 KEYS = st.lists(st.text(max_size=3), max_size=30, unique=True)
 
 
+@pytest.mark.full
 @given(KEYS, KEYS, KEYS, st.lists(st.text(max_size=3), max_size=10))
 def test_it_holds_what_a_dict_holds(
     first: list[str], second: list[str], third: list[str], gone: list[str]
@@ -38,6 +40,7 @@ def test_it_holds_what_a_dict_holds(
             assert wide[key] == plain[key]
 
 
+@pytest.mark.full
 def test_no_more_than_a_small_part_of_it_is_ever_moved_at_once() -> None:
     """Broken: all trackers stop for half a second at the same entry, and nobody leads."""
     wide: WideDict[int, None] = WideDict()

@@ -506,6 +506,7 @@ ALMOST_NAMES = st.text(alphabet="aZ0._-/@ \nä\u0660", max_size=5) | st.just("x"
 NAMES = st.from_regex(fields.PLAIN_NAME, fullmatch=True)
 
 
+@pytest.mark.full
 @given(st.lists(NAMES | NAMES | NAMES | ALMOST_NAMES, min_size=1, max_size=6))
 def test_names_are_plain_together_if_each_of_them_is(names: list[str]) -> None:
     """Broken: a name that none may have is bound by the one that publishes many; or each of many is

@@ -38,6 +38,7 @@ def test_an_entry_without_operations_carries_time_alone() -> None:
     assert unpack_entry(pack_entry(2**63 - 1, [])) == Entry(2**63 - 1, ())
 
 
+@pytest.mark.full
 def test_an_entry_reads_the_same_whatever_the_number_of_operations() -> None:
     """If this fails, a batch of an unlucky size (a msgpack header boundary) is unreadable."""
     one = pack_operation(1, 1, 1, {"op": "open_session"})

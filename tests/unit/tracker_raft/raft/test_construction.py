@@ -5,6 +5,8 @@ from __future__ import annotations
 import ast
 from pathlib import Path
 
+import pytest
+
 import tracker_raft.raft
 
 COLLABORATORS_MAX = 7
@@ -28,6 +30,7 @@ def collaborators(init: ast.FunctionDef) -> list[str]:
     return found
 
 
+@pytest.mark.full
 def test_no_part_has_more_than_seven_collaborators() -> None:
     """Broken: a part is bound to the whole house again, and nobody can build it by itself."""
     (package,) = map(Path, tracker_raft.raft.__path__)

@@ -133,6 +133,7 @@ class Asked:
 OLD, NEW = Asked(ROWS_SINCE - 1), Asked(ROWS_SINCE)
 
 
+@pytest.mark.full
 @given(PUBLISHES, st.lists(st.sampled_from(["name", "content", "size", "seq"]), max_size=1))
 def test_a_publish_by_the_short_way_is_the_same_publish(
     fields: dict[str, Any], lacking: list[str]

@@ -34,6 +34,7 @@ def test_each_kind_of_field_has_a_form():
         json_ready(object())
 
 
+@pytest.mark.full
 def test_fastapi_and_pydantic_write_the_same_json():
     encoders, pydantic = pytest.importorskip("fastapi.encoders"), pytest.importorskip("pydantic")
     assert encoders.jsonable_encoder(OUTER) == DATA

@@ -47,6 +47,7 @@ def test_the_faults_are_those_of_the_seed_and_stand_in_the_history() -> None:
     assert history.faults[0].name == "pause-leader"
 
 
+@pytest.mark.full
 def test_a_fault_that_does_not_heal_fails_the_test() -> None:
     """Broken: a test passes on a cluster that is broken, or waits for ever."""
     with pytest.raises(LookupError, match="does not come back") as failed:  # noqa: SIM117

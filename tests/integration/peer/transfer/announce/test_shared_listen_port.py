@@ -15,6 +15,7 @@ from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, LocalError
 
 
+@pytest.mark.full
 def test_a_port_from_the_environment_gives_way(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

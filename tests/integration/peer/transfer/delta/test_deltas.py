@@ -178,6 +178,7 @@ def test_scattered_changes_travel_whole_from_a_sender_without_the_old_version(
     assert travelled(versions.update()) > 0.95 * 3 * MB
 
 
+@pytest.mark.full
 def test_a_patch_is_made_once_and_passed_on(
     versions: Versions, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -360,6 +361,7 @@ def test_the_cache_of_a_sender_is_bounded(
     assert 0 < sum(map(len, cache.values())) <= 20_000
 
 
+@pytest.mark.full
 def test_outlines_are_left_out_while_values_stay_in_place(
     versions: Versions, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -371,6 +373,7 @@ def test_outlines_are_left_out_while_values_stay_in_place(
     assert outlined < sum(one.count for one in asked(answered, GetDelta)) * 2 / 3
 
 
+@pytest.mark.full
 def test_moved_pieces_are_found_without_their_outlines(versions, monkeypatch):
     answered = spy(monkeypatch, upload.UploadConnection, "_answer")
     old = noise(20 * MB)
@@ -380,6 +383,7 @@ def test_moved_pieces_are_found_without_their_outlines(versions, monkeypatch):
     assert sum(one.count for one in asked(answered, GetOutline)) < pieces
 
 
+@pytest.mark.full
 def test_an_agent_updates_a_placed_name_from_its_store(versions: Versions) -> None:
     """The publisher of the second version has the first only in the store of that agent."""
     old, trackers = noise(3 * MB), versions.trackers

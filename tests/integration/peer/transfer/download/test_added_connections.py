@@ -26,6 +26,7 @@ def wanted(monkeypatch):
     return count
 
 
+@pytest.mark.full
 def test_added_connections_get_requests_and_end_without_loss(world, wanted):
     content = world.seed(world.random_file(512), "seeder")
     gate = Gate(holds=lambda upload: upload.bytes_sent > 0).hold(world.seeders["seeder"])

@@ -50,6 +50,7 @@ def world(tmp_path: Path) -> Iterator[World]:
         yield world
 
 
+@pytest.mark.full
 def test_two_hundred_silent_peers_hide_no_living_one(world: World) -> None:
     """Broken if those that never answer hold the places until their time is over: each of them
     takes the connection and is silent for longer than the whole download is given."""

@@ -208,6 +208,7 @@ def test_a_seeder_names_who_serves_and_nobody_else(world: World) -> None:
 names = st.text("abc", min_size=1, max_size=9)
 
 
+@pytest.mark.full
 @given(st.lists(st.builds(record, names)))
 def test_others_are_read_as_they_were_named(exchange: list[PeerRecord]) -> None:
     """Broken if a peer is banned for honest words, or believed whatever it says."""

@@ -147,6 +147,7 @@ def test_a_large_transfer_does_not_hold_up_a_small_one(world, pool):
         assert running.result().bytes == 64 * PIECE
 
 
+@pytest.mark.full
 def test_forty_downloads_at_once_share_a_few_connections(world, accepted, monkeypatch):
     monkeypatch.setattr(lending, "PEER_CONNECTIONS_MAX", 3)
     content = world.seed(world.random_file(1))

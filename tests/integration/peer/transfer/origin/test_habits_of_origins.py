@@ -170,6 +170,7 @@ def test_a_fetch_whose_readers_all_hang_fails(world, monkeypatch):
     wait_until(lambda: "origin-read" not in {one.name for one in threading.enumerate()}, "it ends")
 
 
+@pytest.mark.full
 def test_a_rate_limit_pauses_all_peers(world, monkeypatch):
     server, waits, over = world.server, [], threading.Event()
     refuse, pause, ask = answering(429, RateLimit='"a";r=0;t=299'), work.OriginWork._pause, []

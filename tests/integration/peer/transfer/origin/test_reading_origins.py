@@ -39,6 +39,7 @@ def world(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[World]:
         yield world
 
 
+@pytest.mark.full
 def test_many_peers_read_each_byte_once_and_publish(world: World) -> None:
     """Broken: twenty machines load a model twenty times through one uplink."""
     world.client.bind_origin(NAME, world.server.url, sha256=hashlib.sha256(DATA).hexdigest())
@@ -101,6 +102,7 @@ def test_the_origin_is_not_listed_while_the_partial_is_prepared(
     assert requests == [1]
 
 
+@pytest.mark.full
 def test_a_server_without_ranges_is_read_once_as_well(world: World) -> None:
     """Broken: each part is read from the start of the file."""
 
@@ -154,6 +156,7 @@ def test_a_server_that_is_busy_or_has_moved_is_read(
     assert (world.directory / "copy").read_bytes() == DATA
 
 
+@pytest.mark.full
 def test_a_file_that_changes_midway_is_read_anew(world: World) -> None:
     """Broken: half of the old version and half of the new one are published."""
     new = bytes(reversed(DATA))
@@ -291,6 +294,7 @@ def test_the_part_of_a_dead_peer_is_read_by_the_next(world: World) -> None:
     assert (world.directory / "copy").read_bytes() == DATA
 
 
+@pytest.mark.full
 def test_the_pieces_of_a_dead_peer_are_read_with_its_part(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -323,6 +327,7 @@ def read_and_lost(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(work, "LOST_ALONE_S", 0.05)
 
 
+@pytest.mark.full
 def test_pieces_that_left_with_their_only_peer_are_read_again(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -333,6 +338,7 @@ def test_pieces_that_left_with_their_only_peer_are_read_again(
     assert world.server.sent >= 2 * len(DATA)
 
 
+@pytest.mark.full
 def test_a_fetch_that_ends_while_it_looks_at_the_origin_can_be_repeated(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -421,6 +427,7 @@ def test_the_progress_of_an_agent_shows_the_origin_and_the_rate(world, monkeypat
         reading.close()
 
 
+@pytest.mark.full
 def test_an_agent_reads_two_names_of_one_file(world: World) -> None:
     """Broken: the second name ends the reservation of the first, and removes its files."""
     names, lines = {NAME, "models/b"}, list[str]()

@@ -115,6 +115,7 @@ def through(
             return middle, fetched.banned
 
 
+@pytest.mark.full
 def test_a_listener_sees_no_piece(cluster: CertifiedPeers, tmp_path: Path) -> None:
     """Broken: with 'tls' the pieces, or the names of contents, cross the network in the clear."""
     secret = os.urandom(32)
@@ -186,6 +187,7 @@ def test_a_refused_certificate_is_named(
             link.close()
 
 
+@pytest.mark.full
 def test_peers_trade_over_encrypted_connections(cluster: CertifiedPeers, tmp_path: Path) -> None:
     """Broken: announcements, which another thread sends, disturb what a connection receives."""
     (tmp_path / "f").write_bytes(os.urandom(16 * MIB))

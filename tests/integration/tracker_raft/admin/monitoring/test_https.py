@@ -45,6 +45,7 @@ def user(tracker: Tracker, role: AccessRole, place: Path) -> Credentials:
     return Authorities.of(tracker.identity.directory, place).credentials(role, "ann")
 
 
+@pytest.mark.full
 def test_the_certificate_has_the_address_and_any_host_header_is_served(tracker: Tracker) -> None:
     """Broken: a scrape by the tracker's address or by a DNS alias fails."""
     context, alias = verifying(tracker), {"Host": "alias.example:7080"}
@@ -54,6 +55,7 @@ def test_the_certificate_has_the_address_and_any_host_header_is_served(tracker: 
         http_client.get(tracker.http, "/livez", context, name=NAME)
 
 
+@pytest.mark.full
 def test_only_a_certificate_gets_a_link(tracker: Tracker) -> None:
     """Broken: a stranger sees all names, or a leaked link prolongs itself for ever."""
     anybody = verifying(tracker)
@@ -69,6 +71,7 @@ def test_only_a_certificate_gets_a_link(tracker: Tracker) -> None:
     assert (status("/link/guessed/stats"), status("/link//stats")) == (403, 403)
 
 
+@pytest.mark.full
 @pytest.mark.skipif(shutil.which("openssl") is None, reason="openssl is missing")
 def test_a_client_without_ed25519_gets_the_announced_certificate(tracker: Tracker) -> None:
     """Broken: browsers fail in the handshake, or 'page' prints another fingerprint."""
@@ -81,6 +84,7 @@ def test_a_client_without_ed25519_gets_the_announced_certificate(tracker: Tracke
     assert link["fingerprint"] == shown.fingerprint(hashes.SHA256()).hex()
 
 
+@pytest.mark.full
 def test_a_link_ends_with_the_key_that_made_it(tracker: Tracker, tmp_path: Path) -> None:
     """Broken: a revoked operator goes on watching in a browser."""
     ann = user(tracker, AccessRole.OPERATOR, tmp_path)
@@ -126,6 +130,7 @@ def test_the_links_of_one_key_do_not_displace_those_of_another() -> None:
     assert links.maker_of(secret, 0) == ann
 
 
+@pytest.mark.full
 def test_the_operators_certificate_leaves_prometheus_its_own(tmp_path: Path) -> None:
     """Broken: --http-cert ends the scrapes, or lets in everybody."""
     certificate, key = own_certificate(tmp_path)

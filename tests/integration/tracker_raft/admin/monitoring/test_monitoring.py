@@ -32,6 +32,9 @@ from tracker_raft.identity.authority import SERVER_NAME
 from tracker_raft.identity.credentials import DIRECTORY, Trust
 from tracker_raft.identity.principal import AccessRole
 
+pytestmark = pytest.mark.full
+
+
 WAIT_S = 60.0
 
 
@@ -61,7 +64,6 @@ def alone(tmp_path: Path) -> Iterator[Cluster]:
         yield made
 
 
-@pytest.mark.full
 def test_every_tracker_shows_all_of_them(cluster: Cluster) -> None:
     """Broken: one has to ask each tracker to see the whole cluster."""
     leader = cluster.leader()
@@ -80,7 +82,6 @@ def test_every_tracker_shows_all_of_them(cluster: Cluster) -> None:
         succeeding(shows_all)
 
 
-@pytest.mark.full
 def test_an_action_grows_old_in_a_quiet_cluster(cluster: Cluster) -> None:
     """Broken: the page shows yesterday's publish as a new one, if nothing happened since."""
     with patient_client(cluster.endpoints) as client:
@@ -96,7 +97,6 @@ def test_an_action_grows_old_in_a_quiet_cluster(cluster: Cluster) -> None:
         client.remove("old")
 
 
-@pytest.mark.full
 def test_a_killed_leader_is_an_event(cluster: Cluster) -> None:
     """Broken: the live page shows a leader that is dead, or does not say why another one leads."""
     old = cluster.leader()
@@ -134,7 +134,6 @@ def member(shown: dict[str, Any], node: str) -> dict[str, Any]:
     return next(one for one in shown["members"] if one["node"] == node)
 
 
-@pytest.mark.full
 def test_a_tracker_without_a_majority_lives_and_is_not_ready(cluster: Cluster) -> None:
     """Broken: Kubernetes restarts healthy trackers in an outage, or sends them clients."""
     last, *others = cluster.nodes
@@ -184,7 +183,6 @@ def families(text: str) -> dict[str, dict[str, float]]:
     return found
 
 
-@pytest.mark.full
 def test_the_metrics_are_those_of_the_table(cluster: Cluster, tmp_path: Path) -> None:
     """Broken: a metric of the documentation is never there, or one is there that nobody knows."""
     with patient_client(cluster.endpoints) as client:
@@ -205,7 +203,6 @@ def test_the_metrics_are_those_of_the_table(cluster: Cluster, tmp_path: Path) ->
     assert {name for name in found if not name.startswith("process_")} == documented
 
 
-@pytest.mark.full
 def test_metrics_tell_the_truth_after_a_leader_was_killed(cluster: Cluster) -> None:
     """Broken: nobody is woken by a dead tracker, or by a cluster without a leader."""
     old = cluster.leader()
@@ -258,7 +255,6 @@ def is_alive(address: str) -> bool:
     return False
 
 
-@pytest.mark.full
 def test_a_flood_at_the_http_ports_disturbs_nobody(cluster: Cluster) -> None:
     """Broken: whoever reaches the HTTP port can hold up consensus, or end a tracker."""
     stop, term = threading.Event(), reports(cluster)[0].get("term")
@@ -303,7 +299,6 @@ def test_certificates_decide_who_sees_what(alone: Cluster, tmp_path: Path) -> No
     assert statuses == [200, 200, 403, 403, 403]
 
 
-@pytest.mark.full
 def test_a_revoked_operator_follows_no_longer(alone: Cluster, tmp_path: Path) -> None:
     """Broken: an open page shows the names of all files to somebody whose key was revoked."""
     address = ports(alone)["n1"]
@@ -317,7 +312,6 @@ def test_a_revoked_operator_follows_no_longer(alone: Cluster, tmp_path: Path) ->
         assert next(own)["node"] == "n1"
 
 
-@pytest.mark.full
 def test_a_page_that_is_opened_at_once_may_ask_the_other_trackers(cluster: Cluster) -> None:
     """Broken: the page that somebody opens right after ``up`` ends with its tracker."""
     cluster.kill("n1")
@@ -344,7 +338,6 @@ def test_pages_leave_connections_to_others(alone: Cluster) -> None:
         assert http_client.get(address, "/livez")[0] == 200
 
 
-@pytest.mark.full
 def test_a_page_of_a_stranger_gets_nothing(alone: Cluster) -> None:
     """Broken: a web page in the operator's browser reads the names of all files (DNS rebinding)."""
     address = ports(alone)["n1"]
@@ -354,7 +347,6 @@ def test_a_page_of_a_stranger_gets_nothing(alone: Cluster) -> None:
     assert http_client.get(address, "/../secrets")[0] == 404
 
 
-@pytest.mark.full
 def test_an_error_leads_to_the_log_of_the_tracker(cluster: Cluster) -> None:
     """Broken: somebody reports a failed publish, and nobody finds it in the logs."""
     last, *others = cluster.nodes
@@ -370,7 +362,6 @@ def test_an_error_leads_to_the_log_of_the_tracker(cluster: Cluster) -> None:
     wait_until(lambda: f" request {request}: " in cluster.log_path(last).read_text(), "its line")
 
 
-@pytest.mark.full
 def test_names_without_a_seeder_are_found_for_the_terminal_too(alone: Cluster) -> None:
     """Broken: 'top' never says that nobody can fetch a name, unless somebody also opens the
     page."""

@@ -34,6 +34,9 @@ from tracker_raft.identity.issuer import Issuer
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.protocol import commands
 
+pytestmark = pytest.mark.full
+
+
 DAY_S = 86_400
 
 
@@ -315,7 +318,6 @@ def test_a_line_that_does_not_exist_cannot_be_ended(host: Host) -> None:
         host.operator.end_join_line(bytes(32))
 
 
-@pytest.mark.full
 def test_a_tracker_that_is_killed_while_it_joins_goes_on(tmp_path: Path) -> None:
     """Broken: after a crash in between, somebody has to clean up by hand, or invite again."""
 

@@ -157,6 +157,7 @@ def test_a_version_that_appears_during_a_look_up_is_no_lie(scene: Scene) -> None
             late.verified(first, NAME)
 
 
+@pytest.mark.full
 def test_a_change_of_publisher_is_accepted_by_one_option(scene: Scene) -> None:
     """Broken: a team cannot take turns, or whoever is accepted once is asked about for ever."""
     scene.share("anns")

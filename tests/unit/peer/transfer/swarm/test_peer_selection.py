@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 from collections import Counter
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -132,6 +133,7 @@ def test_what_is_forgotten_takes_no_memory() -> None:
     assert len(selection._rounds) == len(selection._rates) <= memory
 
 
+@pytest.mark.full
 @settings(max_examples=50, deadline=None)
 @given(st.dictionaries(st.text("abc", min_size=1), st.floats(0.0, 1e12), max_size=12))
 def test_any_rates_are_borne(found: dict[str, float]) -> None:

@@ -141,6 +141,7 @@ def test_a_name_that_is_read_at_its_origin(hosts: Hosts) -> None:
     assert (row["version"], row["bound"], row["waiting"]) == (None, True, 1)
 
 
+@pytest.mark.full
 def test_a_large_cluster_is_examined_in_slices(hosts: Hosts) -> None:
     """Broken: a thousand agents make each update of the page slow, or are never counted."""
     agents, placements = 1_000, 7

@@ -166,6 +166,7 @@ def test_a_binding_keeps_its_metadata_for_the_reader_also_after_a_restore():
     assert restored.query(ops.ReadOrigin("m"))["origin"]["meta"] == {"step": "1"}
 
 
+@pytest.mark.full
 def test_replies_fit_a_frame_with_the_longest_names_and_metadata():
     driver = Dated()
     driver.do(ops.RegisterAgent("a", "a"))

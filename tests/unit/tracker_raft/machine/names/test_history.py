@@ -80,6 +80,7 @@ def test_the_place_of_a_change_is_that_of_the_reply() -> None:
     ]
 
 
+@pytest.mark.full
 def test_exactly_so_many_are_kept_however_many_there_were() -> None:
     """Broken: trackers forget at different times, or keep more and more."""
     driver = Driver(MachineLimits(changes_kept_max=5))

@@ -250,6 +250,7 @@ def test_a_page_reads_so_many_bytes_of_histories(monkeypatch: pytest.MonkeyPatch
     assert driver.machine.query(List(after="a"))["files"] == whole["files"][1:2]
 
 
+@pytest.mark.full
 def test_a_look_up_by_content_reads_no_more_than_a_page() -> None:
     """If this fails, one small question about a content with thousands of long histories keeps a
     tracker from its heartbeats."""

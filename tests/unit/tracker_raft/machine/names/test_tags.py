@@ -173,6 +173,7 @@ def test_tags_of_a_name_are_limited_also_when_others_move() -> None:
     driver.ok(tag(1, "c"))
 
 
+@pytest.mark.full
 def test_pages_with_long_tags_are_shorter_and_lose_nothing() -> None:
     """Broken: a page of the list is too long for its frame, or names are left out."""
     driver = risen()

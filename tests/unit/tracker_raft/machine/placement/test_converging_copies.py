@@ -379,6 +379,7 @@ def test_a_replica_from_a_snapshot_goes_on_alike(seed):
             restarted.machine = TrackerMachine.restore(restarted.machine.snapshot())
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("seed", range(4))
 def test_after_any_history_the_fleet_converges_and_rests(seed):
     fleet = Fleet()
@@ -412,6 +413,7 @@ def test_each_table_has_a_kind_of_its_own():
     assert len({one.kind for one in tables}) == len({one.item for one in tables}) == len(tables)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     ("versions", "seed", "released"),
     [

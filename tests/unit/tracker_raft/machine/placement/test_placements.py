@@ -257,6 +257,7 @@ def test_nobody_takes_the_places_of_all_others() -> None:
     driver.ok(place("m", "gpu=a"))
 
 
+@pytest.mark.full
 def test_all_placements_on_one_agent_fit_into_a_reply() -> None:
     """Broken: one placement more, and the agents never hear of any again."""
     limits = MachineLimits()

@@ -88,6 +88,7 @@ events = st.one_of(
 )
 
 
+@pytest.mark.full
 @given(st.lists(events, max_size=25), st.randoms())
 def test_the_choice_depends_on_who_is_there_and_on_nothing_else(
     history: list[tuple[object, ...]], random: Random

@@ -108,6 +108,7 @@ def test_the_bytes_may_arrive_cut_in_any_way(driver: Driver) -> None:
         assert TrackerMachine.restore(chunks).state_hash == driver.machine.state_hash
 
 
+@pytest.mark.full
 def test_a_large_table_is_written_in_blocks_of_bounded_size() -> None:
     """If this fails, a snapshot of millions of files needs its whole size in memory."""
     driver = Driver()
@@ -123,6 +124,7 @@ def test_a_large_table_is_written_in_blocks_of_bounded_size() -> None:
     assert restored.counts()["files"] == 2000
 
 
+@pytest.mark.full
 def test_any_changed_byte_is_found(driver: Driver) -> None:
     """If this fails, a flipped bit on a disk becomes state that the others do not have."""
     data = bytearray(b"".join(driver.machine.snapshot()))

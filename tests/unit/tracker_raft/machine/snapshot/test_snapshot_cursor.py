@@ -168,6 +168,7 @@ def test_replies_that_are_dropped_meanwhile_are_kept_with_their_texts() -> None:
     assert driver.raw(1, 1, 1, remove("nothing")) == first
 
 
+@pytest.mark.full
 def test_thousands_that_end_at_once_are_all_still_in_it() -> None:
     """If this fails, a mass of peers that vanish during a snapshot tears it."""
     driver = Driver(MachineLimits(session_ttl_ms=2000))
@@ -349,6 +350,7 @@ def test_damage_is_told_by_the_feed_that_brings_it(at_b: AtB) -> None:
 # -- garbage collection ---------------------------------------------------------------------------
 
 
+@pytest.mark.full
 def test_a_file_is_nothing_to_the_garbage_collector() -> None:
     """If this fails, each full collection walks every file, and a tracker pauses for it."""
     gc.freeze()  # what other tests have left is not looked at

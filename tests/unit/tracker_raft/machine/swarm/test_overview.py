@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 
+import pytest
 from machine_driver import Driver, content, join, publish
 
 from tracker_raft.admin.monitoring.swarms import PEERS_SHOWN, SHOWN, BusySwarms
@@ -104,6 +105,7 @@ def test_the_latest_changes() -> None:
     assert [name for _, _, name, _ in driver.machine.changes.newest(9)] == ["b", "c", "b", "a"]
 
 
+@pytest.mark.full
 def test_peers_with_long_names_do_not_make_the_document_too_large() -> None:
     """Broken: forty peers of a reader blind the page and ``top``, whose messages are limited."""
     driver, long = Driver(), "\u00e9" * 60

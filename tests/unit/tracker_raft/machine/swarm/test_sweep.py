@@ -162,6 +162,7 @@ def test_a_name_that_goes_while_the_pass_stands_on_it_does_not_stop_it() -> None
     assert len(driver.machine._tables.unseeded) == SLICE_NAMES + 9
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("slices", [1, 2, 3])
 def test_a_snapshot_in_the_middle_of_a_pass_goes_on_where_it_was(slices: int) -> None:
     """Broken: a tracker that came from a snapshot removes other files than the rest do."""

@@ -85,6 +85,7 @@ def library_names(path: Path, private: set[str]) -> set[str]:
     return found
 
 
+@pytest.mark.full
 def test_only_the_engine_knows_the_library() -> None:
     """Broken: another version of the library would need a search through the whole source."""
     private = {name for name in vars(pysyncobj.SyncObj) if name[0] == "_" and name[1] != "_"}

@@ -309,6 +309,7 @@ def test_what_was_added_and_taken_back_in_one_batch_does_not_count() -> None:
     assert journal.durable_index == 2
 
 
+@pytest.mark.full
 def test_a_truncation_that_did_not_fit_into_the_batch_counts_until_it_is_written(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

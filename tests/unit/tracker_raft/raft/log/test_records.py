@@ -61,6 +61,7 @@ KINDS = st.sampled_from([RecordKind.ENTRY, RecordKind.TRUNCATE, RecordKind.VOTE,
 BODIES = st.builds(Body, KINDS, st.binary(min_size=16, max_size=40))
 
 
+@pytest.mark.full
 @given(st.lists(st.lists(BODIES, min_size=1, max_size=4), max_size=5), st.integers(0, 600))
 def test_what_was_packed_is_scanned_and_zeros_behind_it_are_a_clean_end(
     batches: list[list[Body]], zeros: int
@@ -80,6 +81,7 @@ def len_of_last(scan: records.Scan) -> int:
     return offsets[-1] - offsets[-2]
 
 
+@pytest.mark.full
 @given(st.lists(BODIES, min_size=1, max_size=6), st.data())
 def test_a_batch_of_which_not_all_arrived_is_as_if_it_never_was(
     batch: list[Body], data: st.DataObject
@@ -96,6 +98,7 @@ def test_a_batch_of_which_not_all_arrived_is_as_if_it_never_was(
     assert scan.torn_bytes == len(whole[ends[-1] : ends[-1] + size].rstrip(b"\0"))
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("in_a_new_segment", [False, True])
 @given(st.integers(0, 2**12 - 1))
 def test_whichever_sectors_of_a_large_batch_arrived_it_is_torn_and_not_damaged(

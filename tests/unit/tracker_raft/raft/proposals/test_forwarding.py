@@ -323,6 +323,7 @@ OPERATIONS = st.builds(
 MANGLED = st.builds(lambda packed, cut: packed[:cut], OPERATIONS, st.integers(0, 60))
 
 
+@pytest.mark.full
 @given(operations=st.lists(OPERATIONS | MANGLED | st.binary(max_size=5), min_size=1, max_size=6))
 def test_looked_at_together_and_one_by_one_it_is_the_same(operations: list[bytes]) -> None:
     """Broken: something comes into the log because it stood beside others, and nobody can read the

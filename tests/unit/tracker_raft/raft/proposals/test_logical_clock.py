@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
@@ -34,6 +35,7 @@ def test_an_outage_takes_no_time() -> None:
     assert clock.stamp_ms(90.5) == 3_000
 
 
+@pytest.mark.full
 @example([0.0], 1_001)
 @given(st.lists(st.floats(0, 1e6), min_size=1), st.integers(0, 2**40))
 def test_it_never_goes_back_whatever_the_readings(readings: list[float], begin_ms: int) -> None:

@@ -399,7 +399,7 @@ class AnsweredOnce(RuleBasedStateMachine):
             assert all(len(given) == 1 for given in self.given.values())
 
 
-TestAnsweredOnce = AnsweredOnce.TestCase
+TestAnsweredOnce = pytest.mark.full(AnsweredOnce.TestCase)
 TestAnsweredOnce.settings = settings(max_examples=150, stateful_step_count=30, deadline=None)
 
 

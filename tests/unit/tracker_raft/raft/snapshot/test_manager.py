@@ -62,6 +62,7 @@ def test_a_snapshot_is_due_when_enough_was_logged(side: Side, clock: Clock) -> N
     assert not side.making, "nothing was logged since"
 
 
+@pytest.mark.full
 def test_the_next_one_waits_until_as_much_was_logged_as_the_last_is_large(
     side: Side, clock: Clock
 ) -> None:

@@ -151,6 +151,7 @@ def fed(
     return coming
 
 
+@pytest.mark.full
 @given(st.lists(st.integers(1, len(FILE)), max_size=60))
 def test_parts_of_any_size_make_the_machine(sizes: list[int]) -> None:
     """Broken: whether a laggard catches up depends on where the parts are cut."""
@@ -189,6 +190,7 @@ def test_a_flipped_bit_anywhere_is_found(size: int) -> None:
             taken(bytes(spoilt), size)
 
 
+@pytest.mark.full
 @given(st.data())
 def test_parts_in_another_order_are_found(data: st.DataObject) -> None:
     """Broken: a part of another place is taken for the one that was asked for."""

@@ -205,6 +205,7 @@ STEPS = st.lists(
 )
 
 
+@pytest.mark.full
 @given(STEPS, st.integers(1, 5), st.integers(1, 5), st.integers(0, 2))
 def test_whatever_comes_and_goes_the_counts_are_right(
     steps: list[tuple[str, str, int]], places_max: int, pending_max: int, kept: int

@@ -87,6 +87,7 @@ STEPS = st.lists(
 )
 
 
+@pytest.mark.full
 @given(STEPS, st.integers(1, 12))
 def test_no_source_is_kept_from_its_part(
     steps: list[tuple[str, str, int, int]], limit: int
