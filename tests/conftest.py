@@ -101,7 +101,7 @@ def pytest_xdist_auto_num_workers():
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """CI runs ``-m full`` after the plain run; a slow test among those would take too long. The
+    """CI runs the full and extended tests, and a slow test among those would take too long. The
     longest begin first, so that no process is left with one while the others have nothing to do."""
     for item in items:
         marks = {mark.name for mark in item.iter_markers()}

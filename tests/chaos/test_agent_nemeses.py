@@ -15,7 +15,7 @@ from tracker_raft import BadRequest, TrackerClient
 from tracker_raft.testing import fill_store, kill_agent, rot_store, wipe_store
 from tracker_raft.testing.agents import STORE_BYTES
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.cold]
 
 
 @pytest.mark.seconds(240)

@@ -32,6 +32,7 @@ def test_two_lines_do_all_the_set_up() -> None:
     assert lines[1].rstrip().endswith("-m pytest -n auto")
 
 
+@pytest.mark.cold
 def test_the_ten_lines_of_python_run_as_written(tmp_path: Path) -> None:
     """Broken: the first program a newcomer tries does not do what the README says."""
     program, _ = blocks("python")
