@@ -70,7 +70,9 @@ class SeekableFile(io.RawIOBase):
 
     def readinto(self, buffer: WriteableBuffer) -> int:
         self._check_open()
-        count = self._read(memoryview(buffer).cast("B"))
+        # The traceback of a repair may keep the view, and Python 3.15 resizes the buffer next.
+        with memoryview(buffer) as whole, whole.cast("B") as view:
+            count = self._read(view)
         self._position += count
         return count
 

@@ -36,6 +36,8 @@ class _Deferred:
         base = type(
             "Fields", (), {key: getattr(cls, key) for key in inherited if hasattr(cls, key)}
         )
+        # From Python 3.14 on, the annotations of __init__ are looked up in the classes.
+        base.__annotations__ = {key: one.type for key, one in cls.__dataclass_fields__.items()}
         twin = type(cls.__name__, (base,), {"__module__": cls.__module__, "__doc__": "A twin."})
         method = vars(dataclasses.dataclass(twin, **(_NO_METHODS | self._options)))[name]
         method.__qualname__ = f"{cls.__qualname__}.{name}"

@@ -21,7 +21,15 @@ def _unfrozen(name: str) -> Any:
 
 
 # freezegun also replaces each attribute of a module that is the original function, but no wrapper.
-monotonic: Final[Callable[[], float]] = partial(_unfrozen("monotonic"))
+_monotonic: Final[Callable[[], float]] = partial(_unfrozen("monotonic"))
+
+
+def monotonic() -> float:
+    """Seconds on the clock that never goes back. time-machine fakes it before its release 3."""
+    machine = getattr(sys.modules.get("time_machine"), "escape_hatch", None)
+    if machine is not None and machine.is_travelling() and hasattr(machine.time, "monotonic"):
+        return float(machine.time.monotonic())
+    return _monotonic()
 
 
 def _wall_clock(name: str) -> Any:
