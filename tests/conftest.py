@@ -4,13 +4,14 @@ on the machine's speed, nor on chance, nor on the tests before it."""
 from __future__ import annotations
 
 import gc
+import inspect
 import os
 import re
 import signal
 import sys
 from collections.abc import Iterator
 from contextlib import suppress
-from functools import cache
+from functools import cache, partialmethod
 from pathlib import Path
 from types import ModuleType
 from unittest import mock
@@ -20,6 +21,7 @@ import kept_logs
 import leftovers
 import pauses
 import pytest
+from click.testing import CliRunner, Result
 from hypothesis import HealthCheck, settings
 
 from peer.files.hash_cache import ENVIRONMENT
@@ -66,6 +68,7 @@ def pytest_configure(config):
         print_blob=True,
     )
     settings.load_profile("any")
+    separate_the_streams_of_commands()
     if is_fixed:
         draw_no_constants_from_modules()
     if is_fixed and config.option.chaos_seed is None:
@@ -78,6 +81,13 @@ def pytest_configure(config):
         config.pluginmanager.register(pauses)
     if config.getoption("--jitter"):
         config.pluginmanager.register(jitter)
+
+
+def separate_the_streams_of_commands():
+    """Before click 8.2, its runner has either ``stderr`` or an ``output`` with both streams."""
+    if "mix_stderr" in inspect.signature(CliRunner).parameters:
+        CliRunner.__init__ = partialmethod(CliRunner.__init__, mix_stderr=False)
+        Result.output = property(lambda result: result.stdout + result.stderr)
 
 
 def draw_no_constants_from_modules():

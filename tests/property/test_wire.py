@@ -122,7 +122,8 @@ def test_an_arbitrary_body_is_a_map_or_bad_request(body: bytes) -> None:
         b"\x91" * 3000,
         b"\x81\xa1a\xdf\xff\xff\xff\xff",
         b"\x81\xa1a\xa2\xff\xfe",
-        b"\x81\xa1a\xc7\x0c\xff" + b"\xff" * 12,
+        # Older releases of msgpack read this impossible time as a float, which is a plain value.
+        *[b"\x81\xa1a\xc7\x0c\xff" + b"\xff" * 12] * (msgpack.version >= (1, 2, 4)),
         b"",
     ],
     ids=lambda body: body[:8].hex() or "empty",

@@ -41,6 +41,8 @@ MEETING = {
 """Seeds that meet everything in :mod:`tests.sim.sometimes`, by kind of run: each kind but the first
 what only it can meet. After a change of the simulation others may, and the test takes longer."""
 KINDS = list(MEETING)
+FOUND = [1, 1034]
+"""Seeds that still show a defect of :mod:`tests.defects` once its correction is taken out."""
 
 
 def only(kind: str) -> dict[str, bool]:
@@ -111,6 +113,13 @@ def test_everything_is_met(kind: str) -> None:
         if not left:
             return
     pytest.fail(f"never happened in {PLAYED_MAX} runs: {', '.join(sorted(left))}")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("seed", FOUND)
+def test_what_a_seed_found_stays_mended(seed: int) -> None:
+    """Broken: a defect that the simulation found is back."""
+    assert run(seed).violation is None
 
 
 @pytest.mark.full

@@ -85,7 +85,9 @@ def test_help_and_dir_show_the_real_signatures():
     text = pydoc.plain(pydoc.render_doc(peer))
     for name in ("share", "push", "fetch", "open", "path", "list_files", "follow"):
         assert name in dir(peer)
-        assert re.search(rf"^    {name}\((path|name).*, down_bytes_s: 'Rate", text, re.MULTILINE)
+        lines = r"(.|\n {8})*"  # from Python 3.13 on, each parameter has its own
+        wanted = rf"^    {name}\(\s*(path|name){lines},\s+down_bytes_s: '?Rate"
+        assert re.search(wanted, text, re.MULTILINE)
 
 
 @pytest.mark.full

@@ -62,7 +62,7 @@ def test_a_follower_removes_only_what_it_wrote(world, tmp_path, caplog):
 
 @pytest.mark.parametrize("mine", [{}, {"sub/mine": "0"}])
 def test_a_follower_finishes_an_interrupted_switch(world, tmp_path, monkeypatch, mine):
-    def stop(stage):
+    def stop(stage, *_):
         if stage == "merge.moved":
             raise KeyboardInterrupt
 

@@ -25,10 +25,10 @@ from tests.sim.fleet import stories, sweep
 from tests.sim.fleet.promises import Broken, Promise
 from tests.sim.fleet.world import Fleet
 from tracker_raft.errors import P2PError
+from tracker_raft.machine.placement.copies import eviction
 from tracker_raft.machine.placement.copies.choice import Choice
 from tracker_raft.machine.placement.copies.conditions import Failures
 from tracker_raft.machine.placement.copies.demands import DemandTable
-from tracker_raft.machine.placement.copies.eviction import Eviction
 from tracker_raft.machine.placement.copies.passes import Passes
 from tracker_raft.machine.placement.copies.pressure import Pressure
 from tracker_raft.machine.placement.copies.table import CopyTable
@@ -141,8 +141,13 @@ def release_ends_no_copy(real, table, wanted, now_ms):
     return {"needed": [one for one in wanted.contents if table.need(wanted.peer, one)]}
 
 
-def only_last_copies_are_needed(real, table, peer, content):
-    return None if table._eviction._count_others(peer, content, 1) else real(table, peer, content)
+def only_last_copies_are_needed(real, table, peer, content, *more):
+    is_last = not table._state.count_others(peer, content, 1)
+    return real(table, peer, content, *more) if is_last else None
+
+
+def ignores_tags(real, copy, of_version):
+    return real(copy, ())
 
 
 def any_other_run_is_a_clone(real, heartbeat, run):
@@ -157,8 +162,8 @@ def only_lacking_hosts_fail(real, choice, demand, peer):
     return real(choice, demand, peer) and not choice._eligibility.holds(peer, demand.content)
 
 
-def ignores_links(real, holdings, new, space, linked):
-    return real(holdings, new, space, {})
+def ignores_links(real, holdings, new, space, linked, short):
+    return real(holdings, new, space, {}, short)
 
 
 # fmt: off
@@ -225,7 +230,7 @@ _BY_PROMISE = {
         "damaged-copies-evicted": (
             room.Room, "_holding", forgets_damage, stories.a_full_store_holds_a_damaged_copy),
         "tags-do-not-protect": (
-            Eviction, "_protected_version", returns(""), stories.two_hosts_evict_a_tagged_version),
+            eviction, "copy_reasons", ignores_tags, stories.two_hosts_evict_a_tagged_version),
         "eviction-without-trackers": (
             TrackerGuard, "release", swallows, stories.two_hosts_evict_without_an_answer),
     },
@@ -234,7 +239,7 @@ _BY_PROMISE = {
             CopyTable, "need", only_last_copies_are_needed, stories.two_hosts_evict_a_kept_version),
     },
     Promise.FREES: {
-        "hard-links-ignored": (room, "to_free", ignores_links, stories.a_job_has_a_hard_link),
+        "hard-links-ignored": (room, "to_fit", ignores_links, stories.a_job_has_a_hard_link),
     },
 }
 # fmt: on

@@ -117,7 +117,7 @@ _BY_PROMISE = {
     },
     Promise.STAYS: {
         "retention-spares-nothing": (
-            RolloutTable, "spared", returns(()), stories.retention_meets_three_broken_releases),
+            RolloutTable, "uses", returns(()), stories.retention_meets_three_broken_releases),
         "rm-takes-the-link": (
             RolloutReplies, "held", returns([]), stories.the_running_version_is_removed),
         "copies-follow-the-files": (

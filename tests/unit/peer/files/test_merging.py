@@ -114,7 +114,7 @@ def test_an_interrupted_update_keeps_the_others_and_can_be_repeated(
 ):
     data, seen = write(tmp_path / "data", OLD), []
 
-    def reach(name):
+    def reach(name, *_):
         if name == "merge.moved":
             seen.append(read(data))  # what a kill would leave
             if len(seen) == moves:

@@ -329,8 +329,8 @@ class CopyTable:
         demand = self.demands.put(Demand(key, on, copies, copies, apart))
         if wanted.check:
             is_placed = partial(self._state.servers.is_placed_on, wanted.name.partition("@")[0])
-            others = filter(is_placed, self.demands.counted(demand.content))
-            self.checks.open(demand, self._registry.index, wanted.inherited, others)
+            serving = filter(is_placed, self.demands.counted(demand.content))
+            self.checks.open(demand, self._registry.index, wanted.inherited, serving)
         if base and not demand.chosen:
             holders = sorted({*self.holders.of(base)}.intersection(able or ()))
             self.demands.choose(
