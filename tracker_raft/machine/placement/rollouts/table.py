@@ -614,6 +614,9 @@ class RolloutTable(Servers):
         rollout.aim_at(target, self._unlike(target))
         if target is not None:
             self._by_mark[rollout.mark] = rollout
+        for row in _special(rollout):  # no placement wakes a host that only keeps its link
+            if row.is_leaving or row.has_turn:
+                self._signals.wake(row.peer)
 
     # -- what retention and the choice of copies ask ----------------------------------------------
 
