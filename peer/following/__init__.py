@@ -12,9 +12,9 @@ Modules, in reading order
   :mod:`load_call` calls its ``load``.
 * The plan has three sources of versions: :mod:`orders` of the host's agent, :mod:`proofs` of a
   rollout in which the follower takes no turns, and the trackers.
-* :mod:`versions` fetches one version of the trackers after another, and :mod:`lasting` starts that
-  again after an outage. :mod:`catching_up` decides when it gives up a fetch, and :mod:`superseded`
-  asks for the facts.
+* :mod:`fetch_plan` decides which version of the trackers is fetched, and is pure. :mod:`versions`
+  carries that out with :mod:`looks`, and :mod:`lasting` starts it again after an outage.
+* :mod:`catching_up` decides when a fetch is given up, and :mod:`superseded` asks for the facts.
 * :mod:`shelf` keeps the files for a program that loads. :mod:`replaced` is the destination that
   each version replaces.
 * :mod:`kept` records the version with which a restart begins, for each of the :mod:`programs`.

@@ -49,7 +49,7 @@ def follow(
     ``signed_by``, ``link``: see :meth:`Peer.fetch`.
     ``on_failed`` gets the error of a failed fetch, which is then retried.
     :mod:`peer.following.catching_up` says when a fetch is given up for another version.
-    ``on_wait``: see :class:`Follow`.
+    ``on_wait`` is called once for each wait, with the present version or None.
     ``on_version`` gets each record before its version is yielded.
     ``on_withdrawn`` is called when a version served by ``seed`` is withdrawn, but not replaced.
     ``stall_timeout_s`` is for each fetch, ``deadline_s`` for silence of all trackers. Without

@@ -34,30 +34,54 @@ class Pace:
     def __init__(self) -> None:
         self.delivered: deque[bytes] = deque(maxlen=DELIVERED_MAX)
         """The contents that the follower has delivered, the newest one last."""
-        self._is_lagging = False
-        self._stalls = 0
+        self._fetching: FileRecord | None = None
+        """It is None during a read at an origin, whose files have no version yet."""
+        self._is_lagging, self._stalls = False, 0
 
-    def gives_up(self, silent_s: float, peers: int) -> bool:
-        """Return whether to give up the fetch of a superseded version, which has received nothing
-        for ``silent_s``. Only the order of the two versions matters."""
-        seen = Seen(newest=2, is_hopeless=self.is_stalled(silent_s, peers))
-        return next_course(Course(1, self._is_lagging), seen).taken == seen.newest
+    def begin(self, record: FileRecord | None) -> None:
+        self._fetching = record
 
-    def is_stalled(self, silent_s: float, peers: int) -> bool:
-        return silent_s >= (SILENT_PEERS_S if peers else STALLED_S) * (1 << self._stalls)
+    def gives_up(
+        self,
+        present: FileRecord | None,
+        *,
+        is_taken_back: bool,
+        silent_s: float = 0.0,
+        peers: int = 0,
+    ) -> bool:
+        """Decide whether to give up the fetch, while the name means ``present``."""
+        is_stalled = silent_s >= (SILENT_PEERS_S if peers else STALLED_S) * (1 << self._stalls)
+        if (fetching := self._fetching) is None:
+            gives_up = self._is_lagging = present is not None and is_stalled
+        elif is_taken_back:
+            self._is_lagging = False
+            return True
+        else:
+            course = self._next(fetching, present, is_hopeless=is_stalled)
+            gives_up, self._is_lagging = course.taken != fetching.version, course.is_lagging
+        if gives_up and is_stalled:
+            self._stalls = min(self._stalls + 1, DOUBLINGS_MAX)
+        return gives_up
 
-    def gave_up(self, present: bytes | None, *, stalled: bool) -> None:
-        """Record that a fetch was given up. ``present`` is the content that the name stands for
-        now, or None if it has none."""
-        self._stalls = min(self._stalls + stalled, DOUBLINGS_MAX)
-        self._is_lagging = present is not None and present not in list(self.delivered)[-1:]
-
-    def finished(self, content: bytes, present: bytes | None) -> None:
+    def finished(self, content: bytes, present: FileRecord | None) -> None:
         """Note a version that was delivered while the name meant ``present``."""
         self.delivered.append(content)
-        self._is_lagging = present not in (None, content)
-        if not self._is_lagging:
-            self._stalls = 0
+        done = self._fetching
+        self._is_lagging = done is not None and self._next(done, present, has_begun=True).is_lagging
+        self._stalls = self._stalls if self._is_lagging else 0
+
+    def _next(
+        self,
+        fetching: FileRecord,
+        present: FileRecord | None,
+        *,
+        has_begun: bool = False,
+        is_hopeless: bool = False,
+    ) -> Course:
+        """A later version with the same files supersedes nothing."""
+        newest = present if present and present.content != fetching.content else fetching
+        seen = Seen(newest.version, has_begun=has_begun, is_hopeless=is_hopeless)
+        return next_course(Course(fetching.version, self._is_lagging), seen)
 
 
 def goes_back(fetching: FileRecord, present: FileRecord, earlier: Container[bytes]) -> bool:

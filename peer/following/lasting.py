@@ -17,8 +17,9 @@ from typing import Final, Protocol
 
 from peer.fetching.fetcher import Fetcher
 from peer.following.kept import KeptFile, KeptVersion
+from peer.following.looks import after_first
 from peer.following.options import LOG, FollowOptions
-from peer.following.versions import Failure, after_first, fetch_versions
+from peer.following.versions import Failure, Versions
 from peer.progress import Fetched
 from peer.tasks import Cancel
 from peer.transfer.download.request import FetchRequest
@@ -122,8 +123,8 @@ class Lasting:
         options = replace(self._options, on_wait=self._waits)
         if self.last is not None and self.last.binding_age_s is None:
             options = replace(options, signed_by=after_first(options.signed_by))
-        parts = self._fetcher, self._client, options, self._to.fetch
-        with closing(fetch_versions(*parts, stop, self.last, self._heard)) as outcomes:
+        run = Versions(self._fetcher, self._client, options, self._to.fetch, stop, self._heard)
+        with closing(run.after(self.last)) as outcomes:
             for outcome in outcomes:
                 if isinstance(outcome, Failure):
                     self._failed(*outcome)

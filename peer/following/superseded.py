@@ -86,8 +86,9 @@ class CancelWhenSuperseded(Cancel):
         self._client, self._name, self._record = client, name, record
         self._progress, self._clock, self._linked = progress, clock, linked
         self._pace, self._history = pace, history
-        self.present = None if record is None else record.content
-        """The content that the name stood for at the last look-up, or None if it had none."""
+        pace.begin(record)
+        self.present = record
+        """The version that the name stood for at the last look-up, or None if it had none."""
         self._earlier: set[bytes] | None = None
         self._is_taken_back = self._was_taken_back = False
         self._bytes_done = 0
@@ -106,14 +107,8 @@ class CancelWhenSuperseded(Cancel):
             return
         is_answered = self._look(ASK_S)
         self._look_at_s = self._clock() + (LOOK_S if is_answered else OUTAGE_S)
-        silence = now_s - self._alive_at_s, moment.peers
-        if self._record is None:
-            if self.present is not None and self._pace.is_stalled(*silence):
-                self._give_up(stalled=True)
-        elif self._is_taken_back:
-            self._give_up(stalled=False)
-        elif is_answered and self.present != self._record.content and self._pace.gives_up(*silence):
-            self._give_up(stalled=self._pace.is_stalled(*silence))
+        if is_answered or self._is_taken_back:
+            self._decide(now_s - self._alive_at_s, moment.peers)
 
     def confirm(self) -> None:
         """Look once more, just before the delivery. Raises :class:`Cancelled` if the version was
@@ -121,25 +116,28 @@ class CancelWhenSuperseded(Cancel):
         if self._record is not None and not self.is_set():
             self._look(CONFIRM_S)
             if self._is_taken_back:
-                self._give_up(stalled=False)
+                self._decide()
         if self.is_set():
             raise Cancelled(f"cancelled; this version of {self._name} was not delivered")
 
-    def _give_up(self, *, stalled: bool) -> None:
-        self._pace.gave_up(self.present, stalled=stalled)
-        self.set()
+    def _decide(self, silent_s: float = 0.0, peers: int = 0) -> None:
+        is_taken_back = self._is_taken_back
+        if self._pace.gives_up(
+            self.present, is_taken_back=is_taken_back, silent_s=silent_s, peers=peers
+        ):
+            self.set()
 
     def _look(self, seconds: float) -> bool:
         """Find out what the name means now. Returns False if the trackers do not answer."""
         record, deadline = self._record, Deadline(seconds)
         if (linked := self._linked()) is not None:
-            self.present = linked.content
+            self.present = linked
             self._is_taken_back = record is not None and goes_back(record, linked, ())
             return True
         try:
             with interrupted_by(self):
                 present = self._client.lookup(self._name, deadline_s=deadline.rest())
-                self.present, self._is_taken_back = present.content, False
+                self.present, self._is_taken_back = present, False
                 if record is not None and present.content != record.content:
                     self._judge(record, present, deadline)
         except NotFound:

@@ -3,7 +3,6 @@
 import hashlib
 import queue
 import threading
-from functools import partial
 
 import pytest
 from origin_server import OriginServer
@@ -11,7 +10,6 @@ from peer_limits import be_patient
 from waiting import wait_until
 
 from peer import Peer, following
-from peer.transfer.download.latest_version import Follow
 from tracker_raft.cluster import Cluster
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("own_machine")]
@@ -26,7 +24,7 @@ def _patient(monkeypatch):
 
 @pytest.mark.parametrize("seed", [True, False])
 def test_it_is_read_once_and_then_followed(own_machine, monkeypatch, seed):
-    monkeypatch.setattr("peer.following.versions.Follow", partial(Follow, retry_s=0.05))
+    monkeypatch.setattr("peer.following.looks.RETRY_S", 0.05)
     told, cancel, copy = queue.Queue(), threading.Event(), own_machine / "copy"
     with (
         Cluster.up(1, data_dir=own_machine / "trackers") as cluster,

@@ -7,6 +7,7 @@ long fetch are skipped, and a missed notification does no harm.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing
 from dataclasses import replace
 
 from peer.tasks import Cancel
@@ -30,6 +31,57 @@ def check_followed(text: object) -> str:
             f"{name}@v{wanted} never changes; fetch it instead, with 'p2p-cluster get'"
         )
     return name if wanted is None else f"{name}@{wanted}"
+
+
+class Changes:
+    """Waits until a name may have changed. It notices time and ``until`` every ``idle_s``.
+    ``on_answer`` is called when a watch has begun, so the trackers answer."""
+
+    def __init__(
+        self,
+        client: TrackerClient,
+        name: str,
+        idle_s: float,
+        deadline_s: float | None,
+        cancel: Cancel,
+        on_answer: Callable[[], object],
+    ) -> None:
+        self._client, self._bare = client, split_reference(name)[0]
+        self._idle_s, self._deadline_s = idle_s, deadline_s
+        self._cancel, self._on_answer = cancel, on_answer
+        self._watch: Watch | None = None
+        self._ends, self._ends_at_s = ExitStack(), 0.0
+        self.place: Place | None = None
+        """The position in the trackers' log at the last :meth:`begin`."""
+
+    def begin(self) -> None:
+        """Call this before each look-up of the name, so that no later change is missed."""
+        if self._watch is None or time.monotonic() >= self._ends_at_s:
+            self.close()
+            watch = self._client.watch(self._bare, idle_s=self._idle_s, deadline_s=self._deadline_s)
+            self._ends.enter_context(watch)
+            self._ends.enter_context(self._cancel.waking(watch.close))
+            self._watch, self._ends_at_s = watch, time.monotonic() + LOOK_S
+            self._on_answer()
+        self.place = self._watch.place
+
+    def wait(self, *, is_limited: bool, until: Callable[[], bool] = lambda: False) -> None:
+        """Wait for a change, or with ``is_limited``, for ``idle_s`` at most."""
+        assert self._watch is not None
+        limit_s = time.monotonic() + self._idle_s if is_limited else self._ends_at_s
+        try:
+            while not self._cancel.is_set() and not until():
+                for change in self._watch:  # other names may keep the watch busy
+                    if change.file.name == self._bare or time.monotonic() >= limit_s:
+                        return
+                if is_limited or time.monotonic() >= limit_s:
+                    return
+        except Compacted:  # the history is gone after a long fetch
+            self.close()
+
+    def close(self) -> None:
+        self._watch = None
+        self._ends.close()
 
 
 class Follow:
@@ -59,7 +111,6 @@ class Follow:
         called when a watch has begun, so the trackers answer.
         """
         self.name = check_followed(name)
-        self._bare, _ = split_reference(name)
         if not retry_s > 0:
             raise BadRequest(f"retry_s is {retry_s}, expected a time above 0")
         self._client = client
@@ -100,22 +151,16 @@ class Follow:
         return self._follow(polls=True)
 
     def _follow(self, *, polls: bool) -> Iterator[FileRecord | None]:
-        while not self._cancel.is_set():
-            try:
-                # The watch begins before the first lookup, so no change is missed.
-                watch = self._client.watch(
-                    self._bare, idle_s=self._retry_s, deadline_s=self._deadline_s
-                )
-                until_s = time.monotonic() + LOOK_S
-                with watch, self._cancel.waking(watch.close):
-                    self._on_answer()
-                    while not self._cancel.is_set() and time.monotonic() < until_s:
-                        self.place = watch.place
-                        yield from self._wanted()
-                        self._notify_wait()
-                        self._wait(watch, until_s, polls=polls)
-            except Compacted:
-                continue  # the history is gone after a long fetch: look up again
+        limits = self._retry_s, self._deadline_s, self._cancel
+        with closing(Changes(self._client, self.name, *limits, self._on_answer)) as changes:
+            while not self._cancel.is_set():
+                changes.begin()
+                self.place = changes.place
+                yield from self._wanted()
+                self._notify_wait()
+                is_again, self._again = self._again, False
+                if not is_again:
+                    changes.wait(is_limited=self._missed or (polls and self._seen is None))
 
     def _wanted(self) -> Iterator[FileRecord | None]:
         try:
@@ -134,19 +179,3 @@ class Follow:
         if self._on_wait is not None and not self._missed and self._notified != (self._seen,):
             self._notified = (self._seen,)
             self._on_wait(self._seen)
-
-    def _wait(self, watch: Watch, until_s: float, *, polls: bool) -> None:
-        """Wait until the name changes; for a limited time if its version was not fetched."""
-        if self._again:
-            self._again = False
-            return
-        retry_at_s = time.monotonic() + self._retry_s
-        retries = self._missed or (polls and self._seen is None)
-        while not self._cancel.is_set():
-            for change in watch:
-                if change.file.name == self._bare:
-                    return
-                if retries and time.monotonic() >= retry_at_s:  # other names keep the watch busy
-                    return
-            if retries or time.monotonic() >= until_s:
-                return

@@ -1,0 +1,118 @@
+"""Finds out what a followed name means, and waits until that may have changed."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from typing import Final
+
+from peer.fetching.fetcher import Fetcher
+from peer.following.fetch_plan import Meaning, Origin
+from peer.following.options import FollowOptions
+from peer.tasks import Cancel
+from peer.transfer.download.downloader import DownloadOptions
+from peer.transfer.download.latest_version import RETRY_S, Changes
+from peer.transfer.download.request import FetchRequest, Resolved
+from tracker_raft.client import TrackerClient
+from tracker_raft.client.trust.decision import ANYBODY, signers_of
+from tracker_raft.errors import NotFound, P2PError
+from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.support.system import real_time as time
+
+LINK_S: Final = 0.1
+"""The interval at which a follower checks this host's link, for a name whose hosts take turns to
+switch."""
+
+
+class Looks:
+    """The looks of one follower, which verify each version that it wants. ``on_heard`` learns
+    whether the trackers have answered, or this host has stood in for them."""
+
+    def __init__(
+        self,
+        fetcher: Fetcher,
+        client: TrackerClient,
+        options: FollowOptions,
+        stop: Cancel,
+        on_heard: Callable[[bool], object],
+    ) -> None:
+        self._resolver, self._host, self._client = fetcher.resolver, fetcher.sources.host, client
+        self._options, self._stop, self._on_heard = options, stop, on_heard
+        self._deadline_s = options.deadline_s or client.config.deadline_s
+        answered = partial(on_heard, True)
+        self.changes = Changes(client, options.name, RETRY_S, self._deadline_s, stop, answered)
+        self._signers = signers_of(options.signed_by)
+        self._linked: FileRecord | None = None
+
+    def linked(self) -> FileRecord | None:
+        """Return the version of this host's link, or None if the trackers decide the version."""
+        return None if self._options.fresh else self._host.linked(self._options.name)
+
+    def look(self, wants: Callable[[FileRecord], bool]) -> Meaning | None:
+        """Return None if the link has begun to decide meanwhile."""
+        self._linked = self.linked()
+        if self._linked is not None:
+            return self._at_link()
+        meaning = self._at_trackers(wants)
+        return meaning if self.linked() is None else None
+
+    def _at_link(self) -> Meaning:
+        self.changes.close()
+        found = self.resolve()
+        self._on_heard(found is None or found.age_s is None)
+        if (record := None if found is None else found.record) is not None:
+            self._signers = after_first(self._signers)
+        return Meaning(record, is_linked=True)
+
+    def _at_trackers(self, wants: Callable[[FileRecord], bool]) -> Meaning:
+        name = self._options.name
+        self.changes.begin()
+        with suppress(NotFound):
+            record = self._client.lookup(name, deadline_s=self._deadline_s)
+            if wants(record):
+                record = self._resolver.verified(record, name, self._signers)
+                self._signers = after_first(self._signers)
+            return Meaning(record)
+        if self._host.binding(name) is not None:
+            with suppress(P2PError):  # the refusal ends what this host remembers of it
+                self._resolver.resolve(FetchRequest(name, DownloadOptions(), fresh=True))
+        return Meaning(origin=self.origin())
+
+    def resolve(self) -> Resolved | None:
+        """Resolve the name as a fetch does, or return None if it is not published."""
+        options = self._options
+        until_s = None if options.deadline_s is None else time.monotonic() + options.deadline_s
+        request = FetchRequest(options.name, DownloadOptions(until_s=until_s))
+        with suppress(NotFound):
+            return self._resolver.resolve(
+                replace(request, signed_by=self._signers, offline=bool(options.offline))
+            )
+        return None
+
+    def origin(self) -> Origin | None:
+        name = self._options.name
+        with suppress(P2PError):  # the watch reports trackers that do not answer
+            if "@" not in name and (state := self._client.origin(name).origin) is not None:
+                return Origin(state.url, state.draft, state.sha256)
+        return None
+
+    def wait(self, *, is_limited: bool) -> None:
+        """Wait for a change since the last look, or with ``is_limited``, for a few seconds."""
+        if self._linked is None:
+            self.changes.wait(is_limited=is_limited, until=lambda: self.linked() is not None)
+            return
+        until_s = time.monotonic() + RETRY_S
+        while self.linked() == self._linked and time.monotonic() < until_s:
+            if self._stop.wait(LINK_S):
+                return
+
+    def close(self) -> None:
+        self.changes.close()
+
+
+def after_first(signed_by: str | Sequence[str]) -> tuple[str, ...]:
+    """Return the signers of later versions, because ``any`` applies only to the first one."""
+    signers = signers_of(signed_by)
+    return () if ANYBODY in signers else signers
