@@ -75,7 +75,7 @@ class Agent:
         file = None if labels_file is None else LabelsFile(labels_file, labels or {}, on_event)
         with ExitStack() as ends:
             self._store = store
-            self._watchdog = Watchdog(store.directory, socket, trackers.identity, peer.scope)
+            self.watchdog = Watchdog(store.directory, socket, trackers.identity, peer.scope)
             peer.own_store(store)
             self.paths = PlacedPaths(
                 store,
@@ -132,9 +132,9 @@ class Agent:
         :class:`LocalError`, :class:`Forbidden`, or :class:`Cloned`; after that the store has no
         peer id, and the next agent takes a new one."""
         while (fatal := self.core.fatal) is None:
-            self._watchdog.check()
+            self.watchdog.check()
             if self.core.heartbeat.is_failing:
-                self._watchdog.check_identity()
+                self.watchdog.check_identity()
             if self.scope.cancel.wait(WATCH_S):
                 raise LocalError("the agent is closed")
         if isinstance(fatal, Cloned):

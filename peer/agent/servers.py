@@ -5,9 +5,9 @@ at a time: the version that it should have. All workers of a reference are its *
 
 Rules
 -----
-* A switch succeeds when there is a worker, and all workers have loaded its version. It fails as
-  soon as one raises an error or dies in its load. A worker that closes has no say, and neither has
-  the end of a forked child whose parent is a worker.
+* A switch succeeds when there is a worker, and all workers have loaded its version and lived on for
+  a moment. It fails as soon as one raises an error or dies. A worker that closes has no say, and
+  neither has the end of a forked child whose parent is a worker.
 * A worker without a version begins with the one that its host runs. Once its program has loaded
   the version of a switch, it begins with that instead, and the switch does not wait for it.
 * A server without workers is *away*. A switch waits for it for a while, and then fails. Only a
@@ -16,15 +16,18 @@ Rules
   away until that program answers again, or is retired.
 * Each load has the time limit. A worker that has exceeded it *hangs*. Until it answers, nothing
   waits for it again.
-* Between switches, the server is down if a worker has refused or hangs, or if none has served for a
-  while. It is up again once all workers have the version that the host runs.
+* A version *crashes* if one worker after another dies soon after it has loaded it. While it does,
+  no switch to it succeeds, and it fails no switch to another one.
+* Between switches, the server is down if a worker has refused or hangs, if its version crashes, or
+  if none has served for a while. It is up again once all workers have the version that the host
+  runs.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Final, NamedTuple
 
 from peer.agent.switch_commands import NO_SERVER, Evidence
 from peer.agent.switching import is_same
@@ -37,6 +40,12 @@ AWAY_S: Final = 60.0
 LOADS_MAX: Final = 3
 """A switch lasts this many time limits at most: one load, and two of a worker that came
 meanwhile."""
+SETTLE_S: Final = 1.0
+"""How long the workers must outlive their loads, so that the first requests count too."""
+YOUNG_S: Final = 30.0
+CRASHES: Final = 3
+"""A version crashes after this many deaths in a row, each within ``YOUNG_S`` of a load. That lasts
+until none has died for ``AWAY_S``."""
 
 
 @dataclass(eq=False)
@@ -59,8 +68,29 @@ class Worker:
     verdict: str | None = None
     """Why its order has failed. Empty text is a success, and None means no answer yet."""
     loaded: FileRecord | None = None
+    joined_s: float = 0.0
+    loaded_s: float = 0.0
     loads: tuple[int, float] | None = None
     """The version of the oldest order that it has not answered, and when that answer is due."""
+
+
+class Deaths(NamedTuple):
+    """The latest series of early deaths. Workers that lived side by side count once."""
+
+    version: FileRecord | None = None
+    times: int = 0
+    last_s: float = 0.0
+
+    def after(self, worker: Worker, now_s: float) -> Deaths:
+        if worker.loaded is None or now_s >= worker.loaded_s + YOUNG_S:
+            return self
+        if not is_same(self.version, worker.loaded) or worker.joined_s >= self.last_s + AWAY_S:
+            return Deaths(worker.loaded, 1, now_s)
+        return Deaths(self.version, self.times + (worker.joined_s >= self.last_s), now_s)
+
+    def crashes(self, version: FileRecord | None, now_s: float) -> bool:
+        is_recent = self.times >= CRASHES and now_s < self.last_s + AWAY_S
+        return is_recent and is_same(self.version, version)
 
 
 class Server:
@@ -75,13 +105,15 @@ class Server:
         self._switch: FileRecord | None = None
         self._orders, self._began_s, self._failure = 0, now_s, ""
         self._left_s = self._served_s = now_s
+        self._deaths, self._is_return = Deaths(), False
+        self._settled_s: float | None = None
 
     # -- what happens -----------------------------------------------------------------------------
 
     def admit(self, worker: Worker, now_s: float) -> None:
         """Give a worker its first order, and another one once the host has a version."""
         is_new, self.is_retired = worker.id not in self.workers, False
-        self.workers[worker.id] = worker
+        self.workers[worker.id], worker.joined_s = worker, now_s if is_new else worker.joined_s
         if is_new or (worker.order.record is None and self.running is not None):
             is_late = is_new and worker.is_bare and not worker.parent and self._is_proved(worker)
             self._order(worker, now_s, is_awaited=not is_late)
@@ -94,7 +126,8 @@ class Server:
     def _order(self, worker: Worker, now_s: float, *, is_awaited: bool = True) -> None:
         self._note_service(now_s)
         self._orders, record = self._orders + 1, self._switch or self.running
-        first = self.running if is_awaited else record
+        is_usable = is_awaited and not self._deaths.crashes(self.running, now_s)
+        first = self.running if is_usable else record
         worker.order = Order(worker.id, self._orders, record, self._switch is not None, first)
         worker.verdict, worker.is_awaited = None, is_awaited
         if worker.loads is None and record is not None:
@@ -110,7 +143,10 @@ class Server:
         if worker.order.number == number:
             self._note_service(now_s)
             worker.verdict, worker.loads = failure, None
-            worker.loaded = worker.loaded if failure else worker.order.record
+            if not failure and not is_same(worker.loaded, worker.order.record):
+                worker.loaded, worker.loaded_s = worker.order.record, now_s
+                if self._settled_s is None or worker.joined_s <= self._began_s:
+                    self._settled_s = now_s + SETTLE_S
             self._failure = self._failure or failure
             self.missing.pop(worker.program, None)
 
@@ -127,9 +163,18 @@ class Server:
         is_last = worker.program not in {"", *(one.program for one in others)}
         if is_last and (others or self.missing) and not worker.is_left_over:
             self.missing.setdefault(worker.program, now_s)
-        has_parent = any(one.process == worker.parent for one in others)
-        if worker.order.is_switch and worker.verdict is None and not has_parent:
-            self._failure = self._failure or f"process {worker.process} has died in load()"
+        if not any(one.process == worker.parent for one in others):
+            self._note_death(worker, now_s)
+
+    def _note_death(self, worker: Worker, now_s: float) -> None:
+        if not worker.is_left_over:
+            self._deaths = self._deaths.after(worker, now_s)
+        if not worker.order.is_switch or self._failure:
+            return
+        if worker.verdict is None and not self._deaths.crashes(worker.loaded, now_s):
+            self._failure = f"process {worker.process} has died in load()"
+        elif worker.verdict == "" and not (self._is_return or worker.is_left_over):
+            self._failure = f"process {worker.process} has died just after load()"
 
     def _note_service(self, now_s: float) -> None:
         if any(one.loaded is not None for one in self.workers.values()):
@@ -140,13 +185,14 @@ class Server:
     def begin(self, record: FileRecord, now_s: float, *, is_return: bool) -> None:
         self._switch, self._began_s, self._failure = record, now_s, ""
         self.running = record if is_return else self.running
+        self._is_return, self._settled_s = is_return, None
         for worker in self.workers.values():
             self._order(worker, now_s)
 
     def outcome(self, now_s: float) -> str | float:
         """Return the time until which the switch waits, or else how it has ended: with empty text,
         with :data:`NO_SERVER`, or with a failure."""
-        if failure := self._failure or self._hanging(now_s):
+        if failure := self._crashing(self._switch, now_s) or self._failure or self._hanging(now_s):
             return failure
         if self.workers:
             workers, longest_s = self.workers.values(), LOADS_MAX * self._limit_s
@@ -154,8 +200,11 @@ class Server:
             due_s = [one.loads[1] for one in awaited if one.loads]
             if due_s and now_s >= self._began_s + longest_s:
                 return f"new workers were still loading after {longest_s:g} s"
-            if due_s or not self.missing:
-                return min(*due_s, self._began_s + longest_s) if due_s else ""
+            if due_s:
+                return min(*due_s, self._began_s + longest_s)
+            if not self.missing:
+                settled_s = 0.0 if self._is_return else self._settled_s or 0.0
+                return settled_s if now_s < settled_s else ""
         if self.is_retired:
             return NO_SERVER
         left_s = min(self.missing.values()) if self.workers else self._left_s
@@ -165,20 +214,26 @@ class Server:
     def end(self, *, has_succeeded: bool) -> None:
         self.running, self._switch = self._switch if has_succeeded else self.running, None
 
+    def _crashing(self, version: FileRecord | None, now_s: float) -> str:
+        if version is None or not self._deaths.crashes(version, now_s):
+            return ""
+        return f"its workers keep dying soon after they load v{version.version}; see their log"
+
     def _hanging(self, now_s: float) -> str:
         for one in self.workers.values():
             if one.loads is not None and now_s >= one.loads[1]:
                 return (
                     f"process {one.process} is still in load(), and lacks v{one.loads[0]} after "
-                    f"{self._limit_s:g} s; restart that process, or raise --switch-timeout"
+                    f"{self._limit_s:g} s; no retry helps until that process ends. If its load is "
+                    f"only slow, raise --switch-timeout"
                 )
         return ""
 
     def _away(self) -> str:
         retire = quoted_command("agent", "--retire", self._reference)
         if self.workers:
-            return f"its server is away; start {min(self.missing)}, or run {retire} on this host"
-        return f"its server is away, or lacks the --server-group; start it, or run {retire} there"
+            return f"its server was away; start {min(self.missing)}, or run {retire} on this host"
+        return f"its server was away, or lacked the --server-group; start it, or run {retire} there"
 
     # -- between switches -------------------------------------------------------------------------
 
@@ -186,6 +241,8 @@ class Server:
         """Return what the workers show about the version ``good``, or None if that is open."""
         if self.is_retired or self._switch is not None:
             return Evidence.RETIRED if self.is_retired else None
+        if self._crashing(good, now_s):
+            return Evidence.DOWN
         workers = [*self.workers.values()]
         verdicts = {one.verdict if is_same(one.order.record, good) else None for one in workers}
         if verdicts == {""} and not self.missing:
@@ -193,11 +250,14 @@ class Server:
         return Evidence.DOWN if any(verdicts) or self.is_overdue(now_s) else None
 
     def is_overdue(self, now_s: float) -> bool:
-        """Whether a worker hangs, or for too long a program is missing or none has a version."""
+        """Whether a worker hangs, the version crashes, or for too long a program is missing or none
+        has a version."""
         since_s = [*self.missing.values()]
         if all(one.loaded is None for one in self.workers.values()):
             since_s.append(self._served_s)
-        return any(now_s >= one + AWAY_S for one in since_s) or bool(self._hanging(now_s))
+        return any(now_s >= one + AWAY_S for one in since_s) or bool(
+            self._hanging(now_s) or self._crashing(self.running, now_s)
+        )
 
     def contents(self) -> set[bytes]:
         """Return the contents whose files the workers may be reading."""

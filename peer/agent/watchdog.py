@@ -31,6 +31,10 @@ class Watchdog:
             places = [socket, *(store / part for part in STORE_PARTS)]
             self._places = {place: place.stat() for place in places}
 
+    def watch(self, socket: Path) -> None:
+        with explained(f"read {socket}"):
+            self._places = {**self._places, socket: socket.stat()}
+
     def check(self) -> None:
         """Raise :class:`LocalError` if the socket, a part of the store or a thread is gone."""
         for place, own in self._places.items():

@@ -18,6 +18,7 @@ import logging
 import threading
 from collections.abc import Callable
 from contextlib import suppress
+from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
@@ -266,5 +267,6 @@ class Workers:
                 self._on_changed()
 
 
+@lru_cache(maxsize=1024)
 def _key(reference: str) -> str:
     return hashlib.sha256(f"load {reference}".encode()).hexdigest()

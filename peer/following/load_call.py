@@ -34,8 +34,10 @@ def call_load(
     loop: AbstractEventLoop | None,
     stop: Cancel,
     trouble: Trouble,
+    advice: str,
 ) -> None:
-    """Call ``load`` in a thread, and raise as it does. Raises :class:`Cancelled` after ``stop``."""
+    """Call ``load`` in a thread, and raise as it does. Raises :class:`Cancelled` after ``stop``.
+    ``advice`` ends the warning about a slow call."""
     errors: list[BaseException] = []
     ended = Cancel()
 
@@ -52,7 +54,7 @@ def call_load(
     if not Cancel(ended, stop).wait(SLOW_S):
         trouble.began(
             f"v{fetched.version} is still in load() after {SLOW_S:g} s, and later versions wait "
-            f"for it. If it hangs, restart this process",
+            f"for it. If it hangs, restart this process{advice}",
             "slow",
         )
         Cancel(ended, stop).wait()

@@ -181,7 +181,8 @@ class Loader:
     def _try(self, fetched: Fetched, *, counts_deaths: bool) -> str:
         """Load a version unless the program has it. Return why that failed, or empty text."""
         loaded, family = self._loaded, self._handover.family
-        if loaded is not None and _is_same(loaded.record, fetched.record):
+        has, record = None if loaded is None else loaded.record, fetched.record
+        if has is not None and record is not None and version_of(has) == version_of(record):
             if loaded is family.inherited:  # only the parent has kept its files so far
                 self._loaded = fetched
                 self._shelf.accept(fetched)
@@ -192,7 +193,14 @@ class Loader:
                 loading(self._options.name, fetched.record),
                 family.loading(fetched),
             ):
-                call_load(self._load, fetched, self._handover.loop, self._stop, self._trouble)
+                call_load(
+                    self._load,
+                    fetched,
+                    self._handover.loop,
+                    self._stop,
+                    self._trouble,
+                    family.advice,
+                )
         except BaseException as error:  # noqa: BLE001 even sys.exit() rejects only this version
             why = f"{type(error).__name__}: {error}".removesuffix(": ")
             why += IN_CHILD if family.is_child else ""
@@ -206,7 +214,3 @@ class Loader:
         self._trouble.ended(f"v{fetched.version} is loaded")
         self._handover.give(fetched)
         return ""
-
-
-def _is_same(one: FileRecord | None, other: FileRecord | None) -> bool:
-    return one is not None and other is not None and version_of(one) == version_of(other)

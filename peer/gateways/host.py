@@ -38,6 +38,7 @@ from peer.node import Peer, fetcher_of
 from peer.reading.reader import Reader
 from peer.store import ContentStore
 from peer.store.local.directory import Readers, with_servers
+from peer.support.agent_socket.location import WORKERS_SOCKET
 from peer.support.http_thread import HttpThread
 from peer.trackers import Trackers, native
 from tracker_raft.settings.switches import (
@@ -194,6 +195,7 @@ class HostAgent:
                 shared = ends.enter_context(
                     listening_for_servers(self.paths.directory, server_group)
                 )
+                agent.watchdog.watch(self.paths.directory / WORKERS_SOCKET)
                 answer = with_workers(None, agent.workers, peer.host.cluster)
                 ends.callback(HttpThread(scope, shared, answer, limits=DATA).close)
             ends.callback(agent.workers.close)

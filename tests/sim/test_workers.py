@@ -214,6 +214,37 @@ def test_a_late_refusal_counts_until_that_worker_has_gone(fleet, at_once):
     assert world.run(20, lambda: world.rollout().is_complete and not world.row(host).down)
 
 
+def test_a_version_that_kills_a_worker_just_after_its_load_halts_the_rollout(fleet):
+    world, _ = fleet(2)
+    world.release("fatal")
+    assert world.run(20, lambda: world.rollout().halted)
+    assert "just after load()" in world.rollout().halted.message
+    assert sum(len(one.processes) for one in world.hosts.values()) == 1
+
+
+@pytest.mark.parametrize("cure", ["undo", "release"])
+def test_a_server_in_a_crash_loop_is_down_until_it_gets_another_version(fleet, cure):
+    def restarts_until(condition):
+        return world.run(50, lambda: (host.processes or Process(host)) and condition())
+
+    world, host = fleet()
+    world.release("crashing")
+    assert restarts_until(lambda: "keep dying" in world.row(host).message)
+    assert not restarts_until(lambda: not world.row(host).down)
+    world.operator.undo_rollout(REFERENCE) if cure == "undo" else world.release("good")
+    assert restarts_until(lambda: world.rollout().is_complete and not world.row(host).down)
+    assert world.kind_of(host.processes[0].model) == "good"
+
+
+def test_one_kill_of_many_new_workers_is_no_crash_loop(fleet):
+    world, host = fleet()
+    workers = [Process(host) for _ in range(5)]
+    world.run(5)
+    for one in workers:
+        one.end(closes=False)
+    assert not world.run(10, lambda: world.row(host).down)
+
+
 def test_a_worker_that_hangs_is_waited_for_once(fleet):
     world, host = fleet()
     world.release("hanging")

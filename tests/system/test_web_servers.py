@@ -154,6 +154,11 @@ def test_a_server_outside_the_group_says_so_and_loads_only_proved_versions(site,
     assert "no server has loaded" in site.publisher.release("four").warning
 
 
+def test_an_agent_that_has_lost_the_socket_of_its_servers_exits(site, tmp_path):
+    (site.top / "paths/@agent.sock").unlink()
+    wait_until(lambda: "has lost" in (tmp_path / "agent.log").read_text(), "it says so")
+
+
 def test_the_server_group_gets_no_other_right(site):
     def status_of(method, path):
         words = ["curl", "-s", "-o/dev/null", "-w%{http_code}", f"-X{method}", "--unix-socket"]

@@ -333,7 +333,8 @@ def frame(found: Rollout, columns: int, rows: int) -> list[Line]:
     agents = Counter(one.host for one in hosts)
     # Two users can have agents on one host. The id of a peer begins with its host.
     names = [one.host if agents[one.host] == 1 else one.peer for one in cut]
-    table = [{"host": name, **_row(one)} for name, one in zip(names, cut, strict=True)]
+    has_servers = any(one.server for one in hosts)
+    table = [{"host": name, **_row(one, has_servers)} for name, one in zip(names, cut, strict=True)]
     is_known = any(one.runs or one.down or one.skipped for one in hosts)
     heads = [head for head in table[0] if head != "runs" or is_known]
     lines, _ = aligned(heads, ([row[head] for head in heads] for row in table), columns)
@@ -370,7 +371,7 @@ def summary(found: Rollout) -> str:
     return f"{counted}; {found.at_once} at a time" if found.at_once else counted
 
 
-def _row(one: RolloutHost) -> dict[str, str]:
+def _row(one: RolloutHost, has_servers: bool) -> dict[str, str]:
     is_moving = one.state is RolloutState.FETCHING
     rate = f"{size(one.rate_bytes_s)}/s" if is_moving and one.rate_bytes_s else "-"
     notes = [
@@ -378,6 +379,7 @@ def _row(one: RolloutHost) -> dict[str, str]:
         one.message,
         "retries by itself" if one.retries else "",
         "the release waits for it" if standing_of(one) is Standing.RESTARTING else "",
+        "no server has loaded it here" if has_servers and _only_stores(one) else "",
     ]
     return {
         "state": state_of(one),
@@ -386,6 +388,10 @@ def _row(one: RolloutHost) -> dict[str, str]:
         "runs": _runs(one) + (", skipped" if one.skipped else ""),
         "why": "; ".join(filter(None, notes)) or "-",
     }
+
+
+def _only_stores(one: RolloutHost) -> bool:
+    return one.state is RolloutState.HAS and not one.server
 
 
 def _runs(one: RolloutHost) -> str:

@@ -9,6 +9,7 @@ import tempfile
 from collections import defaultdict
 from contextlib import ExitStack, suppress
 from itertools import count
+from math import inf
 from pathlib import Path
 
 from hypothesis import strategies as st
@@ -28,7 +29,9 @@ from tracker_raft.versions import NEWEST
 
 REFERENCE = "m@stable"
 LIMIT_S, LOAD_S, SLOW_S, HANG_S = 20.0, 2.0, 14.0, 50.0
-BAD = "refused", "deadly"
+BAD = "refused", "deadly", "fatal"
+LIVES_S = {"fatal": 0.5, "crashing": 5.0}
+"""How long a worker lives once it has confirmed a version of this kind."""
 NAMES = count(1)
 
 
@@ -78,7 +81,7 @@ class Process:
     def __init__(self, host, model=None, *, is_picky=False, parent="", program="app"):
         self.name, self.parent, self.program = str(next(NAMES)), parent, program
         self.host, self.model, self.is_picky = host, model, is_picky
-        self.children, self.loading, self.agent = [], None, None
+        self.children, self.loading, self.agent, self.dies_s = [], None, None, inf
         self.seen = Seen(None, Proof(), False, {})
         host.processes.append(self)
         host.is_retired = False
@@ -86,6 +89,9 @@ class Process:
     def step(self):
         host, world = self.host, self.host.fleet
         if not host.is_up:
+            return
+        if world.now_s() >= self.dies_s:
+            self.end(closes=False)
             return
         if self.agent is not host.workers:
             is_bare = self.model is None
@@ -115,6 +121,8 @@ class Process:
             self.agent.report(self.worker.id, seen.order.number, seen.verdicts[version_of(record)])
             self.seen = seen._replace(has_reported=True)
             self.host.dead.pop(self.program, None)
+            if self.model:
+                self.dies_s = world.now_s() + LIVES_S.get(world.kind_of(self.model), inf)
         elif action is Action.FALL_BACK:
             self.seen = seen._replace(has_fallen_back=True)
             if self.host.kept and version_of(self.host.kept) not in seen.verdicts:
@@ -271,7 +279,7 @@ class ServerEvents(RuleBasedStateMachine):
         return pick(self.world.hosts.values(), number)
 
     @rule(
-        kind=of(["good", "slow", "refused", "refused", "deadly", "hanging"]),
+        kind=of(["good", "slow", "refused", "refused", "deadly", "fatal", "hanging"]),
         then_s=of([0, 1, 2, 3, 30]),
     )
     def release(self, kind, then_s):

@@ -165,6 +165,39 @@ def test_a_new_deployment_has_the_way_back_and_zip_archives_keep_theirs(publishe
     assert (run("new.pyz"), run("old.pyz"), run("r2/app.py")) == (2, 1, 1)
 
 
+LOCKED = """
+import os, threading, time, peer
+from peer.following import family
+family.FORK_S = float(os.environ["FORK_S"])
+lock, begun, forked = threading.Lock(), threading.Event(), threading.Event()
+def load(fetched):
+    with lock:
+        begun.set()
+        while not forked.is_set() and not (family.FORK_S and own._is_forking):
+            time.sleep(0.01)
+versions = peer.follow("m@stable", load=load)
+own = versions._handover.family
+with versions:
+    begun.wait()
+    if not os.fork():
+        print(lock.locked(), bool(versions._handover.family.advice), flush=True)
+        os._exit(0)
+    forked.set()
+    os.wait()
+    next(versions)
+"""
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(("limit_s", "said"), [(600, "False False"), (0, "True True")])
+def test_a_fork_waits_a_while_for_a_load_whose_lock_the_child_would_inherit(
+    publisher, monkeypatch, limit_s, said
+):
+    publisher.share("one")
+    monkeypatch.setenv("FORK_S", str(limit_s))
+    assert subprocess.check_output([sys.executable, "-c", LOCKED], text=True).strip() == said
+
+
 FORKING = """
 import os, threading, peer
 def load(fetched):
