@@ -7,7 +7,7 @@ Rules
 -----
 * A switch succeeds when there is a worker, and all workers have loaded its version and lived on for
   a moment. It fails as soon as one raises an error or dies. A worker that closes has no say, and
-  neither has the end of a forked child whose parent is a worker.
+  neither has the end of a forked child whose parent is a worker, unless that child serves.
 * A worker without a version begins with the one that its host runs. Once its program has loaded
   the version of a switch, it begins with that instead, and the switch does not wait for it.
 * A server without workers is *away*. A switch waits for it for a while, and then fails. Only a
@@ -45,7 +45,7 @@ SETTLE_S: Final = 1.0
 YOUNG_S: Final = 30.0
 CRASHES: Final = 3
 """A version crashes after this many deaths in a row, each within ``YOUNG_S`` of a load. That lasts
-until none has died for ``AWAY_S``."""
+until one has lived longer, or none has died for ``AWAY_S``."""
 
 
 @dataclass(eq=False)
@@ -72,23 +72,31 @@ class Worker:
     loaded_s: float = 0.0
     loads: tuple[int, float] | None = None
     """The version of the oldest order that it has not answered, and when that answer is due."""
+    serves: bool = False
+    """Whether a server has forked it as its worker, so that it closes when it ends on purpose."""
+
+    def is_young(self, now_s: float) -> bool:
+        return self.loaded is None or now_s < self.loaded_s + YOUNG_S
 
 
 class Deaths(NamedTuple):
-    """The latest series of early deaths. Workers that lived side by side count once."""
+    """One program's latest series of early deaths. Workers that lived side by side count once."""
 
     version: FileRecord | None = None
     times: int = 0
+    counted_s: float = 0.0
     last_s: float = 0.0
 
     def after(self, worker: Worker, now_s: float) -> Deaths:
-        if worker.loaded is None or now_s >= worker.loaded_s + YOUNG_S:
-            return self
+        if worker.loaded is None or not worker.is_young(now_s):
+            return Deaths() if worker.loaded else self
         if not is_same(self.version, worker.loaded) or worker.joined_s >= self.last_s + AWAY_S:
-            return Deaths(worker.loaded, 1, now_s)
-        return Deaths(self.version, self.times + (worker.joined_s >= self.last_s), now_s)
+            return Deaths(worker.loaded, 1, now_s, now_s)
+        if worker.joined_s < self.counted_s:
+            return self._replace(last_s=now_s)
+        return Deaths(self.version, self.times + 1, now_s, now_s)
 
-    def crashes(self, version: FileRecord | None, now_s: float) -> bool:
+    def go_on(self, version: FileRecord | None, now_s: float) -> bool:
         is_recent = self.times >= CRASHES and now_s < self.last_s + AWAY_S
         return is_recent and is_same(self.version, version)
 
@@ -105,7 +113,7 @@ class Server:
         self._switch: FileRecord | None = None
         self._orders, self._began_s, self._failure = 0, now_s, ""
         self._left_s = self._served_s = now_s
-        self._deaths, self._is_return = Deaths(), False
+        self._deaths, self._is_return = dict[str, Deaths](), False
         self._settled_s: float | None = None
 
     # -- what happens -----------------------------------------------------------------------------
@@ -126,7 +134,7 @@ class Server:
     def _order(self, worker: Worker, now_s: float, *, is_awaited: bool = True) -> None:
         self._note_service(now_s)
         self._orders, record = self._orders + 1, self._switch or self.running
-        is_usable = is_awaited and not self._deaths.crashes(self.running, now_s)
+        is_usable = is_awaited and not self._crashing(self.running, now_s)
         first = self.running if is_usable else record
         worker.order = Order(worker.id, self._orders, record, self._switch is not None, first)
         worker.verdict, worker.is_awaited = None, is_awaited
@@ -145,7 +153,8 @@ class Server:
             worker.verdict, worker.loads = failure, None
             if not failure and not is_same(worker.loaded, worker.order.record):
                 worker.loaded, worker.loaded_s = worker.order.record, now_s
-                if self._settled_s is None or worker.joined_s <= self._began_s:
+                is_recycled = worker.parent and worker.joined_s > self._began_s
+                if self._settled_s is None or (worker.is_awaited and not is_recycled):
                     self._settled_s = now_s + SETTLE_S
             self._failure = self._failure or failure
             self.missing.pop(worker.program, None)
@@ -163,15 +172,18 @@ class Server:
         is_last = worker.program not in {"", *(one.program for one in others)}
         if is_last and (others or self.missing) and not worker.is_left_over:
             self.missing.setdefault(worker.program, now_s)
-        if not any(one.process == worker.parent for one in others):
+        if worker.serves or not any(one.process == worker.parent for one in others):
             self._note_death(worker, now_s)
 
     def _note_death(self, worker: Worker, now_s: float) -> None:
         if not worker.is_left_over:
-            self._deaths = self._deaths.after(worker, now_s)
-        if not worker.order.is_switch or self._failure:
+            before = self._deaths.get(worker.program, Deaths())
+            self._deaths[worker.program] = before.after(worker, now_s)
+        if not worker.order.is_switch or self._switch is None or self._failure:
             return
-        if worker.verdict is None and not self._deaths.crashes(worker.loaded, now_s):
+        if self._is_return and (worker.loaded or worker.joined_s < self._began_s):
+            return  # the version that has failed may have killed it
+        if worker.verdict is None and not self._crashing(worker.loaded, now_s):
             self._failure = f"process {worker.process} has died in load()"
         elif worker.verdict == "" and not (self._is_return or worker.is_left_over):
             self._failure = f"process {worker.process} has died just after load()"
@@ -215,7 +227,12 @@ class Server:
         self.running, self._switch = self._switch if has_succeeded else self.running, None
 
     def _crashing(self, version: FileRecord | None, now_s: float) -> str:
-        if version is None or not self._deaths.crashes(version, now_s):
+        workers = self.workers.values()
+        lasting = {
+            o.program for o in workers if is_same(o.loaded, version) and not o.is_young(now_s)
+        }
+        series = (one for program, one in self._deaths.items() if program not in lasting)
+        if version is None or not any(one.go_on(version, now_s) for one in series):
             return ""
         return f"its workers keep dying soon after they load v{version.version}; see their log"
 

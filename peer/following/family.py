@@ -12,18 +12,22 @@ Rules
 
 from __future__ import annotations
 
+import concurrent.futures.thread  # noqa: F401 its fork hook must lock after ours has waited
 import os
+import signal
 import sys
 import threading
 import weakref
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
+from functools import partial
 from typing import Final, Protocol
 
 from peer.progress import Fetched
 from peer.tasks import Cancel
-from tracker_raft.support.system import forks  # noqa: F401 its hook must lock after ours has waited
+from peer.tasks.runner import THREADS
+from tracker_raft.support.system import forks  # noqa: F401 as concurrent.futures.thread
 from tracker_raft.support.system import real_time as time
 
 JOIN_S: Final = 30.0
@@ -35,6 +39,9 @@ TORN: Final = (
     ". It was forked during a load, and may have inherited a held lock; call follow() after the "
     "fork, and with gunicorn leave out --preload"
 )
+PREFORK: Final = ("gunicorn",)
+"""The packages whose children are a server's workers, and close their followers unless they crash.
+The children of pools end without that."""
 
 _IN_LOAD: Final = ContextVar("in_load", default=False)
 
@@ -50,9 +57,8 @@ class Family:
         self._to_parent = [] if to_parent is None else [to_parent]
         self._children: list[int] = []
         self._is_loading = self._began_in_load = False
-        self._lock, self._gate = threading.RLock(), threading.Lock()
-        """A load holds the gate, and so does a fork of the main thread."""
-        self._is_forking = self._has_gate = False
+        self._lock = threading.RLock()
+        self.serves = self.is_forking = self.has_crashed = False
         self._forks_go_s: float | None = None
 
     @property
@@ -62,21 +68,41 @@ class Family:
 
     @contextmanager
     def loading(self, fetched: Fetched) -> Iterator[None]:
-        while self._is_forking:  # a lock is not fair
+        while not self._begin_load():
             time.sleep(LOOK_S)
-        with self._gate:
-            self._is_loading, self._forks_go_s, token = True, None, _IN_LOAD.set(True)
-            try:
-                yield
-                self.version = fetched
-            finally:
-                self._is_loading = False
-                _IN_LOAD.reset(token)
+        token = _IN_LOAD.set(True)
+        try:
+            yield
+            self.version = fetched
+        finally:
+            self._is_loading = False
+            _IN_LOAD.reset(token)
+
+    def _begin_load(self) -> bool:
+        with self._lock:
+            self._is_loading, self._forks_go_s = not self.is_forking, None
+            return self._is_loading
+
+    def holds_up_fork(self) -> bool:
+        """Let no further load begin, and return whether the fork should wait for the present
+        one."""
+        with self._lock:
+            self.is_forking = True
+            if not self._is_loading or self.is_helped():
+                return False
+            self._forks_go_s = self._forks_go_s or time.monotonic() + FORK_S
+            return time.monotonic() < self._forks_go_s
+
+    def is_helped(self) -> bool:
+        """Whether a child that is forked now is a helper of ``load``. Those of its threads show
+        only when they fork again."""
+        return _IN_LOAD.get() or (self._is_loading and self._began_in_load)
 
     def about(self) -> dict[str, int]:
         """Return what the agent must know of this worker."""
-        parent = {"parent": self._parent} if self.is_child else {}
-        return parent | ({"bare": 1} if self.version is None else {})
+        parent = self._parent if self.is_child else 0
+        facts = {"parent": parent, "bare": self.version is None, "serves": self.serves}
+        return {key: int(value) for key, value in facts.items() if value}
 
     def joined(self) -> None:
         """Tell the parent that this child answers for itself."""
@@ -104,30 +130,15 @@ class Family:
             return bool(self._children)
 
     def before_fork(self) -> int | None:
-        """Return the child's end of a new pipe, or None if the child is a helper of ``load``. Those
-        of its threads show only when they fork again."""
-        if _IN_LOAD.get() or (self._is_loading and self._began_in_load):
+        """Return the child's end of a new pipe, or None if the child is a helper of ``load``."""
+        if self.is_helped():
             return None
-        if threading.current_thread() is threading.main_thread() and not _runs_a_loop():
-            self._await_load()
         self._has_absent_children()
         own, theirs = os.pipe()
         os.set_blocking(own, False)
         with self._lock:
             self._children.append(own)
         return theirs
-
-    def _await_load(self) -> None:
-        self._is_forking, self._forks_go_s = True, self._forks_go_s or time.monotonic() + FORK_S
-        try:
-            self._has_gate = self._gate.acquire(timeout=max(self._forks_go_s - time.monotonic(), 0))
-        finally:
-            self._is_forking = False
-
-    def after_fork(self) -> None:
-        if self._has_gate and threading.current_thread() is threading.main_thread():
-            self._has_gate = False
-            self._gate.release()
 
     def in_child(self, to_parent: int | None) -> Family:
         self._lock = threading.RLock()
@@ -160,13 +171,37 @@ class Forkable(Protocol):
 RUNNING: Final[weakref.WeakSet[Forkable]] = weakref.WeakSet()
 _forking: dict[int, list[tuple[Forkable, Family, int | None]]] = {}
 """The followers of each thread that is forking now, with the child's pipes."""
+_deferred: list[int] = []
 
 
 def _before() -> None:
-    families = ((one, one._family()) for one in RUNNING.copy())
-    _forking[threading.get_ident()] = [
-        (o, f, f.before_fork()) for o, f in families if f is not None
-    ]
+    found = ((one, one._family()) for one in RUNNING.copy())
+    families = [(one, family) for one, family in found if family is not None]
+    if threading.current_thread() is threading.main_thread() and not _runs_a_loop():
+        _await_loads([family for _, family in families])
+    _forking[threading.get_ident()] = [(o, f, f.before_fork()) for o, f in families]
+
+
+def _await_loads(families: list[Family]) -> None:
+    """Wait for the running loads, or for a signal that asks the process to end. Its handler runs
+    after the fork, because Python discards an exception here."""
+    if not sum(one.holds_up_fork() for one in families):
+        return
+    handlers = {one: signal.getsignal(one) for one in (signal.SIGINT, signal.SIGTERM)}
+    handlers = {number: one for number, one in handlers.items() if callable(one)}
+    try:
+        for number in handlers:
+            signal.signal(number, lambda number, _: _deferred.append(number))
+        while not _deferred and any(one.holds_up_fork() for one in families):
+            time.sleep(LOOK_S)
+    finally:
+        for number, handler in handlers.items():
+            signal.signal(number, handler)
+
+
+def _signal_again(number: int) -> None:
+    Cancel().wait(LOOK_S)
+    os.kill(os.getpid(), number)
 
 
 def _close_pipes(thread: int) -> None:
@@ -176,17 +211,23 @@ def _close_pipes(thread: int) -> None:
 
 
 def _in_parent() -> None:
-    for _, family, _ in _forking.get(threading.get_ident(), ()):
-        family.after_fork()
+    if threading.current_thread() is threading.main_thread():
+        for _, family, _ in _forking.get(threading.get_ident(), ()):
+            family.is_forking = False
+        while _deferred:
+            THREADS.once("follower-signal", partial(_signal_again, _deferred.pop()))
     _close_pipes(threading.get_ident())
 
 
 def _in_child() -> None:
-    forked = _forking.pop(threading.get_ident(), ())
+    forked, caller = _forking.pop(threading.get_ident(), ()), sys._getframe().f_back
+    package = "" if caller is None else str(caller.f_globals.get("__name__")).partition(".")[0]
+    _deferred.clear()
     for thread in [*_forking]:
         _close_pipes(thread)
     for follower, family, pipe in forked:
         child = family.in_child(pipe)
+        child.serves = package in PREFORK
         if pipe is not None:
             follower._go_on(child)
 

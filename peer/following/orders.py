@@ -103,9 +103,15 @@ class Orders:
             until.wait(RETRY_S)
 
     def close(self) -> None:
-        """Leave, without a verdict on a version that is being loaded."""
+        """Leave, without a verdict on a version that is being loaded. A program that has crashed
+        does not say that it leaves, so the agent sees a death."""
         order, _, agent = self.standing
-        if order is not None and order.is_placed and agent is not None:
+        if (
+            order is not None
+            and order.is_placed
+            and agent is not None
+            and not self._family.has_crashed
+        ):
             with suppress(AgentFailed):
                 LocalAgent(agent, answer_s=LEAVE_S).report(order, None)
         self._scope.close()

@@ -15,6 +15,8 @@ def load(fetched):
 
 
 def answer():
+    if model == "fatal":
+        os._exit(1)
     return f"{model} {os.getpid()}".encode()
 
 

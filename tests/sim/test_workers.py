@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from peer.agent.servers import AWAY_S, Server
+from peer.agent.servers import AWAY_S, YOUNG_S, Server
 from peer.agent.switch_commands import NO_SERVER
 from tests.sim.fleet.turns import wait_until
 from tests.sim.losses.seeded import search
@@ -234,6 +234,37 @@ def test_a_server_in_a_crash_loop_is_down_until_it_gets_another_version(fleet, c
     world.operator.undo_rollout(REFERENCE) if cure == "undo" else world.release("good")
     assert restarts_until(lambda: world.rollout().is_complete and not world.row(host).down)
     assert world.kind_of(host.processes[0].model) == "good"
+
+
+def test_workers_that_overlap_in_a_crash_loop_are_noticed(fleet):
+    world, host = fleet()
+    world.release("crashing")
+    for _ in range(10):
+        Process(host)
+        world.run(3)
+    assert world.row(host).down
+
+
+def test_short_lived_workers_beside_one_that_lasts_are_no_crash_loop(fleet):
+    world, host = fleet()
+    world.run(YOUNG_S)
+    for _ in range(5):
+        new = Process(host)
+        world.run(4)
+        new.end(closes=False)
+    assert not world.run(10, lambda: world.row(host).down)
+
+
+def test_a_further_victim_of_a_version_does_not_fail_the_return(fleet):
+    world, host = fleet()
+    second, _ = Process(host), Process(host)
+    world.run(5)
+    world.release("fatal")
+    assert world.run(10, lambda: second.model.version == 2)
+    for process in host.processes:
+        process.dies_s = world.now_s() + {second: 1.0, host.processes[0]: 0.5}.get(process, 999)
+    world.run(10)
+    assert world.rollout().halted and not world.row(host).down
 
 
 def test_one_kill_of_many_new_workers_is_no_crash_loop(fleet):

@@ -8,7 +8,7 @@ import subprocess
 import sys
 import tempfile
 import threading
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from http.client import HTTPConnection
 from importlib.util import find_spec
 from pathlib import Path
@@ -131,6 +131,16 @@ def test_no_request_fails_while_a_broken_version_is_released(site, kind):
     if kind == "uvicorn":  # a worker that gunicorn has just started may have the version before
         assert {ask()[0] for _ in range(20)} == {"three"}
     wait_until(lambda: {ask()[0] for _ in range(20)} == {"three"}, "all workers have it")
+
+
+def test_a_version_that_kills_only_preloaded_workers_fails(site, tmp_path):
+    _, ask = site.serve(SERVERS["preloaded"][:-1])
+    with requests(ask) as answers:
+        wait_until(lambda: len({pid for _, pid in answers}) > 1, "two workers have answered")
+        wait_until(lambda: site.client.rollout("m@stable").release.proven, "the server has v1")
+        with suppress(peer.NotRolledOut):  # on a slow machine, only the crash loop shows it
+            site.publisher.release("fatal")
+        wait_until(lambda: "for v2 failed" in (tmp_path / "agent.log").read_text(), "it has failed")
 
 
 def test_a_server_outside_the_group_says_so_and_loads_only_proved_versions(site, tmp_path):

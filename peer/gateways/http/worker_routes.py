@@ -81,6 +81,7 @@ async def _orders(
     process, parent = about.get("process", "?"), about.get("parent", "")
     id, program = secrets.token_hex(8), about.get("program", "")
     worker = Worker(id, reference, process, wake, parent, "bare" in about, program)
+    worker.serves = "serves" in about
     workers.join(worker)
     try:
         while True:

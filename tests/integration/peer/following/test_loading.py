@@ -173,7 +173,7 @@ lock, begun, forked = threading.Lock(), threading.Event(), threading.Event()
 def load(fetched):
     with lock:
         begun.set()
-        while not forked.is_set() and not (family.FORK_S and own._is_forking):
+        while not forked.is_set() and not (family.FORK_S and own.is_forking):
             time.sleep(0.01)
 versions = peer.follow("m@stable", load=load)
 own = versions._handover.family
@@ -196,6 +196,37 @@ def test_a_fork_waits_a_while_for_a_load_whose_lock_the_child_would_inherit(
     publisher.share("one")
     monkeypatch.setenv("FORK_S", str(limit_s))
     assert subprocess.check_output([sys.executable, "-c", LOCKED], text=True).strip() == said
+
+
+INTERRUPTED = """
+import os, signal, threading, time, peer
+begun = threading.Event()
+def load(fetched):
+    begun.set()
+    while not own.is_forking:
+        time.sleep(0.01)
+    while signal.getsignal(signal.SIGINT) is signal.default_int_handler:
+        time.sleep(0.01)
+    os.kill(os.getpid(), signal.SIGINT)
+    threading.Event().wait()
+signal.signal(signal.SIGINT, signal.default_int_handler)
+versions = peer.follow("m@stable", load=load)
+own = versions._handover.family
+versions.__enter__()
+begun.wait()
+try:
+    if not os.fork():
+        os._exit(versions._handover.family.is_child)
+    threading.Event().wait()
+except KeyboardInterrupt:
+    os._exit(10 + os.waitstatus_to_exitcode(os.wait()[1]))
+"""
+
+
+@pytest.mark.full
+def test_an_interrupt_ends_the_wait_of_a_fork_and_is_not_lost(publisher):
+    publisher.share("one")
+    assert subprocess.run([sys.executable, "-c", INTERRUPTED], timeout=60).returncode == 11
 
 
 FORKING = """
