@@ -234,7 +234,11 @@ class Server:
         series = (one for program, one in self._deaths.items() if program not in lasting)
         if version is None or not any(one.go_on(version, now_s) for one in series):
             return ""
-        return f"its workers keep dying soon after they load v{version.version}; see their log"
+        undo = quoted_command("rollout", self._reference, "--undo")
+        return (
+            f"its workers keep dying soon after they load v{version.version}, so no retry helps "
+            f"until one lives for {YOUNG_S:g} s. To go back, run {undo}"
+        )
 
     def _hanging(self, now_s: float) -> str:
         for one in self.workers.values():

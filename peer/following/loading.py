@@ -203,7 +203,7 @@ class Loader:
                 )
         except BaseException as error:  # noqa: BLE001 even sys.exit() rejects only this version
             why = f"{type(error).__name__}: {error}".removesuffix(": ")
-            why += IN_CHILD if family.is_child else ""
+            why += IN_CHILD if family.is_child and not family.serves else ""
             stays = "" if loaded is None else f", so v{loaded.version} stays in use"
             if not self._stop.is_set():
                 text = f"v{fetched.version} did not load{stays}: {why}"
