@@ -6,6 +6,7 @@ It is a loop of its own and never uses the store, so that a slow disk does not c
 from __future__ import annotations
 
 import logging
+import math
 import secrets
 import threading
 import time
@@ -27,6 +28,7 @@ from tracker_raft.errors import (
     Unsupported,
 )
 from tracker_raft.protocol.commands import FAILURES_MAX, REPORTS_MAX, AgentReport
+from tracker_raft.support.lateness import BEAT_S
 from tracker_raft.support.system.this_machine import host_name
 
 LEASE_S: Final = 60.0
@@ -86,7 +88,7 @@ class Heartbeat:
         self._registered_until_s = 0.0
         """The time until which the agent's lease and registration certainly last. 0 means that it
         never registered."""
-        self._losses, self._took_s = 0, 0.0
+        self._losses, self._took_s, self._sent_at_s = 0, 0.0, -math.inf
         self._reports: Sequence[AgentReport] = []
         self._sent_s: dict[bytes, float] = {}
         """When each failure was last in a report."""
@@ -124,6 +126,12 @@ class Heartbeat:
         number."""
         self.said = reports
         self._merge()
+
+    def show_progress(self) -> None:
+        """Send the reports soon if they have a rate, because the trackers wait for a kept version.
+        Only the caller repeats this, so it ends when the caller hangs."""
+        if any(one.rate_bytes_s for one in self._reports):
+            self._loop.wake(max(self._sent_at_s + BEAT_S - self._scope.now_s(), 0.0))
 
     def overrule(self, failures: Sequence[AgentReport]) -> None:
         """Report ``failures`` in place of what :meth:`say` has set for the same contents, until the
@@ -178,7 +186,7 @@ class Heartbeat:
     def _step(self, now_s: float) -> float | None:
         if self.fatal is not None or self._on_heard is None:
             return None
-        reports, losses = self._reports, self._losses
+        reports, losses, self._sent_at_s = self._reports, self._losses, now_s
         try:
             sent = self._report(reports, now_s)
             self._took_s = self._scope.now_s() - now_s

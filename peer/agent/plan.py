@@ -23,6 +23,7 @@ Rules
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Collection, Container, Iterable, Mapping, Sequence, Set
 from dataclasses import field, replace
@@ -31,11 +32,12 @@ from typing import Final, NamedTuple, Protocol
 
 from peer.agent.reports import failure_report, progress_report
 from peer.progress import Progress
-from tracker_raft.protocol.agents import AgentReport
+from tracker_raft.protocol.agents import WORKS, AgentReport, FetchState
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.signatures import time_of
 from tracker_raft.protocol.staging import STAGED_AT_MS
 from tracker_raft.support.backoff import backoff_s
+from tracker_raft.support.lateness import BEAT_S
 from tracker_raft.support.structs import dataclass
 
 RETRY_MIN_S: Final = 5.0
@@ -61,6 +63,9 @@ WRITES_MAX: Final = 8
 """This many syncs, preparations and switches may run at once."""
 CHECKS_MAX: Final = 4
 """This many stored versions are hashed at once. That takes long, so it delays no switch."""
+DISK_BYTES_S: Final = 20e6
+"""A sync or a check shows no progress, so it counts as progressing while it could run at this
+rate."""
 
 Check = tuple[bytes, int]
 """A content, and the number under which a push wants it hashed again."""
@@ -132,6 +137,8 @@ class Running(NamedTuple):
     """This is the current progress of a fetch. Other tasks have none."""
     is_sourceless: bool = False
     """Whether this is a fetch that has found no source."""
+    silent_s: float = math.inf
+    """How long its download has neither received a byte nor worked on the files."""
 
     @property
     def is_idle(self) -> bool:
@@ -379,16 +386,28 @@ def _reports(
 ) -> list[AgentReport]:
     """Build the reports. A failure stays in them until the next attempt receives data."""
     fetching = list[AgentReport]()
+    kept = {bytes(one.record.content): one.record.size for one in seen.duties if not one.is_placed}
     for task in tasks:
         failure, running = seen.failures.get(task), seen.running.get(task)
         if failure is not None and failure.is_delay:
             failure = None
         moment = None if running is None else running.moment
-        if moment is not None and (failure is None or moment.rate_bytes_s):
-            fetching.append(progress_report(task.content, moment))
+        if running and moment is not None and (failure is None or moment.rate_bytes_s):
+            report = progress_report(task.content, moment)
+            fetching.append(report._replace(rate_bytes_s=_rate(running, moment)))
+        elif running and failure is None and task.content in kept:
+            if running.age_s < BEAT_S + kept[task.content] / DISK_BYTES_S:
+                fetching.append(AgentReport(task.content, FetchState.FETCHING, 100, WORKS))
         elif failure is not None:
             failed[task.content] = failure.report(task.content)
     return [*failed.values(), *fetching]
+
+
+def _rate(running: Running, moment: Progress) -> int:
+    """Return the rate of a fetch, which shows the trackers whether it progresses right now."""
+    if moment.phase != "fetching" or running.silent_s < BEAT_S:
+        return max(round(moment.rate_bytes_s), WORKS)
+    return round(moment.rate_bytes_s) if math.isinf(running.silent_s) else 0
 
 
 Plan = PassPlan  # its name up to release 0.6.0

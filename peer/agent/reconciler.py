@@ -94,7 +94,8 @@ class _Begun:
     def running(self, now_s: float) -> Running:
         if self.fetch is None:
             return Running(now_s - self.at_s)
-        return Running(now_s - self.at_s, self.fetch.moment, self.fetch.is_sourceless)
+        fetch = self.fetch
+        return Running(now_s - self.at_s, fetch.moment, fetch.is_sourceless, fetch.silent_s)
 
 
 @dataclass(frozen=True, slots=True)
@@ -441,6 +442,10 @@ class Reconciler:
         said = {one.content for one in decided.reports}
         switching = {o.content: o for o in parts.switches.reports if o.content not in said}.values()
         parts.heartbeat.say([*decided.reports, *switching, *reports])
+        owed = {task.content for task in decided.needed}
+        duties = assigned.duties if assigned else ()
+        if any(not one.is_placed and one.record.content in owed for one in duties):
+            parts.heartbeat.show_progress()
         with self._trying("measure the store"):
             parts.heartbeat.store_bytes = parts.store.used_bytes()
 

@@ -23,6 +23,7 @@ from tracker_raft.client.transport.outages import reporting_outages
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.agents import AgentReport, FetchState
 from tracker_raft.protocol.commands import ready_mark
+from tracker_raft.protocol.failure_phrases import DISK_HANGS
 from tracker_raft.protocol.placed_repos import mark_of
 
 LOOK_S: Final = 2.5
@@ -83,7 +84,7 @@ class Stalls:
         still_s = self._awaited_s | {one.content: at_s for one, at_s in self._progress_s.items()}
         failed = list[AgentReport]()
         if age_s >= HANG_S:
-            reason = f"the disk has not answered for {HANG_S:.0f} s: {calls[oldest]}. Check it"
+            reason = f"{DISK_HANGS} for {HANG_S:.0f} s: {calls[oldest]}. Check it"
             stuck = (one for one in self._awaited_s if now_s - still_s[one] >= STILL_S)
             failed += (failure_report(one, reason) for one in stuck)
         self._heartbeat.overrule(failed)

@@ -443,7 +443,7 @@ def agents(
             ",".join(f"{key}={value}" for key, value in one.labels.items()) or "-",
             size(one.store_bytes),
             size(one.store_limit_bytes) if one.store_limit_bytes else "-",
-            f"{one.state}, drained" if one.draining else one.state,
+            one.state + ", drained" * one.draining + ", late" * bool(one.late_s),
             f"{duration(one.seen_s)} ago",
             one.peer,
         )

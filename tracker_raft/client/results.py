@@ -113,6 +113,9 @@ class AgentRecord(AsJson):
     """The id of the agent's key, as in :attr:`KeyState.key`. Only operators see it."""
     is_reader: bool = False
     """Whether the agent's key is known to have the reader role, which cannot publish."""
+    late_s: float = 0.0
+    """How much longer the agent gets copies only if no other can, because a spare has finished one
+    before it. It is 0 for a healthy agent."""
 
 
 @dataclass(frozen=True, slots=True)

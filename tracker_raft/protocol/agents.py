@@ -43,6 +43,8 @@ ZONE_LABEL: Final = "zone"
 one zone."""
 REPORTS_MAX: Final = 16
 MESSAGE_BYTES_MAX: Final = 200
+WORKS: Final = 1
+"""The rate that an agent reports while it hashes or syncs, or receives less than a piece."""
 _NARROW_LABELS: Final = re.compile(r"[A-Za-z0-9._:/+=,-]*")
 """Valid labels of these characters may be logged at any cluster version."""
 _LIMITS: Final = MachineLimits()
@@ -69,6 +71,7 @@ class AgentReport(NamedTuple):
     state: str = FetchState.FETCHING
     percent: int = 0
     rate_bytes_s: int = 0
+    """It is at least :data:`WORKS` while the agent makes progress."""
     message: str = ""
     """The reason why the fetch failed."""
 
@@ -151,7 +154,8 @@ class ReadAgents(Operation):
     hour.
 
     Reply: ``{"agents": [{"peer", "host", "labels", "store_bytes", "store_limit_bytes", "state",
-    "seen_ms"}...], "more": bool}``. ``state`` is ``live`` or ``gone``.
+    "seen_ms"}...], "more": bool}``. ``state`` is ``live`` or ``gone``. An agent that is marked as
+    late also has ``late_ms``, the time until that ends.
     """
 
     after: str = ""

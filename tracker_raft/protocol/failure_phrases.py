@@ -15,6 +15,8 @@ NO_SPACE: Final = "no space"
 words too, with a capital."""
 NO_PEER: Final = "no peer"
 """The phrase in a failure report when no peer has sent the files."""
+DISK_HANGS: Final = "the disk has not answered"
+"""The phrase in a failure report when a call to the disk hangs. The trackers act on it."""
 
 LAPSED: Final = "has lapsed"
 """Marks the refusal to renew a key that is not revoked, so that a join keeps that key."""

@@ -28,11 +28,12 @@ def check_copies(client: TrackerClient) -> list[Diagnosis]:
             except NotFound:  # removed meanwhile
                 short.remove(one)
         lost = unserved(client, (one.content for one in records))
+        late = sorted({one.host for one in client.agents() if one.late_s})
     except P2PError as error:
         return [warning("copies", f"not checked: {error}", "an answer", "Run doctor again")]
     without = [*dict.fromkeys(one.versioned for one in records if one.content in lost)]
     cure = _missing_hosts(client, short[0]) if short else ""
-    return [*judge_copies(short, without, is_partial=is_partial, cure=cure)]
+    return [*judge_copies(short, without, is_partial=is_partial, cure=cure), *judge_late(late)]
 
 
 def _missing_hosts(client: TrackerClient, short: Shortfall) -> str:
@@ -75,6 +76,17 @@ def judge_copies(
     if not short and not without:
         names = f"each of the first {CONTENTS_MAX} names" if is_partial else "each name"
         yield ok("copies", f"no copy is missing, and {names} is served")
+
+
+def judge_late(hosts: Sequence[str]) -> Iterator[Diagnosis]:
+    """Yield a finding about the hosts that are marked as late. Pure."""
+    if hosts:
+        found = f"{first_few(hosts)} fell behind with a copy, so other hosts get the next ones"
+        advice = (
+            f"Run {quoted_command('doctor')} there, and check its agent's log, its link and its "
+            f"disk. The mark ends by itself"
+        )
+        yield warning("late hosts", found, "hosts that keep up", advice)
 
 
 def _to_type(versions: Sequence[str]) -> str:

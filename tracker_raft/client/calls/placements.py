@@ -432,6 +432,7 @@ def _agent(row: dict[str, Any]) -> AgentRecord:
         row.get("draining") is True,
         str(row.get("key", "")),
         row.get("reader") is True,
+        _optional(row, "late_ms") / 1000,
     )
 
 

@@ -48,7 +48,7 @@ from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Row, Table, all_rows
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
 from tracker_raft.protocol.access import Actor, check_key
-from tracker_raft.protocol.agents import ReportAgent
+from tracker_raft.protocol.agents import AgentReport, ReportAgent
 from tracker_raft.protocol.commands import FileRecord, split_reference
 from tracker_raft.protocol.copies import Drain, RegisterAgent, ReportCopies, ready_mark
 from tracker_raft.protocol.fields import is_wide_tag
@@ -169,11 +169,15 @@ class PlacementTable(TimedPart):
             self.rollouts.table.agent_changed(agent.peer)
         if before is None:
             self.rollouts.current.agent_is_new(agent.peer, said.host)
+        if self._registry.has_reasons and (before is None or before.about.host != said.host):
+            self.rollouts.current.agent_is_named(agent.peer, said.host)
         if isinstance(said, RegisterAgent):
             self.rollouts.table.agent_registers(said.peer, said.run)
             self.copies.register(said.peer, said.run, now_ms)
         if self._counts_copies:
             self.copies.agent_reported(before, agent, now_ms)
+        if self._registry.has_reasons:
+            self.rollouts.current.agent_reported(agent)
         return {"lease_ms": agent.ttl_ms}
 
     def report_copies(self, said: ReportCopies, now_ms: int) -> dict[str, Any]:
@@ -192,6 +196,7 @@ class PlacementTable(TimedPart):
         return reply
 
     def _forgotten(self, peer: str) -> None:
+        self.copies.spares.forget(peer)
         if self.rollouts.knows_hosts:
             self.rollouts.current.agent_changed(peer)
 
@@ -204,16 +209,17 @@ class PlacementTable(TimedPart):
         return agent.gone or self.copies.holders.get(peer) is not None
 
     def says_nothing_new(self, said: ReportAgent, actor: Actor | None) -> bool:
-        """Whether a report only renews the lease."""
+        """Whether a report only renews the lease. One with a rate also shows progress."""
         agent = self._agents.live(said.peer)
-        return agent is not None and agent.repeats(said, actor)
+        moves = any(AgentReport(*one).rate_bytes_s for one in said.reports)
+        return agent is not None and agent.repeats(said, actor) and not moves
 
     def renew(self, peers: Iterable[object], now_ms: int) -> None:
         self._agents.renew(peers, now_ms)
 
     def expire(self, now_ms: int) -> None:
         """End the agent leases and the placements that have expired."""
-        self._entry_rights = self._namespaces.generation
+        self._entry_rights, self.copies.spares.now_ms = self._namespaces.generation, now_ms
         if self.rollouts.knows_hosts:
             self.rollouts.current.begin_entry(now_ms)
         for peer in self._agents.expire(now_ms):
@@ -639,6 +645,9 @@ class PlacementTable(TimedPart):
             )
             for agent in found[:limit]
         ]
+        for row in rows:
+            if (left_ms := self.copies.spares.marked_until_ms(row["peer"]) - now_ms) > 0:
+                row["late_ms"] = left_ms
         return {"agents": rows, "more": len(found) > limit}
 
     def rollout(self, wanted: ReadRollout, now_ms: int) -> dict[str, Any]:

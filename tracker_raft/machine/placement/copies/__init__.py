@@ -35,6 +35,7 @@ Modules, in reading order
 * :mod:`.eligibility` tells whether an agent may have a copy, has one, or has room for one.
 * :mod:`.spread` ranks the candidates over zones and hosts.
 * :mod:`.conditions` records which agents are away, and what they fail to fetch.
+* :mod:`.spares` finds the agents that are late, so that another one is chosen beside them.
 * :mod:`.pressure` makes kept versions give way to placed ones on a full host.
 * :mod:`.servers` lists what this package asks the rollouts.
 * :mod:`.eviction` decides whether an agent may evict a copy.

@@ -5,6 +5,7 @@ To move a copy costs a transfer and risks the copy. So copies move seldom, and a
 * No agent is dismissed until the best agents (:mod:`.spread`) hold the content. Until then, agents
   that fail try again, and damaged copies heal each other.
 * An agent that fails is joined by another, for as long as there is a source and a host with room.
+* So is one that is late with a kept version (:mod:`.spares`).
 * A copy that counts moves only to one more zone, or away from a host that needs its room for a
   placed version (:mod:`.pressure`).
 * An agent that has lost a copy by a restart stays chosen while it is away. If the demand had all
@@ -82,6 +83,7 @@ class Choice:
             work += len(self._agents)
         peers = dict.fromkeys(one.peer for one in best)
         if demand.is_covered_by(one.peer for one in best if one.holds):
+            self.has_dismissed |= self._state.spares.decide(demand)
             staying = self._still_trying(demand, best, candidates)
             staying += self._still_serving(best, candidates)
         self.has_dismissed |= not demand.chosen.keys() <= {*peers, *staying}
@@ -91,6 +93,7 @@ class Choice:
                 self._demands.mark(demand, peer, Mark.LEAVING)
             elif demand.marks.get(peer) is Mark.LEAVING:
                 self._demands.mark(demand, peer, None)
+        self._state.spares.expect(demand)
         return work
 
     def remaining(self, demand: Demand, peers: list[str]) -> list[str]:
@@ -100,6 +103,7 @@ class Choice:
             peer
             for peer in peers
             if self._eligibility.holds(peer, demand.content) and not self.fails(demand, peer)
+            if not self._state.spares.ranks_last(demand, peer, holds=True)
         }
         if not demand.is_covered_by(holding):
             return peers
@@ -166,14 +170,15 @@ class Choice:
     def _still_trying(
         self, demand: Demand, best: list[Candidate], candidates: Iterable[Candidate]
     ) -> list[str]:
-        """Return the chosen agents that fail, and would otherwise beat one of ``best``."""
+        """Return the chosen agents that fail or are late, and would otherwise beat one of
+        ``best``."""
         zones = {one.zone for one in best}
         must_move = any(one.outlook is Outlook.LEAVING for one in best)
         return [
             one.peer
             for one in candidates
             if one.is_chosen
-            and one.outlook is Outlook.FAILED
+            and one.outlook in (Outlook.FAILED, Outlook.LATE)
             and one.peer != demand.apart
             and (must_move or (len(zones) < demand.copies and one.zone not in zones))
         ]
@@ -226,6 +231,8 @@ class Choice:
             outlook = Outlook.LEAVING if is_leaving else Outlook.ABLE
         else:
             outlook = Outlook.ABLE if self._has_room(demand, agent, holds) else Outlook.FULL
+        if outlook is Outlook.ABLE and self._state.spares.ranks_last(demand, peer, holds=holds):
+            outlook, holds = Outlook.LATE, False
         return Candidate(
             outlook=outlook,
             runs=self._state.runs(demand, peer),

@@ -27,39 +27,53 @@ FAILURES_TOTAL_MAX: Final = 200_000
 """The most failed fetches that all agents together may list."""
 
 
-class Absences:
-    """The agents that may be restarting, each with the end of its grace period."""
+class Deadlines:
+    """A replicated table with one time for each of some agents."""
 
-    def __init__(self, digest: Digest) -> None:
-        self._rows = KeyedRows[int]("away", digest)
+    def __init__(self, kind: str, digest: Digest) -> None:
+        self._rows = KeyedRows[int](kind, digest)
         self._ends: SortedList[tuple[int, str]] = SortedList()
+
+    def __len__(self) -> int:
+        return len(self._ends)
 
     def __contains__(self, peer: str) -> bool:
         return self._rows.get(peer) is not None
 
-    def begin(self, peer: str, since_ms: int) -> None:
-        self._put(peer, since_ms + AWAY_MS)
+    def get(self, peer: str) -> int:
+        return self._rows.get(peer) or 0
 
-    def _put(self, peer: str, until_ms: int) -> None:
-        self._ends.discard((self._rows.get(peer) or 0, peer))
+    def put(self, peer: str, until_ms: int | None) -> None:
+        self._ends.discard((self.get(peer), peer))
         self._rows.put((peer,), until_ms)
-        self._ends.add((until_ms, peer))
+        if until_ms is not None:
+            self._ends.add((until_ms, peer))
 
     @property
     def due_ms(self) -> int | None:
         return self._ends[0][0] if self._ends else None
 
-    def expire(self, now_ms: int) -> bool:
-        """End the grace periods that are over, and return whether there were any."""
-        ended = 0
-        while self._ends and self._ends[0][0] <= now_ms and ended < ENDED_MAX:
-            self._rows.put((self._ends.pop(0)[1],), None)
-            ended += 1
-        return bool(ended)
+    def expire(self, now_ms: int) -> list[str]:
+        """Remove the agents whose time has come, and return them."""
+        ended = list[str]()
+        while self._ends and self._ends[0][0] <= now_ms and len(ended) < ENDED_MAX:
+            ended.append(self._ends[0][1])
+            self.put(ended[-1], None)
+        return ended
 
     def table(self) -> Table:
-        """Describe the snapshot table ``away``: (peer, until_ms)."""
-        return self._rows.table(check_peer_and_number, self._put)
+        """Describe the snapshot table, whose rows are (peer, until_ms)."""
+        return self._rows.table(check_peer_and_number, self.put)
+
+
+class Absences(Deadlines):
+    """The agents that may be restarting, each with the end of its grace period."""
+
+    def __init__(self, digest: Digest) -> None:
+        super().__init__("away", digest)
+
+    def begin(self, peer: str, since_ms: int) -> None:
+        self.put(peer, since_ms + AWAY_MS)
 
 
 class Failures:

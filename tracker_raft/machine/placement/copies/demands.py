@@ -110,6 +110,8 @@ class DemandTable:
     ) -> None:
         self.must_be_served = False
         """Whether a copy counts only while the swarm lists it, and lost ones are marked."""
+        self.on_gained: Callable[[Demand, str], None] = lambda demand, peer: None
+        self.on_dismissed: Callable[[Demand, str], None] = lambda demand, peer: None
         self.all: SortedDict[PlacementKey, Demand] = SortedDict()
         self.unmet: SortedSet[PlacementKey] = SortedSet()
         self.missing: SortedSet[str] = SortedSet()
@@ -259,6 +261,7 @@ class DemandTable:
         self._digest.remove("chosen", *demand.key, peer)
         self._wake(peer)
         self._index(demand)
+        self.on_dismissed(demand, peer)
 
     def mark(self, demand: Demand, peer: str, mark: Mark | None) -> None:
         """Mark a chosen agent's copy as lost, missed or leaving. None removes the mark."""
@@ -300,6 +303,7 @@ class DemandTable:
             self.mark(demand, peer, None)
         if demand.is_kept:
             _discard(self._lacking, peer, demand.key)
+        self.on_gained(demand, peer)
 
     def _lose(self, demand: Demand, peer: str) -> None:
         if self.must_be_served:

@@ -96,6 +96,7 @@ class CurrentRules:
 
     def agent_reported(self, before: AgentRow, agent: AgentRow, now_ms: int) -> None:
         self.failures_reported(agent, self._state.failures.of(before), now_ms)
+        self._mark_dirty(self._state.spares.reported(before, agent))
 
     def agent_gone(self, peer: str, chosen_for: list[Demand], now_ms: int) -> None:
         state = self._state
@@ -116,6 +117,9 @@ class CurrentRules:
 
     def copies_reported(self, said: ReportCopies, before: Holder, now_ms: int) -> None:
         self._mark_dirty((*said.held, *said.lost))
+        if before.has_reported and (said.held or said.checked):
+            self._state.spares.progressed(said.peer)
+        self._mark_dirty(content for content, _ in said.checked)
         if not before.has_reported or _rounded(said.room_bytes) > _rounded(before.room_bytes):
             self.reconsider(now_ms)
         if not before.has_reported:  # it may take over from an agent that fails
@@ -132,6 +136,10 @@ class CurrentRules:
         self._withdrawn.clear()
         if state.away.expire(now_ms):
             state.repairs.begin(now_ms)
+        late, has_mark_ended = state.spares.expire()
+        self._mark_dirty(late)
+        if has_mark_ended:
+            self.reconsider(now_ms)
         if self._dirty:
             self._repair_dirty(now_ms)
         state.repairs.run(now_ms, self._choice.repair)

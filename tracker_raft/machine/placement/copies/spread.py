@@ -19,7 +19,9 @@ class Outlook(IntEnum):
     """The host lacks room, by an estimate that ignores the files that versions share."""
     LEAVING = 2
     """The agent is chosen, but needs the room for a placed version."""
-    ABLE = 3
+    LATE = 3
+    """The agent is late with this copy, or is marked (:mod:`.spares`)."""
+    ABLE = 4
 
 
 class Candidate(NamedTuple):

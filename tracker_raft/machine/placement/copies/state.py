@@ -17,6 +17,7 @@ from tracker_raft.machine.placement.copies.eligibility import Eligibility
 from tracker_raft.machine.placement.copies.passes import Passes
 from tracker_raft.machine.placement.copies.pressure import Pressure
 from tracker_raft.machine.placement.copies.servers import Servers
+from tracker_raft.machine.placement.copies.spares import Spares
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
@@ -54,6 +55,11 @@ class CopyState:
         self.away = Absences(digest)
         self.failures = Failures(digest)
         self.pressure = Pressure(digest, self.holders, self.demands, self.failures, placed_on)
+        self.spares = Spares(digest, self)
+        self.demands.on_gained, self.demands.on_dismissed = (
+            self.spares.gained,
+            self.spares.dismissed,
+        )
         self.repairs = Passes("repair", digest, self.demands)
         """These passes replace copies that are missing."""
         self.reviews = Passes("review", digest, self.demands)
@@ -62,7 +68,7 @@ class CopyState:
     def tables(self) -> tuple[Table, ...]:
         parts = self.repairs, self.reviews, self.away, self.failures, self.pressure
         first = *self.holders.tables(), *self.demands.tables()
-        return *first, *(one.table() for one in parts), *self.checks.tables()
+        return *first, *(one.table() for one in parts), *self.checks.tables(), *self.spares.tables()
 
     def count_others(self, peer: str, content: bytes, enough: int) -> int:
         """Count the copies on other agents that are not draining, up to ``enough``."""

@@ -75,7 +75,7 @@ class CopyTable:
         self.failures = state.failures
         self.hosts_for = HostsFor(agents, self.holders, namespaces)
         self._rules: Rules = LegacyRules(state)
-        self.checks = state.checks
+        self.checks, self.spares = state.checks, state.spares
         self._eviction, self._eviction8 = Eviction(state), Eviction8(state, placed)
         self._registry = registry
         self._agents = agents
@@ -121,7 +121,12 @@ class CopyTable:
     @property
     def due_ms(self) -> int | None:
         """The time at which the next entry has work to do here, or None if there is no work."""
-        times = self._state.repairs.due_ms, self._state.reviews.due_ms, self._state.away.due_ms
+        times = (
+            self._state.repairs.due_ms,
+            self._state.reviews.due_ms,
+            self._state.away.due_ms,
+            self.spares.due_ms,
+        )
         return min((time_ms for time_ms in times if time_ms is not None), default=None)
 
     def end_entry(self, now_ms: int) -> None:

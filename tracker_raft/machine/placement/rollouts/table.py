@@ -50,6 +50,7 @@ from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.agents import FetchState
 from tracker_raft.protocol.copies import READY_MARK_BYTES
+from tracker_raft.protocol.failure_phrases import DISK_HANGS
 from tracker_raft.protocol.meta import meta_text
 from tracker_raft.protocol.reasons import Reason
 from tracker_raft.protocol.records import FileRecord
@@ -387,6 +388,23 @@ class RolloutTable(Servers):
             for row in self.stored.of_host(host):
                 if row.peer != peer:
                     self._put(self.all[row.name], row._replace(replaced_ms=self.now_ms))
+
+    def agent_is_named(self, peer: str, host: str) -> None:
+        """Give an agent's rows the name under which its host has come back."""
+        for row in self.stored.of_peer(peer):
+            if row.host != host:
+                self._put(self.all[row.name], row._replace(host=host))
+
+    def agent_reported(self, agent: AgentRow) -> None:
+        """Take a turn away from a host whose disk hangs, because it can neither end the turn nor
+        give it up."""
+        for said in agent.about.reports:
+            if said.state == FetchState.FAILED and DISK_HANGS in said.message:
+                for row in self.stored.of_peer(agent.peer):
+                    rollout = self.all[row.name]
+                    contents = row.content, rollout.target and rollout.target.content
+                    if row.has_turn and rollout.is_limited and said.content in contents:
+                        self._put(rollout, transitions.taken_away(rollout, row, said.message))
 
     def agent_changed(self, peer: str) -> None:
         """Mark an agent's rows for review, because its placements may have changed."""

@@ -112,7 +112,7 @@ def _done(rollout: Rollout, row: HostRow, said: ReportTurn) -> HostRow:
     if row.state == SWITCHING and isinstance(said, ReportSwitch) and said.interrupted:
         row = row._replace(interruptions=row.interruptions + 1)
         if rollout.is_limited and row.interruptions >= INTERRUPTIONS_MAX:
-            return _taken_away(rollout, row, INTERRUPTED)
+            return taken_away(rollout, row, INTERRUPTED)
     return row.in_state(IDLE)
 
 
@@ -123,7 +123,7 @@ def fell_silent(rollout: Rollout, row: HostRow) -> HostRow:
         return _returned(rollout, row) if row.state == RETURNING else row.in_state(IDLE)
     if not row.runs and rollout.is_good(row.target):  # the host had no server to lose
         return row.in_state(IDLE)._replace(is_down=False)
-    return _taken_away(rollout, row, SILENT)
+    return taken_away(rollout, row, SILENT)
 
 
 def restarted(rollout: Rollout, row: HostRow, run: int) -> HostRow:
@@ -140,7 +140,7 @@ def restarted(rollout: Rollout, row: HostRow, run: int) -> HostRow:
         interruptions=row.interruptions + 1, run=run if row.state == RETURNING else 0
     )
     if rollout.is_limited and row.interruptions >= INTERRUPTIONS_MAX:
-        return _taken_away(rollout, row, INTERRUPTED)
+        return taken_away(rollout, row, INTERRUPTED)
     return row
 
 
@@ -212,7 +212,7 @@ def _returned(rollout: Rollout, row: HostRow) -> HostRow:
     return retried(rollout, row) if rollout.is_target(row.target) else row.in_state(IDLE)
 
 
-def _taken_away(rollout: Rollout, row: HostRow, why: str) -> HostRow:
+def taken_away(rollout: Rollout, row: HostRow, why: str) -> HostRow:
     """End a turn that the host cannot finish, as a failure with the reason ``why``."""
     if row.state == SWITCHING:
         row = _returning(rollout, row, why, row.runs)

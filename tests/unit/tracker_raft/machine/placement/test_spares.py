@@ -1,0 +1,170 @@
+"""An agent that is late with a kept version gets a spare, and only a spare that wins marks it."""
+
+import random
+
+import pytest
+from copy_fleet import Fleet
+from machine_driver import content, publish
+
+from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.placement.copies.spares import BURST, MARK_MS, PATIENCE_MS
+from tracker_raft.protocol import commands as ops
+
+SIZE = 100_000_000
+
+
+class Race(Fleet):
+    """Each agent fetches its assignments one after another, at its rate. None is a silent agent."""
+
+    def __init__(self, agents=6, version=9):
+        super().__init__(version)
+        self.rates = dict.fromkeys((f"h{n}" for n in range(agents)), SIZE // 4)
+        self.done, self.received, self.count = {}, dict.fromkeys(self.rates, 0), 0
+        for peer in self.rates:
+            self.enter(peer, room=100 * SIZE)
+
+    def report(self, peer, held=(), lost=()):
+        revision = self.query(ops.ReadHeldCopies(peer))["revision"]
+        lists = tuple(map(content, held)), tuple(map(content, lost))
+        self.do(ops.ReportCopies(peer, revision, *lists, self.rooms[peer], can_check=True))
+
+    def push(self, name="big", copies=2):
+        self.count += 1
+        label = f"{name}-{self.count}"
+        file = self.ok(publish(name, label, size=SIZE, replace=True))["file"]
+        self.serve("publisher", label)
+        self.do(ops.KeepVersion(versioned := f"{name}@v{file['version']}", copies))
+        self.done[versioned] = label, {}
+        return versioned
+
+    def second(self):
+        self.wait(1000)
+        for peer, rate in self.rates.items():
+            kept = self.machine.placements.assignments(peer)["kept"]
+            if rate is None or not kept:
+                continue
+            label, done = self.done[kept[0]["name"]]
+            done[peer] = done.get(peer, 0) + rate
+            self.received[peer] += rate
+            if done[peer] >= SIZE:
+                self.hold(peer, label)
+                self.say(peer)
+            else:
+                said = content(label), "fetching", 100 * done[peer] // SIZE, rate, ""
+                self.say(peer, reports=(said,))
+
+    def seconds_for(self, versioned, limit=500):
+        for seconds in range(limit):
+            found = self.copies(versioned)
+            if found["held"] >= found["wanted"]:
+                return seconds
+            self.second()
+        return limit
+
+    def racers(self, versioned):
+        return [one["peer"] for one in self.copies(versioned)["hosts"]]
+
+    def marked(self):
+        return {
+            o["peer"]: o["late_ms"]
+            for o in self.query(ops.ReadAgents())["agents"]
+            if "late_ms" in o
+        }
+
+    def sicken(self, rate, copies=2):
+        sick = self.racers(first := self.push(copies=copies))[0]
+        assert self.seconds_for(first) == 4
+        self.rates[sick] = rate
+        return sick
+
+
+@pytest.mark.parametrize(("rate", "copies"), [(None, 1), (None, 2), (0, 2), (SIZE // 500, 2)])
+def test_a_sick_agent_costs_one_push_seconds_and_the_next_one_nothing(rate, copies):
+    race = Race()
+    sick = race.sicken(rate, copies)
+    assert race.seconds_for(race.push(copies=copies)) <= 4 + 3
+    assert [*race.marked()] == [sick]
+    assert sick not in race.racers(third := race.push(copies=copies))
+    assert race.seconds_for(third) == 4
+
+
+def test_a_mark_doubles_until_the_agent_finishes_a_copy_in_time():
+    race, marks = Race(), []
+    sick = race.sicken(None)
+    for rate in (None, None, SIZE // 4, None):
+        race.rates[sick] = rate
+        race.seconds_for(race.push())
+        marks.append(round(race.marked().get(sick, 0) / MARK_MS))
+        race.wait(2 * MARK_MS)
+    assert marks == [1, 2, 0, 1]
+
+
+@pytest.mark.parametrize("rate", [SIZE // 300, 0, None])
+def test_a_fleet_that_is_slow_or_silent_everywhere_starts_no_spare(rate):
+    race = Race()
+    race.rates = dict.fromkeys(race.rates, rate)
+    first = race.racers(versioned := race.push())
+    race.seconds_for(versioned, limit=40)
+    assert (race.racers(versioned), race.marked()) == (first, {})
+
+
+def test_a_late_agent_that_finishes_first_keeps_its_copy_and_is_not_marked():
+    race = Race()
+    first = race.racers(versioned := race.push())
+    race.second(), race.second(), race.second()
+    race.rates[first[0]] = None
+    for _ in range(3):
+        race.second()
+    assert len(race.racers(versioned)) == 3
+    race.rates[first[0]] = SIZE // 4
+    race.seconds_for(versioned)
+    assert (race.racers(versioned), race.marked()) == (first, {})
+
+
+def test_an_agent_that_works_through_a_queue_is_not_late():
+    race = Race(agents=3)
+    versions = [race.push(copies=1) for _ in range(8)]
+    assert race.seconds_for(versions[-1]) == 32
+    assert sum(race.received.values()) == 8 * SIZE
+
+
+def test_spares_that_do_not_win_use_up_the_budget():
+    race = Race(agents=30)
+    race.rates = dict.fromkeys(race.rates)
+    versions = [race.push(f"name{n}", copies=1) for n in range(20)]
+    race.wait(10 * PATIENCE_MS)
+    assert sum(len(race.racers(one)) for one in versions) == 20 + BURST
+
+
+def test_a_restart_of_a_holder_moves_nothing():
+    race = Race()
+    first = race.racers(versioned := race.push())
+    race.seconds_for(versioned)
+    race.say(first[0], ops.RegisterAgent, run=2)
+    race.wait(10 * PATIENCE_MS)
+    assert race.racers(versioned) == first
+
+
+def test_below_cluster_version_9_only_the_lease_replaces_an_agent():
+    race = Race(version=8)
+    race.sicken(None)
+    assert race.seconds_for(race.push(), limit=30) == 30
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_any_mix_of_sicknesses_ends_with_the_copies_and_a_quiet_log(seed):
+    draw, race, versions = random.Random(seed), Race(), []
+    for _ in range(8):
+        race.rates[draw.choice([*race.rates])] = draw.choice([None, 0, SIZE // 100, SIZE])
+        versions.append(race.push(draw.choice("abc"), draw.randint(1, 3)))
+        for _ in range(draw.randrange(6)):
+            held = [race.copies(one)["held"] for one in versions]
+            race.second()
+            assert all(race.copies(one)["held"] >= n for one, n in zip(versions, held, strict=True))
+        race.machine = TrackerMachine.restore(race.machine.snapshot())
+    race.rates = dict.fromkeys(race.rates, SIZE)
+    assert all(race.seconds_for(one, limit=30) < 30 for one in versions)
+    race.wait(4 * MARK_MS)
+    assert all(len(race.racers(one)) == race.copies(one)["wanted"] for one in versions)
+    rows = {table.kind: [*table.after(None)] for table in race.machine.placements.copies.tables()}
+    assert not any(rows[kind] for kind in ("awaited", "races", "race_times", "late_racers"))
