@@ -18,6 +18,7 @@ from peer.store.local.bindings import Binding, Bindings, bindings_for
 from peer.store.local.holder import holders_of
 from peer.store.local.link_history import LinkHistory
 from peer.store.local.location import find_store
+from peer.support.agent_socket.health import Sickness, sickness_of
 from peer.support.agent_socket.location import connect, sockets_of
 from peer.trackers import Trackers
 from tracker_raft.errors import BadRequest, LocalError
@@ -63,12 +64,20 @@ class Host:
         if (directory := self._directory()) is None:
             return None
         if (last := self._last_bindings) is None or last[0] != directory:
-            last = self._last_bindings = directory, Bindings(directory, self._disk)
+            last = self._last_bindings = (
+                directory,
+                Bindings(directory, self._disk, self.store_hangs),
+            )
         return last[1]
 
     @property
     def _disk(self) -> Disk:
         return DISK if self.own is None else self.own.disk
+
+    def store_hangs(self) -> bool:
+        """Whether the host's agent says that a write to its store would not return."""
+        places = sockets_of(self._agent) if self.own is None else ()
+        return any(sickness_of(one) is Sickness.HANGS for one in places)
 
     def cluster(self) -> list[str]:
         """Return the ids by which bindings name this peer's cluster: its authorities, or else its

@@ -11,7 +11,7 @@ from peer.fetching.host import Host
 from peer.fetching.through_agent import AgentFetch
 from peer.files.shared_files import SharedFiles
 from peer.limits import PeerLimits
-from peer.support.agent_socket.connection import LocalAgent
+from peer.support.agent_socket.connection import LocalAgent, OptionalAgent
 from peer.support.agent_socket.location import find_socket
 from peer.support.counters import FetchCounters
 from peer.trackers import Trackers
@@ -75,6 +75,8 @@ class Sources:
         store = (
             None if by_itself and not request.is_local else self.host.store_with(request.content)
         )
+        if store is not None and not request.is_local and self.host.store_hangs():
+            store = None  # even a copy records its use there
 
         def direct(silent_s: float) -> Download:
             return self.download(self.after_agent(request, silent_s), takes_turns)
@@ -105,7 +107,7 @@ class Sources:
         """Return a client of this machine's agent, or None if there is none. The result is also
         None under a rate limit, which applies only to this process."""
         place = None if self._is_limited else find_socket(self.settings.agent)
-        return None if place is None else LocalAgent(place, self.trackers.endpoints, answer_s)
+        return None if place is None else OptionalAgent(place, self.trackers.endpoints, answer_s)
 
     @property
     def _is_limited(self) -> bool:

@@ -28,6 +28,7 @@ from peer.agent.ownership import listening_for_servers
 from peer.agent.shared_layers import warn_of_sharing
 from peer.agent.shell_commands import check_commands, shell_commands
 from peer.fetching.reader_backend import ReaderBackend
+from peer.gateways.http.health_route import HealthRoute
 from peer.gateways.http.interface import Interface
 from peer.gateways.http.worker_routes import with_workers
 from peer.gateways.hub.options import MirrorOptions
@@ -190,6 +191,7 @@ class HostAgent:
             store.watch_removals(self._removed)
             agent.start(bound=bound, repos=self._preheat)
             answer = with_workers(interface.answer, agent.workers, peer.host.cluster)
+            answer = HealthRoute(answer, store, scope)
             ends.callback(HttpThread(scope, listener, answer, limits=DATA).close)
             if server_group is not None:
                 shared = ends.enter_context(

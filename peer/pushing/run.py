@@ -50,7 +50,7 @@ from peer.pushing.staged import Terms, Transaction, push_rules
 from peer.pushing.undoing import Undoing, check_cluster
 from peer.pushing.unstaged import Unstaged
 from peer.store.arrivals import REHASHED_BYTES_MAX
-from peer.support.agent_socket.connection import AgentFailed, LocalAgent
+from peer.support.agent_socket.connection import AgentFailed, OptionalAgent
 from peer.support.agent_socket.location import sockets_of
 from peer.support.own_changes import moment, note_push
 from peer.support.scratch import scratch_directory
@@ -770,7 +770,7 @@ def _local_agent(named: str | None, answer_s: float) -> dict[str, Any]:
     """Return what this machine's agent says about itself, or an empty dict if none answers."""
     for place in sockets_of(named):
         try:
-            return LocalAgent(place, answer_s=answer_s).about()
+            return OptionalAgent(place, answer_s=answer_s).about()
         except AgentFailed:
             continue
     return {}

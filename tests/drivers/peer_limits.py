@@ -39,6 +39,9 @@ LIMITS = {
     "peer.transfer.origin.work": dict.fromkeys(
         ("ALONE_S", "LOST_S", "LOST_ALONE_S", "RESET_S", "JOIN_S"), LIMIT_S
     ),
+    "peer.transfer.origin.offers": {"PATIENCE_S": LIMIT_S},
+    "peer.support.agent_socket.health": {"PATIENCE_S": LIMIT_S},
+    "peer.gateways.http.health_route": {"WRITE_S": LIMIT_S},
     "peer.pushing.served": {"ANSWER_S": LIMIT_S},
     "peer.pushing.run": {"STARTING_S": LIMIT_S},
 }

@@ -20,6 +20,7 @@ import hashlib
 import logging
 import time
 from collections.abc import Callable, Collection, Sequence
+from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -108,9 +109,13 @@ def in_force(known: Sequence[Binding], new: Binding, is_here: ContentTest) -> li
 
 class Bindings:
     """The records in ``store`` of the version that each reference stood for. Any thread and process
-    may use them. The methods raise :class:`LocalError`."""
+    may use them. The methods raise :class:`LocalError`. While the store ``hangs``, changes go to a
+    spare place."""
 
-    def __init__(self, store: Path, disk: Disk = DISK) -> None:
+    def __init__(
+        self, store: Path, disk: Disk = DISK, hangs: Callable[[], bool] = lambda: False
+    ) -> None:
+        self._hangs = hangs
         self._layout = StoreLayout(store, disk)
         self._files = BindingFiles(store, disk)
         self._reading = f"read the bindings of {store}"
@@ -249,9 +254,12 @@ class Bindings:
     def _change(self, key: str, change: Change) -> None:
         if change(known := self._read(key)) == known:  # the usual case
             return
-        with self._files.locked():
+        hangs = self._hangs()
+        with nullcontext() if hangs else self._files.locked():  # a hanging writer keeps the lock
             changed = change(known := decode(self._files.read(key).data))
             try:
+                if hangs:
+                    raise TimeoutError(errno.ETIMEDOUT, "the disk takes no writes")
                 self._files.write(key, encode(changed))
             except OSError as error:
                 if _meanings(changed) == _meanings(known):

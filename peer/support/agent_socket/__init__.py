@@ -11,6 +11,7 @@ Modules, in reading order
 -------------------------
 * :mod:`location` finds the socket, and checks that this user's agent listens there.
 * :mod:`events` encodes and decodes the events. It is pure, and both ends use it.
-* :mod:`silence` remembers an agent that has not answered.
+* :mod:`silence` remembers an agent that has not answered, and :mod:`health` asks whether it
+  and its store work.
 * :mod:`connection` sends the requests, and turns each failure into one kind of error.
 """

@@ -13,6 +13,7 @@ from urllib.parse import quote, urlencode
 
 from peer.content.manifest import FileEntry
 from peer.support.agent_socket import events
+from peer.support.agent_socket.health import Sickness, sickness_of
 from peer.support.agent_socket.location import connect
 from peer.support.agent_socket.silence import is_silent, note_silence
 from tracker_raft.config import Address
@@ -26,7 +27,7 @@ if TYPE_CHECKING:
 LINE_BYTES_MAX: Final = 1024 * 1024
 FAILURE_CHARS_MAX: Final = 2000
 ENDED: Final = "the agent has stopped"
-SILENT: Final = "the agent does not answer"
+SILENT: Final = Sickness.SILENT.value
 
 
 class AgentFailed(Exception):
@@ -181,6 +182,17 @@ class LocalAgent:
 
     def __repr__(self) -> str:
         return f"<LocalAgent {self.place}>"
+
+
+class OptionalAgent(LocalAgent):
+    """A client for a program that can do without the agent, and so first asks whether it works."""
+
+    @contextmanager
+    def _remembering_silence(self) -> Iterator[None]:
+        if (sickness := sickness_of(self.place, self._answer_s)) is not None:
+            raise (AgentSilent if sickness is Sickness.SILENT else AgentFailed)(sickness)
+        with super()._remembering_silence():
+            yield
 
 
 @contextmanager

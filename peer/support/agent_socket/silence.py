@@ -25,12 +25,12 @@ _open: dict[tuple[int, Path], tuple[socket.socket, float]] = {}
 """The connection of each open question and the end of its patience, by process and socket."""
 
 
-def note_silence(place: Path) -> None:
+def note_silence(place: Path, patience_s: float = PATIENCE_S) -> None:
     if (key := (os.getpid(), place)) not in _open:
         with suppress(OSError), ExitStack() as unused:
             connection = unused.enter_context(connect(place, PATIENCE_S))
             connection.sendall(_QUESTION)
-            question = connection, time.monotonic() + PATIENCE_S
+            question = connection, time.monotonic() + patience_s
             if _open.setdefault(key, question) is question:
                 unused.pop_all()
 

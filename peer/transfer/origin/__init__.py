@@ -12,6 +12,7 @@ reading it.
 * :mod:`reading`: reads the parts that this peer has claimed; :mod:`claims`: keeps the claims;
   :mod:`checking`: compares complete files with their SHA-256; :mod:`existing`: recognises files
   that an earlier fetch has brought.
+* :mod:`offers`: decides when a late reader lets another host try its part. Pure.
 * :mod:`files`: what every kind of origin offers; :mod:`http`, :mod:`hub`, :mod:`local`, :mod:`s3`,
   :mod:`oci`, :mod:`others`: the kinds; :mod:`opening`: chooses one, and refuses what this machine
   does not allow; :mod:`urls`: their spelling; :mod:`blobs`: the calls to Azure.

@@ -2,7 +2,7 @@
 
 A lease ends within seconds, so that a dead peer holds up little. A loop renews it until the
 reader is *stalled*: it lags :data:`STALL_S` behind its share of the least rate, not counting pauses
-that a rate limit demands.
+that a rate limit demands. Long before that, it may offer its part to other peers (:mod:`.offers`).
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from typing import Final
 from peer.tasks import Scope, interrupted_by
 from peer.trackers import Trackers
 from peer.transfer.origin.files import LEAST_BYTES_S, Pause
+from peer.transfer.origin.offers import Reading
 from tracker_raft.client import OriginState, PartClaim
 from tracker_raft.errors import P2PError
 from tracker_raft.support.net.least_rate import Lag
@@ -42,7 +43,7 @@ class ClaimHolder:
         pause: Pause,
         sharing: Callable[[], int] = lambda: 1,
     ) -> None:
-        self.pause, self._sharing = pause, sharing
+        self._pause, self._sharing = pause, sharing
         self._scope, self._is_renewing = Scope(), False
         self._trackers, self._peer, self._state = trackers, peer, state
         self._claim: PartClaim | None = None
@@ -52,6 +53,11 @@ class ClaimHolder:
         """The claims on the parts that the reader takes next. The reader changes this list, and
         releases what is left."""
         self._renewed_at_s = 0.0
+        self.offered_s: float | None = None
+        """The time at which the reader's claim was given back, while it goes on with its piece."""
+        self._is_pausing, self._rest_bytes = False, 0
+        self._began_s = self._heard_s = self._scope.now_s()
+        self._got_bytes = 0
         self.alive()
 
     @property
@@ -69,6 +75,37 @@ class ClaimHolder:
         """The time for which the reader has counted as stalled, which is negative if it is not. Any
         thread may read it."""
         return self.lag_s - STALL_S - self._more_s
+
+    def reading(self) -> Reading | None:
+        """Describe the reader's work on its part, if it has one. Any thread may call this."""
+        if (claim := self._claim) is None or not self._rest_bytes:
+            return None
+        now_s, parts = self._scope.now_s(), -(-self._state.pieces // self._state.part_pieces)
+        slots = 1 if self._state.in_order else min(self._state.readers, parts)
+        repeats = -(-max(claim.fence - 1 - claim.part, 0) // slots)
+        times = now_s - self._began_s, now_s - self._heard_s
+        sizes = self._got_bytes, max(self._rest_bytes - self._got_bytes, 0)
+        return Reading(*times, *sizes, repeats, self._is_pausing, self.offered_s is not None)
+
+    def offer(self) -> None:
+        """Give the claim back for another peer to take. Any thread may call this."""
+        if (claim := self._claim) is not None:
+            self.offered_s = self._scope.now_s()
+            self.release(claim)
+
+    def reads(self, size: int) -> None:
+        """Record that the reader begins on ``size`` bytes of its part, or with 0, has ended."""
+        self._began_s = self._heard_s = self._scope.now_s()
+        self._got_bytes, self._rest_bytes = 0, size
+
+    def pause(self, seconds: float) -> None:
+        """Wait because of the origin, which other peers must not ask meanwhile either."""
+        self._is_pausing = True
+        try:
+            self._pause(seconds)
+        finally:
+            self._began_s, self._heard_s = self._began_s + seconds, self._scope.now_s()
+            self._is_pausing = False
 
     def hold(self, claim: PartClaim) -> None:
         """Keep this claim, which was just granted, in place of the last one."""
@@ -92,18 +129,19 @@ class ClaimHolder:
         """Count ``size`` bytes from the origin as progress of the reader."""
         now_s = self._scope.now_s()
         before_s, self._counted_s = self._counted_s, now_s
+        self._got_bytes, self._heard_s = self._got_bytes + size, now_s
         self._lag.add(now_s - before_s, size * self._sharing())
 
     def rest(self, seconds: float) -> None:
         """Pause the reader, without counting that time towards a stall."""
         self._counted_s += seconds
-        self.pause(seconds)
+        self._pause(seconds)
 
     def hold_fleet(self, seconds: float) -> None:
         """Pause as the origin asks, and claim all free parts meanwhile, so that no other peer
         begins to read either. If this one dies, the leases end as always."""
         name, draft = self._state.name, self._state.draft
-        self._counted_s += seconds
+        self._counted_s, self._is_pausing = self._counted_s + seconds, True
         try:
             with suppress(P2PError), interrupted_by(None):  # no claim is granted unseen
                 while draft and (claim := self._trackers.claim_part(name, self._peer, draft=draft)):
@@ -136,7 +174,7 @@ class ClaimHolder:
         claims = [*self._others, *self.ahead]
         if self._claim is not None and now_s - self._renewed_at_s >= every_s:
             claims.insert(0, self._claim)
-        for claim in claims if self.stalled_s < 0 else ():
+        for claim in claims if self.stalled_s < 0 and self.offered_s is None else ():
             with suppress(P2PError):  # the reader's next report tells it if the claim is over
                 self._trackers.report_part(self._state.name, self._peer, claim)
         return every_s

@@ -6,8 +6,8 @@ process stands still, its claims lapse within seconds.
 
 Rules
 -----
-* A reader is late only while other hosts wait for this host alone: they find no free part, and have
-  read nothing for one patience.
+* A reader is late only while any other host would wait for this one alone: no part is free, and no
+  other host has read anything for one patience.
 * A late reader gives its claim back, and goes on with its piece. If no other host takes the part,
   it claims that again, and has lost nothing.
 * A host makes one offer at a time. The patience doubles with the offers of all hosts, so an origin
@@ -24,7 +24,7 @@ from typing import Final, NamedTuple
 from tracker_raft.support.lateness import PATIENCE_S, is_slow, time_for
 
 WINNING_PIECES: Final = 2
-DOUBLINGS_MAX: Final = 16
+DOUBLINGS_MAX: Final = 8
 
 
 class Reading(NamedTuple):

@@ -29,6 +29,8 @@ from tracker_raft.support.system import real_time as time
 
 REPORT_S: Final = 0.25
 """Pieces that were read within this time are reported together."""
+OFFER_S: Final = 0.5
+"""How long other peers have to take an offered part, before its reader claims again."""
 REPORT_PIECES_MAX: Final = 64
 REPORT_SHARE: Final = 4
 """A reader spends at most 1 / ``REPORT_SHARE`` of its time on reports, even with slow trackers."""
@@ -165,19 +167,23 @@ class PartReader:
             if one.done or (one.part - 1) * self._state.part_pieces != end:
                 break
             end += self._state.part_pieces
+        self._holder.reads((count - begin) * self._draft.piece_bytes)
         try:
             for span in self._draft.pieces.spans(first + begin, count - begin):
-                if cancel.is_set():
+                if cancel.is_set() or self._holder.offered_s is not None:
                     break
                 is_reported = span.piece - first < claim.done
                 if not is_reported or span.piece in gone:
                     self._take(span, end, is_reported=is_reported)
         finally:
+            self._holder.reads(0)
             # What was read must not be read again, whatever ended this.
             if self._unreported:
                 with suppress(P2PError):
                     self._report()
-        if self._claim.done < count or (claim.done == count and not self._state.in_order):
+        if (offered_s := self._holder.offered_s) is not None:
+            cancel.wait(max(offered_s + OFFER_S - time.monotonic(), 0.0))
+        elif self._claim.done < count or (claim.done == count and not self._state.in_order):
             with interrupted_by(None):
                 self._trackers.release_part(self._state.name, self._peer, self._claim)
 
@@ -216,6 +222,8 @@ class PartReader:
             self._report()
 
     def _report(self) -> None:
+        if self._holder.offered_s is not None:  # the next claim on the part reports these pieces
+            return
         begun_s = time.monotonic()
         with interrupted_by(None):  # a reader that stops still reports what it has read
             self._claim = self._trackers.report_part(

@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 import threading
 import time
+from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import Future, wait
 from contextlib import closing, suppress
@@ -38,6 +39,7 @@ from peer.transfer.origin.files import (
 )
 from peer.transfer.origin.given import GivenOrigin
 from peer.transfer.origin.interfaces import PieceTaker
+from peer.transfer.origin.offers import WINNING_PIECES, to_offer
 from peer.transfer.origin.reading import PartReader, PieceStream
 from tracker_raft.client import OriginState, OriginUpdate, PartClaim
 from tracker_raft.errors import (
@@ -131,6 +133,9 @@ class OriginWork:
         self._files: Mapping[str, OriginFile] | None = None
         self._trouble: OriginError | None = None
         self._alive_at_s = self._asked_at_s = self._began_s = self._scope.now_s()
+        self._others_s: deque[float] = deque(maxlen=WINNING_PIECES)
+        """The times at which the last pieces that other peers have read became known."""
+        self._unwaited_s, self._is_beaten = self._began_s, False
         self._download: PieceTaker
 
     def start(self, download: PieceTaker) -> None:
@@ -244,8 +249,29 @@ class OriginWork:
             return True
         if update.parts:
             self._learn_parts(self.draft, update)
+        self._offer(update, now_s)
         self._read_more(update, now_s)
         return True
+
+    def _offer(self, update: OriginUpdate, now_s: float) -> None:
+        """Carry out :mod:`.offers`. An origin with a limited rate, or without ranges, has none."""
+        if update.is_free or self._state.bytes_s or (self._state.in_order and not self._given):
+            self._unwaited_s = now_s
+        others_s = [*self._others_s]
+        if now_s - max(others_s, default=now_s) >= ALONE_S:
+            self._is_beaten = False
+        elif len(others_s) == WINNING_PIECES:
+            offers_s = (one.offered_s for one in [*self._readers] if one.reading())
+            self._is_beaten |= any(one is not None and one < others_s[0] for one in offers_s)
+        found = [(one, reading) for one in [*self._readers] if (reading := one.reading())]
+        waited_s = now_s - max([self._unwaited_s, *others_s])
+        for at in to_offer([one for _, one in found], waited_s, is_beaten=self._is_beaten):
+            found[at][0].offer()
+
+    @property
+    def _stands_back(self) -> bool:
+        """Whether this peer claims nothing now, because the free parts are for others."""
+        return self._is_beaten or any(one.offered_s is not None for one in [*self._readers])
 
     def _give_up_alone(self, trouble: OriginError, update: OriginUpdate, now_s: float) -> None:
         """Raise ``trouble``, the reason why this peer cannot read the origin, unless other peers
@@ -284,7 +310,8 @@ class OriginWork:
 
     def _learn_parts(self, draft: Draft, update: OriginUpdate) -> None:
         for part, hashes in update.parts:
-            self._learn(draft, (part - 1) * self._state.part_pieces, hashes)
+            new = self._learn(draft, (part - 1) * self._state.part_pieces, hashes)
+            self._others_s.extend([self._scope.now_s()] * min(new, WINNING_PIECES))
         self._seen = update.revision
 
     def _learn_all(self, final: Manifest) -> None:
@@ -295,9 +322,9 @@ class OriginWork:
             raise OriginChanged(f"{self._state.name} was published with other content")
         self._learn(draft, 0, b"".join(entry.hashes for entry in final.files))
 
-    def _learn(self, draft: Draft, first: int, hashes: bytes) -> None:
-        """Add piece hashes to the draft, and let the download request those pieces. Raises
-        :class:`OriginChanged` if one differs from a known hash."""
+    def _learn(self, draft: Draft, first: int, hashes: bytes) -> int:
+        """Add piece hashes to the draft, let the download request those pieces, and return how many
+        were new. Raises :class:`OriginChanged` if one differs from a known hash."""
         try:
             with self._lock:
                 new = draft.learn(first, hashes)
@@ -306,6 +333,7 @@ class OriginWork:
         if self.draft is not None:
             for run in new:
                 self._download.learned(run.first, run.count)
+        return sum(run.count for run in new)
 
     def _describe(self) -> None:
         """List the origin and give the download its draft manifest, because no peer sends one."""
@@ -357,7 +385,7 @@ class OriginWork:
                 f"{self._state.url} has sent nothing, or only a trickle, for over {GIVE_UP_S:.0f} "
                 f"s; fetch again to resume"
             )
-        if not (update.is_free or self._lost):
+        if self._stands_back or not (update.is_free or self._lost):
             return
         if self._trouble is not None:
             self._give_up_alone(self._trouble, update, now_s)
@@ -418,7 +446,10 @@ class OriginWork:
     def _claim_next(self, holder: ClaimHolder) -> tuple[PartClaim | None, bool]:
         """Claim the next part for a reader that has finished one, and more in advance if the origin
         counts requests. The result is that of :meth:`_claim`."""
-        if self._scope.cancel.is_set():
+        while holder.offered_s is not None and holder.ahead:  # they were not renewed
+            holder.release(holder.ahead.pop())
+        holder.offered_s = None
+        if self._scope.cancel.is_set() or self._stands_back:
             return None, False
         if holder.ahead:
             return holder.ahead.pop(0), False

@@ -166,6 +166,14 @@ def listening_user(connection: socket.socket) -> int:
     return int(_CREDENTIALS.unpack(credentials)[1])
 
 
+def listening_process(connection: socket.socket) -> int:
+    """The id of the process that listens at the other end of a connected Unix socket, or 0."""
+    if not hasattr(socket, "SO_PEERCRED"):
+        return 0
+    credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
+    return int(_CREDENTIALS.unpack(credentials)[0])
+
+
 class Waker:
     """A descriptor that another thread makes readable: an eventfd, or else a pipe."""
 
