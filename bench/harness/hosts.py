@@ -36,6 +36,7 @@ class Host:
         self.name, self.address, self.home = name, address, home
         self.space = ends.enter_context(closing(Namespace()))
         self._ends = ends
+        self.hub: Namespace | None = None
         self.started: list[subprocess.Popen[bytes]] = []
         (home / "run").mkdir(parents=True, mode=0o700)
         foreign = re.compile(r"P2P_|XDG_|PYTHONDONTWRITEBYTECODE|\w+_proxy$", re.IGNORECASE)
@@ -101,6 +102,11 @@ class Host:
         shaper = f"tbf rate {mbit}mbit burst 128k latency 20ms"
         self.run("tc", "qdisc", "replace", "dev", "eth0", "root", *shaper.split())
 
+    def limit_downlink(self, mbit: float) -> None:
+        assert self.hub is not None
+        shaper = f"qdisc replace dev {self.name} root tbf rate {mbit}mbit burst 4k latency 200ms"
+        subprocess.run([*self.hub.enter, "tc", *shaper.split()], check=True)
+
     def limit_flows(self, mbit: int, flow_mbit: int) -> None:
         """Limit the uplink, and each connection on it, as clouds do.
 
@@ -151,7 +157,7 @@ def hosts(
         hub.ip("link add hub type bridge", "link set hub up")
         made = [Host(f"h{n}", f"198.18.0.{n + 1}", folder / f"h{n}", ends) for n in range(count)]
         for host in made:
-            host.environment["PYTHONPATH"] = str(source)
+            host.hub, host.environment["PYTHONPATH"] = hub, str(source)
             cable = f"link add {host.name} type veth peer name eth0 netns {host.space.pid}"
             hub.ip(cable, f"link set {host.name} master hub up")
             host.space.ip(

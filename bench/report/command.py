@@ -23,6 +23,7 @@ from bench.report import (
     images,
     page,
     published,
+    sick,
     training,
     transfers,
     turns,
@@ -67,6 +68,7 @@ CASES: dict[str, Case] = {
         images.image_alone,
         images.image_memory,
         delegated.lost_copy,
+        sick.sick_host,
     ),
 }
 MACHINE = "{cores} cores ({cpu}), Linux {kernel}, Python {python}"

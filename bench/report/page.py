@@ -16,7 +16,7 @@ OCTAVES = 5
 GROUPS = {
     "Fleets": (
         *("swarm", "swarm-16", "swarm-16-slow", "swarm-32"),
-        *("first-push", "turn", "lost-copy"),
+        *("first-push", "turn", "lost-copy", "sick-host"),
     ),
     "Busy fleets": ("names-40", "names-400", "hosts-40", "hosts-100", "hosts-200"),
     "One download": ("large-file", "small-file", "many-files", "capped-flows", "far-seeder"),

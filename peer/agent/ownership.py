@@ -11,6 +11,7 @@ import shlex
 import socket
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from hashlib import sha256
 from pathlib import Path
 from typing import Final
 
@@ -31,7 +32,7 @@ from tracker_raft.support.system.own_files import (
     open_own,
     require_own_directory,
 )
-from tracker_raft.support.system.this_machine import host_name
+from tracker_raft.support.system.this_machine import boot_id, host_name, network_cards
 
 OWNER_NAME: Final = "agent"
 """The file in a store that its agent has locked. It has the peer id."""
@@ -84,19 +85,34 @@ def _peer_id(place: Path) -> str:
     """Return the peer id in the file ``place``, or write a new one there.
 
     The id is new if the file has none, or if the store was copied from another host, because two
-    peers with one id would end each other's lease. Clones with the same host name learn of each
-    other from the trackers (:class:`~peer.agent.heartbeat.Cloned`).
+    peers with one id would end each other's lease. A host with another name is the same one if the
+    file has a sign of it. Clones with the same host name learn of each other from the trackers
+    (:class:`~peer.agent.heartbeat.Cloned`).
     """
     text = (DISK.read(place) or b"")[:PEER_BYTES_MAX].decode("ascii", "replace")
-    kept, peer = text.partition("\n")[0].strip(), f"{host_name()}-{secrets.token_hex(4)}"
+    kept, *others = text.split("\n")
+    peer, signs = f"{host_name()}-{secrets.token_hex(4)}", _signs(place)
     with suppress(BadRequest):
-        if kept.startswith(f"{host_name()}-"):
-            peer = check_peer(kept)
-    if text != (wanted := f"{peer}\n{_REGISTERS}\n"):
-        DISK.overwrite(place, wanted.encode())
-        DISK.sync(place)
-        DISK.sync(place.parent)
+        if kept.startswith(f"{host_name()}-") or not {*signs}.isdisjoint(others):
+            peer = check_peer(kept.strip())
+    if text != (wanted := "".join(f"{line}\n" for line in (peer, _REGISTERS, *signs))):
+        try:
+            DISK.overwrite(place, wanted.encode())
+            DISK.sync(place)
+            DISK.sync(place.parent)
+        except OSError:
+            if [kept, *others[:1]] != [peer, _REGISTERS]:  # else only the signs are old
+                raise
     return peer
+
+
+def _signs(place: Path) -> list[str]:
+    """Return hashes by which the file ``place`` is known again on this machine, and a copy is not:
+    with the host's name, with its present boot, and with its network cards."""
+    found = place.stat()
+    boot, cards = boot_id(), network_cards()
+    facts = host_name(), boot and (boot, found.st_dev), cards
+    return [sha256(repr((found.st_ino, one)).encode()).hexdigest()[:32] for one in facts if one]
 
 
 def forget_peer_id(store: Path) -> None:

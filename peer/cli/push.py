@@ -23,7 +23,13 @@ from peer.pushing.decisions import described
 from peer.pushing.request import COPIES, COPIES_MAX, default_name, path_of
 from tracker_raft.cli.common import emit_json, given_path, json_option
 from tracker_raft.cli.placements import on_option
-from tracker_raft.cli.rollout import headline, interrupted, rollout_json, warn_of_uncounted
+from tracker_raft.cli.rollout import (
+    headline,
+    interrupted,
+    naming_stragglers,
+    rollout_json,
+    warn_of_uncounted,
+)
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import time_option
 from tracker_raft.client import Rollout, RolloutHost, Undone
@@ -237,7 +243,8 @@ def _wait(job: Push, pushed: Pushed, as_json: bool, *, undoes: bool) -> None:
 
     try:
         with _rollout_display(pushed, as_json) as show:
-            pushed = job.wait(pushed, show, on_undone)
+            name_late = naming_stragglers()
+            pushed = job.wait(pushed, lambda found: (show(found), name_late(found)), on_undone)
     except NotRolledOut as error:
         pushed, way_back, is_restored = error.pushed, error.way_back, error.is_restored
         raise

@@ -4,7 +4,8 @@ Rules
 -----
 * A version that was taken back is given up at once, and never delivered.
 * Otherwise it catches up as an agent does (:mod:`peer.support.lagging`).
-* A fetch is hopeless if it receives nothing. The follower waits twice as long after each such
+* A fetch is hopeless if it receives nothing for one patience
+  (:mod:`tracker_raft.support.lateness`). The follower waits twice as long after each such
   fetch, so a link that is merely slow gets the time that it needs.
 """
 
@@ -17,13 +18,8 @@ from typing import Final
 from peer.support.lagging import Course, Seen, next_course
 from tracker_raft.protocol.changes import REMOVED, VERSION_REMOVED, Change
 from tracker_raft.protocol.commands import FileRecord, split_reference
+from tracker_raft.support.lateness import PATIENCE_S
 
-STALLED_S: Final = 1.0
-"""How long a follower's fetch without a peer may receive nothing before it counts as stalled. The
-time doubles after each stall."""
-SILENT_PEERS_S: Final = 5.0
-"""How long a follower's fetch with peers may receive nothing before it counts as stalled. The time
-doubles after each stall."""
 DOUBLINGS_MAX: Final = 16
 DELIVERED_MAX: Final = 64
 
@@ -47,10 +43,9 @@ class Pace:
         *,
         is_taken_back: bool,
         silent_s: float = 0.0,
-        peers: int = 0,
     ) -> bool:
         """Decide whether to give up the fetch, while the name means ``present``."""
-        is_stalled = silent_s >= (SILENT_PEERS_S if peers else STALLED_S) * (1 << self._stalls)
+        is_stalled = silent_s >= PATIENCE_S * (1 << self._stalls)
         if (fetching := self._fetching) is None:
             gives_up = self._is_lagging = present is not None and is_stalled
         elif is_taken_back:

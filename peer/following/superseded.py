@@ -108,7 +108,7 @@ class CancelWhenSuperseded(Cancel):
         is_answered = self._look(ASK_S)
         self._look_at_s = self._clock() + (LOOK_S if is_answered else OUTAGE_S)
         if is_answered or self._is_taken_back:
-            self._decide(now_s - self._alive_at_s, moment.peers)
+            self._decide(now_s - self._alive_at_s)
 
     def confirm(self) -> None:
         """Look once more, just before the delivery. Raises :class:`Cancelled` if the version was
@@ -120,11 +120,8 @@ class CancelWhenSuperseded(Cancel):
         if self.is_set():
             raise Cancelled(f"cancelled; this version of {self._name} was not delivered")
 
-    def _decide(self, silent_s: float = 0.0, peers: int = 0) -> None:
-        is_taken_back = self._is_taken_back
-        if self._pace.gives_up(
-            self.present, is_taken_back=is_taken_back, silent_s=silent_s, peers=peers
-        ):
+    def _decide(self, silent_s: float = 0.0) -> None:
+        if self._pace.gives_up(self.present, is_taken_back=self._is_taken_back, silent_s=silent_s):
             self.set()
 
     def _look(self, seconds: float) -> bool:

@@ -12,7 +12,7 @@ import pytest
 
 import peer
 from tracker_raft import BadRequest, TrackerClient
-from tracker_raft.testing import fill_store, kill_agent, rot_store, wipe_store
+from tracker_raft.testing import AGENT_NEMESES, fill_store, kill_agent, rot_store, wipe_store
 from tracker_raft.testing.agents import STORE_BYTES
 
 pytestmark = [pytest.mark.full, pytest.mark.cold]
@@ -47,6 +47,26 @@ def test_copies_come_back_after_each_fault(tracker_cluster, tmp_path):
     assert data in stored("a1") and data in stored("a2")
     with pytest.raises(BadRequest, match="no agent 'a9'"), kill_agent(cluster, "a9"):
         pass
+
+
+@pytest.mark.seconds(240)
+@pytest.mark.tracker_cluster(nodes=1, agents=3)
+@pytest.mark.parametrize("fault", ["freeze-agent", "slow-agent", "crash-loop-agent"])
+def test_a_push_goes_past_a_sick_agent(tracker_cluster, tmp_path, fault):
+    def holders(size):
+        (tmp_path / "m").write_bytes(random.Random(size).randbytes(size))
+        pushed = peer.push(tmp_path / "m", trackers=tracker_cluster.endpoints, agent=False)
+        return {one.host for one in pushed.holders}
+
+    sick = min(holders(1))
+    with (
+        AGENT_NEMESES[fault](tracker_cluster, sick),
+        TrackerClient(tracker_cluster.endpoints) as client,
+    ):
+        assert len(holders(2_000_000)) == 2
+        if fault == "freeze-agent":
+            (agent,) = (one for one in client.agents() if one.host == sick)
+            assert (agent.state, agent.late_s > 0) == ("live", True), "no lease had to end"
 
 
 @pytest.mark.seconds(240)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import sys
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import asdict
@@ -21,6 +21,7 @@ from tracker_raft.cli.value_types import Parsed, time_option
 from tracker_raft.client import Rollout, RolloutHost, TrackerClient
 from tracker_raft.client.calls.waiting import Waiter
 from tracker_raft.client.rollout_wait import RolloutFailed, Wait
+from tracker_raft.client.stragglers import Stragglers
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.undo import check_movable, described
 from tracker_raft.client.verdict import Standing, Status, Tally, judge, standing_of
@@ -33,6 +34,7 @@ from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.printing import aligned, echo, echo_lines
 from tracker_raft.support.output.screen import Line, screen
 from tracker_raft.support.output.units import duration, first_few, size
+from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.stopping import stopped_by_signals
 from tracker_raft.support.system.streams import as_text
 
@@ -235,7 +237,7 @@ def _retried(count: int) -> str:
 def _wait(waiter: Waiter, name: str, is_live: bool) -> tuple[Wait, RolloutFailed | None]:
     try:
         with _live(is_live) as show:
-            waiter.run(show)
+            waiter.run(show or naming_stragglers())
     except RolloutFailed as failure:
         if failure.rollout is None:
             raise
@@ -271,6 +273,17 @@ def _live(is_live: bool) -> Iterator[Callable[[Rollout], None] | None]:
             draw(partial(frame, found))
 
         yield show if is_live else None
+
+
+def naming_stragglers() -> Callable[[Rollout], None]:
+    """Return a callback that prints a line for each host that holds up a rollout."""
+    watched = defaultdict[str, Stragglers](Stragglers)
+
+    def show(found: Rollout) -> None:
+        for line in watched[found.name].news(found, time.monotonic()):
+            echo(line, err=True)
+
+    return show
 
 
 def interrupted(names: Sequence[str]) -> str:

@@ -55,9 +55,12 @@ from tracker_raft.support import exports
 
 if TYPE_CHECKING:
     from tracker_raft.testing.agent_nemeses import AGENT_NEMESES as AGENT_NEMESES
+    from tracker_raft.testing.agent_nemeses import crash_loop_agent as crash_loop_agent
     from tracker_raft.testing.agent_nemeses import fill_store as fill_store
+    from tracker_raft.testing.agent_nemeses import freeze_agent as freeze_agent
     from tracker_raft.testing.agent_nemeses import kill_agent as kill_agent
     from tracker_raft.testing.agent_nemeses import rot_store as rot_store
+    from tracker_raft.testing.agent_nemeses import slow_agent as slow_agent
     from tracker_raft.testing.agent_nemeses import wipe_store as wipe_store
     from tracker_raft.testing.chaos import Chaos as Chaos
     from tracker_raft.testing.cluster import ChaosCluster as ChaosCluster
@@ -95,7 +98,8 @@ else:
     __getattr__, __dir__, __all__ = exports.attach(
         __name__,
         {
-            "agent_nemeses": "AGENT_NEMESES fill_store kill_agent rot_store wipe_store",
+            "agent_nemeses": "AGENT_NEMESES crash_loop_agent fill_store freeze_agent kill_agent "
+            "rot_store slow_agent wipe_store",
             "chaos": "Chaos",
             "cluster": "ChaosCluster",
             "evidence": "Observations Finding judge",

@@ -12,8 +12,10 @@ import secrets
 import shutil
 import stat
 import tempfile
+import threading
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, suppress
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from tracker_raft.client import TrackerClient
@@ -27,6 +29,8 @@ from tracker_raft.testing.cluster import ChaosCluster, require_chaos
 FILLER_SHARES = 2, 4, 8, 16, 32, 64
 """The divisors of the store's limit that give the sizes of the filler files: a half, a quarter and
 so on."""
+
+PAUSE_S, RUNS_S = 1.0, 0.01
 
 Names = tuple[str, ...]
 
@@ -72,6 +76,120 @@ def kill_agent(cluster: ChaosCluster, who: str = "holder") -> Iterator[Names]:
         yield (name,)
     finally:
         cluster.agents.wait_whole()
+
+
+@arguments.checked
+@must_enter
+def freeze_agent(cluster: ChaosCluster, who: str = "holder") -> Iterator[Names]:
+    """Stop an agent with SIGSTOP, and let it go on after the block. Its connections stay open.
+
+    Args:
+        cluster: A :class:`ChaosCluster` with agents.
+        who: An agent such as ``"a2"``, or ``"holder"`` for the agent that stores most.
+
+    Returns:
+        A context manager that gives the ids of the affected agents.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        LocalError: Copies are still missing after the block.
+
+    Example:
+        >>> with freeze_agent(cluster) as agents:
+        ...     record = client.lookup("models/a")
+    """
+    require_chaos(cluster, "freeze_agent")
+    with _repeating(cluster.agents, who, lambda agents, name, over: agents.freeze(name)) as name:
+        yield (name,)
+
+
+@arguments.checked
+@must_enter
+def slow_agent(cluster: ChaosCluster, who: str = "holder") -> Iterator[Names]:
+    """Let an agent run for only a hundredth of the time, as on an overloaded host.
+
+    Args:
+        cluster: A :class:`ChaosCluster` with agents.
+        who: An agent such as ``"a2"``, or ``"holder"`` for the agent that stores most.
+
+    Returns:
+        A context manager that gives the ids of the affected agents.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        LocalError: Copies are still missing after the block.
+
+    Example:
+        >>> with slow_agent(cluster) as agents:
+        ...     record = client.lookup("models/a")
+    """
+    require_chaos(cluster, "slow_agent")
+    with _repeating(cluster.agents, who, _stutter) as name:
+        yield (name,)
+
+
+@arguments.checked
+@must_enter
+def crash_loop_agent(cluster: ChaosCluster, who: str = "holder") -> Iterator[Names]:
+    """Kill an agent as soon as it has started, again and again, so that it keeps its lease.
+
+    Args:
+        cluster: A :class:`ChaosCluster` with agents.
+        who: An agent such as ``"a2"``, or ``"holder"`` for the agent that stores most.
+
+    Returns:
+        A context manager that gives the ids of the affected agents.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        LocalError: Copies are still missing after the block.
+
+    Example:
+        >>> with crash_loop_agent(cluster) as agents:
+        ...     record = client.lookup("models/a")
+    """
+    require_chaos(cluster, "crash_loop_agent")
+    with _repeating(cluster.agents, who, _crash) as name:
+        yield (name,)
+
+
+def _stutter(agents: Agents, name: str, over: threading.Event) -> None:
+    agents.thaw(name)
+    over.wait(RUNS_S)
+    agents.freeze(name)
+
+
+def _crash(agents: Agents, name: str, over: threading.Event) -> None:
+    if agents.is_running(name):
+        agents.kill(name)
+    elif not over.is_set():
+        agents.start(name)
+        agents.kill(name)
+
+
+@contextmanager
+def _repeating(
+    agents: Agents, who: str, harm: Callable[[Agents, str, threading.Event], None]
+) -> Iterator[str]:
+    """Harm an agent before the block, and again after each pause during it."""
+    name, over = _chosen(agents, who), threading.Event()
+
+    def repeat() -> None:
+        while not over.wait(PAUSE_S):
+            harm(agents, name, over)
+
+    harm(agents, name, over)
+    try:
+        with ThreadPoolExecutor(1, "sick-agent") as pool:
+            repeated = pool.submit(repeat)
+            try:
+                yield name
+            finally:
+                over.set()
+        repeated.result()
+    finally:
+        agents.thaw(name)
+        agents.wait_whole()
 
 
 @arguments.checked
@@ -211,5 +329,8 @@ AGENT_NEMESES: dict[str, Callable[[ChaosCluster], AbstractContextManager[Names]]
     "rot-store": rot_store,
     "wipe-store": wipe_store,
     "fill-store": fill_store,
+    "freeze-agent": freeze_agent,
+    "slow-agent": slow_agent,
+    "crash-loop-agent": crash_loop_agent,
 }
 """The faults of agents, by name. A schedule also chooses from them if the cluster has agents."""

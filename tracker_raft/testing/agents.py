@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import signal
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -104,6 +105,16 @@ class Agents:
         """Kill the agent ``name`` with SIGKILL, if it runs."""
         if (process := self._processes.pop(name, None)) is not None:
             process.kill()
+
+    def freeze(self, name: str) -> None:
+        """Stop the agent ``name`` with SIGSTOP, if it runs."""
+        if self.is_running(name):
+            os.kill(self._processes[name].pid, signal.SIGSTOP)
+
+    def thaw(self, name: str) -> None:
+        """Let the agent ``name`` go on after :meth:`freeze`."""
+        if self.is_running(name):
+            os.kill(self._processes[name].pid, signal.SIGCONT)
 
     def run(self, host: str, *words: object) -> CommandProcess:
         """Start ``p2p-cluster WORDS`` on the host of an agent, or on :data:`PUBLISHER`."""

@@ -39,6 +39,7 @@ EXIT_BROKEN = 1
       restart-leader  rolling-restart  isolate-leader  isolate-majority  bridge  mute-leader
       delay  loss  slow-disk  hanging-disk  full-disk  failing-disk  flip-bit  lose-file
       lose-disk  drift  add-member  replace-member  kill-agent  rot-store  wipe-store  fill-store
+      freeze-agent  slow-agent  crash-loop-agent
 
     \b
     Examples:

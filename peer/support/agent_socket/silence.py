@@ -15,20 +15,20 @@ from pathlib import Path
 from typing import Final
 
 from peer.support.agent_socket.location import connect
+from tracker_raft.support.lateness import BEAT_S
 from tracker_raft.support.system import real_time as time
 
-PATIENCE_S: Final = 1.0
-"""How long requests wait for the answer, because an agent may have been slow with only one."""
 _QUESTION: Final = b"GET /agent HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
 
 _open: dict[tuple[int, Path], tuple[socket.socket, float]] = {}
 """The connection of each open question and the end of its patience, by process and socket."""
 
 
-def note_silence(place: Path, patience_s: float = PATIENCE_S) -> None:
+def note_silence(place: Path, patience_s: float = BEAT_S) -> None:
+    """Requests wait ``patience_s`` for the answer, as an agent may have been slow with only one."""
     if (key := (os.getpid(), place)) not in _open:
         with suppress(OSError), ExitStack() as unused:
-            connection = unused.enter_context(connect(place, PATIENCE_S))
+            connection = unused.enter_context(connect(place, BEAT_S))
             connection.sendall(_QUESTION)
             question = connection, time.monotonic() + patience_s
             if _open.setdefault(key, question) is question:

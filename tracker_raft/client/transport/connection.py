@@ -36,6 +36,7 @@ from tracker_raft.client.transport.dial import ConnectionLost, TlsClient, broken
 from tracker_raft.config import ELECTION_TIMEOUT_MIN_S, PROTOCOL_VERSION, Address, ClientConfig
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol import wire
+from tracker_raft.support.lateness import PATIENCE_S
 from tracker_raft.support.net import blocking_tls, own_addresses
 from tracker_raft.support.net.waking import shut_down_by
 from tracker_raft.support.output import log_format
@@ -109,12 +110,17 @@ class TrackerConnection:
         self._log = wire_log()
 
     def request(
-        self, message: wire.Message, deadline: Deadline, silence_s: float = math.inf
+        self,
+        message: wire.Message,
+        deadline: Deadline,
+        silence_s: float = math.inf,
+        whole: Deadline | None = None,
     ) -> wire.Message:
         """Send ``message``, with a new id unless it has one, and return the reply map.
 
         A tracker that is silent for ``silence_s`` is pinged, and the request fails if it does not
-        reply to that within the same time. A reply with id 0 refuses the connection or the frame;
+        reply to that within the same time. A reply whose bytes keep coming has until ``whole``, the
+        deadline of the call. A reply with id 0 refuses the connection or the frame;
         nothing ran. Raises :class:`ConnectionLost`; the connection is then unusable or doubted.
         Raises :class:`~tracker_raft.errors.TooLarge` before sending anything; the connection stays
         usable.
@@ -130,11 +136,11 @@ class TrackerConnection:
         self.usable = False
         if (cancel := interrupting()) is None:
             self._send(data, deadline)
-            reply = self._receive(number, deadline, silence_s)
+            reply = self._receive(number, deadline, silence_s, whole)
         else:
             with shut_down_by(cancel, self._sock):
                 self._send(data, deadline)
-                reply = self._receive(number, deadline, silence_s)
+                reply = self._receive(number, deadline, silence_s, whole)
         self.replies += 1
         self.usable = reply["id"] == number and not (cancel is not None and cancel.is_set())
         return reply
@@ -211,7 +217,9 @@ class TrackerConnection:
             raise broken(error, stale=self.replies > 0) from error
         self._greeted = True
 
-    def _receive(self, number: int, deadline: Deadline, silence_s: float) -> wire.Message:
+    def _receive(
+        self, number: int, deadline: Deadline, silence_s: float, whole: Deadline | None
+    ) -> wire.Message:
         asked_s = deadline.left_s()
         silence_s = max(silence_s, ROUND_TRIPS * self._round_trip_s)
         heard = pinged = False
@@ -220,6 +228,12 @@ class TrackerConnection:
             reply = self._reply_among(number)
             if reply is not None:
                 return reply
+            # The answer to a ping would wait behind a frame that is on its way.
+            if heard and self._decoder.begun and whole is not None and not whole.over:
+                if self._read(whole.within(PATIENCE_S).left_s() or 0.001, heard):
+                    continue
+                self._abandon(number)
+                raise ConnectionLost("fell silent during its reply", sent=True, silent=True)
             left_s = deadline.left_s()
             if left_s <= 0:
                 self._abandon(number)

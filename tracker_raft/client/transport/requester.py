@@ -433,7 +433,7 @@ class Requester:
             shows = session is not None and connection.shown is not session
             if session is not None and shows and session.secret:
                 message["secret"] = session.secret
-            answer = connection.request(message, waiting, silence_s)
+            answer = connection.request(message, waiting, silence_s, call.deadline)
             if connection.lag_s:
                 self._patience.note_lag(connection.lag_s, self._clock())
             if shows and ("ok" in answer or "at" in answer):  # the tracker has checked the secret

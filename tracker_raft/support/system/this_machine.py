@@ -1,9 +1,10 @@
-"""The name of this machine, and the id of its present boot."""
+"""The name of this machine, its network cards, and the id of its present boot."""
 
 from __future__ import annotations
 
 import os
 import socket
+from contextlib import suppress
 from functools import cache
 from pathlib import Path
 
@@ -16,6 +17,14 @@ def boot_id() -> bytes | None:
         return Path("/proc/sys/kernel/random/boot_id").read_bytes()
     except OSError:
         return None
+
+
+def network_cards() -> list[str]:
+    """Return the hardware addresses of the machine's network cards, without virtual links."""
+    with suppress(OSError):
+        cards = Path("/sys/class/net").glob("*/device")
+        return sorted((one.parent / "address").read_text(encoding="ascii") for one in cards)
+    return []
 
 
 def host_name() -> str:

@@ -7,13 +7,14 @@ import pytest
 from peer import Peer, Progress
 from peer.files import failpoints
 from peer.following import superseded
-from peer.following.catching_up import SILENT_PEERS_S, STALLED_S, Pace
+from peer.following.catching_up import Pace
 from peer.following.superseded import LOOK_S, CancelWhenSuperseded, History
 from peer.support.agent_socket import events
 from peer.tasks import Cancel
 from tracker_raft import Cluster, ContentId, FileRecord, TrackerClient, Unavailable
 from tracker_raft.client import Release
 from tracker_raft.protocol.releases import ReleaseState
+from tracker_raft.support.lateness import PATIENCE_S
 
 
 def record(version):
@@ -71,8 +72,8 @@ def test_a_link_that_is_long_silent_gets_the_time_that_it_needs(peers):
     assert delivered[1:3] == [delivered[0] + 40, delivered[0] + 80]
 
 
-@pytest.mark.parametrize(("peers", "patience_s"), [(0, STALLED_S), (1, SILENT_PEERS_S)])
-def test_a_stalled_fetch_moves_on_to_a_newer_version_and_no_other(peers, patience_s):
+@pytest.mark.parametrize("peers", [0, 1])
+def test_a_stalled_fetch_moves_on_to_a_newer_version_and_no_other(peers):
     follower = Follower()
     follower.train(1, fetch_s=9)
     fetch, own = follower.begin(), follower.version
@@ -82,7 +83,7 @@ def test_a_stalled_fetch_moves_on_to_a_newer_version_and_no_other(peers, patienc
         assert not fetch.is_set()
     follower.version = own
     fetch = follower.begin()
-    follower.version, follower.now_s = own + 1, follower.now_s + 2 * patience_s
+    follower.version, follower.now_s = own + 1, follower.now_s + 2 * PATIENCE_S
     fetch(Progress(0, 9, peers, 0.0))
     assert fetch.is_set()
 

@@ -5,10 +5,12 @@ import random
 import pytest
 from copy_fleet import Fleet
 from machine_driver import content, publish
+from rollout_driver import NAME, Hosts
 
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.placement.copies.spares import BURST, MARK_MS, PATIENCE_MS
 from tracker_raft.protocol import commands as ops
+from tracker_raft.protocol.failure_phrases import DISK_HANGS
 
 SIZE = 100_000_000
 
@@ -168,3 +170,23 @@ def test_any_mix_of_sicknesses_ends_with_the_copies_and_a_quiet_log(seed):
     assert all(len(race.racers(one)) == race.copies(one)["wanted"] for one in versions)
     rows = {table.kind: [*table.after(None)] for table in race.machine.placements.copies.tables()}
     assert not any(rows[kind] for kind in ("awaited", "races", "race_times", "late_racers"))
+
+
+@pytest.mark.parametrize(
+    ("version", "why", "halts"),
+    [(9, DISK_HANGS, True), (9, "no peer", False), (8, DISK_HANGS, False)],
+)
+def test_a_host_whose_disk_hangs_in_its_turn_halts_the_rollout(version, why, halts):
+    hosts = Hosts(version=version)
+    hosts.tag(2)
+    assert hosts.asks("a")
+    hosts.ok(ops.ReportAgent("a", "host-a", reports=((content("2"), "failed", 0, 0, why),)))
+    halted = hosts.driver.query(ops.ReadRollout(NAME)).get("halted")
+    assert (halted and (halted["host"], halted["message"])) == (("host-a", why) if halts else None)
+
+
+def test_a_rollout_knows_a_renamed_host_by_its_new_name():
+    hosts = Hosts(version=9)
+    hosts.ok(ops.RegisterAgent("a", "host-new", run=2))
+    hosts.tag(2)
+    assert hosts.skip("new") == 1

@@ -1,0 +1,62 @@
+"""Names the few hosts that hold up a rollout without progress. Pure.
+
+A turn cannot have a spare (:mod:`tracker_raft.support.lateness`), so a wait can only say whom it
+waits for. A switch shows no progress, and is compared with those that have ended.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from tracker_raft.client.results import Rollout, RolloutHost
+from tracker_raft.protocol.placed_repos import repo_url
+from tracker_raft.protocol.placements import RolloutState
+from tracker_raft.protocol.turns import SwitchState
+from tracker_raft.support.lateness import BEAT_S, PATIENCE_S, is_slow
+from tracker_raft.support.output.hints import quoted_command
+
+NAMED_MAX: Final = 3
+STILL_S: Final = PATIENCE_S + 2 * BEAT_S
+"""The hosts of a placement report more seldom than those of a push."""
+
+
+class Stragglers:
+    """Watches the reports of one rollout. Times are monotonic."""
+
+    def __init__(self) -> None:
+        self._since_s: dict[tuple[object, ...], float] = {}
+        self._turns_s: dict[str, float] = {}
+        self._longest_s = 0.0
+        self._named: set[str] = set()
+
+    def news(self, found: Rollout, now_s: float) -> list[str]:
+        """Return a line for each host that has just become late."""
+        waited = [one for one in found.awaited if one.state is not RolloutState.HAS]
+        busy = [one for one in waited if one.switch is not SwitchState.QUEUED]
+        self._since_s = {key: self._since_s.get(key, now_s) for key in map(_progress, busy)}
+        turns_s = {one.peer: one.switching_s for one in busy if one.switching_s is not None}
+        ended_s = (seconds for peer, seconds in self._turns_s.items() if peer not in turns_s)
+        self._longest_s, self._turns_s = max([self._longest_s, *ended_s]), turns_s
+        if len(busy) > NAMED_MAX or len(busy) == len(found.awaited):
+            return []
+        late = [one for one in busy if one.peer not in self._named and self._is_late(one, now_s)]
+        late = late[: NAMED_MAX - len(self._named)]
+        self._named.update(one.peer for one in late)
+        return [_line(found, one, now_s - self._since_s[_progress(one)]) for one in late]
+
+    def _is_late(self, host: RolloutHost, now_s: float) -> bool:
+        still_s = now_s - self._since_s[_progress(host)]
+        return still_s >= STILL_S and (host.switch is None or is_slow(still_s, self._longest_s))
+
+
+def _progress(host: RolloutHost) -> tuple[object, ...]:
+    return host.peer, host.state, host.switch, host.percent, host.rate_bytes_s
+
+
+def _line(found: Rollout, host: RolloutHost, still_s: float) -> str:
+    name = repo_url(found.name)
+    what = f"has been {host.switch}" if host.switch else f"has stayed at {host.percent} %"
+    cure = "If that lasts, see its agent's log"
+    if found.at_once:
+        cure += f", or go past it with {quoted_command('rollout', name, '--skip', host.host)}"
+    return f"{name}: waiting for {host.host}, which {what} for {still_s:.0f} s. {cure}"
