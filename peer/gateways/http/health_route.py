@@ -35,7 +35,7 @@ class HealthRoute:
         with suppress(OSError):
             self._meter = store.disk.write_meter(store.directory)
         self._write: Future[None] | None = None
-        self._late_s, self._written = 0.0, 0
+        self._late_s, self._busy_until_s, self._written = 0.0, 0.0, 0
 
     async def __call__(self, request: Request, connection: HttpConnection) -> Response:
         if request.path != ROUTE:
@@ -45,8 +45,9 @@ class HealthRoute:
             write = self._write = self._scope.spawn("agent-health", self._touch, abandon=True)
         if (left_s := self._late_s - time.monotonic()) > 0:
             await asyncio.wait([asyncio.wrap_future(write)], timeout=left_s)
-        before, self._written = self._written, self._written if write.done() else self._meter()
-        if write.done() or self._written - before >= BUSY_BYTES:
+        if not write.done() and (written := self._meter()) - self._written >= BUSY_BYTES:
+            self._written, self._busy_until_s = written, time.monotonic() + WRITE_S
+        if write.done() or time.monotonic() < self._busy_until_s:
             return said(200, "well")
         return said(HANGS_STATUS, Sickness.HANGS)
 

@@ -7,6 +7,7 @@ that a rate limit demands. Long before that, it may offer its part to other peer
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -24,6 +25,8 @@ STALL_S: Final = 60.0
 LISTING_S: Final = 600.0
 """The extra time that a reader gets to list an origin's files, because listing shows no
 progress."""
+OFFER_S: Final = 1.0
+"""How long other peers have to take an offered part."""
 RENEWALS: Final = 4
 """The number of times that a claim is renewed in one lease period, even without a new piece."""
 
@@ -55,6 +58,7 @@ class ClaimHolder:
         self._renewed_at_s = 0.0
         self.offered_s: float | None = None
         """The time at which the reader's claim was given back, while it goes on with its piece."""
+        self._offering, self._is_taken = threading.Lock(), False
         self._is_pausing, self._rest_bytes = False, 0
         self._began_s = self._heard_s = self._scope.now_s()
         self._got_bytes = 0
@@ -87,16 +91,47 @@ class ClaimHolder:
         sizes = self._got_bytes, max(self._rest_bytes - self._got_bytes, 0)
         return Reading(*times, *sizes, repeats, self._is_pausing, self.offered_s is not None)
 
+    @property
+    def claim(self) -> PartClaim:
+        assert self._claim is not None
+        return self._claim
+
+    @property
+    def is_offering(self) -> bool:
+        """Whether it is still open if another peer takes the reader's part."""
+        return self.offered_s is not None and not self._is_taken
+
     def offer(self) -> None:
         """Give the claim back for another peer to take. Any thread may call this."""
-        if (claim := self._claim) is not None:
-            self.offered_s = self._scope.now_s()
-            self.release(claim)
+        with self._offering:
+            if self._rest_bytes:
+                self.offered_s, self._is_taken = self._scope.now_s(), False
+                self.release(self.claim)
+
+    def end_offer(self, *, waits: bool = False) -> None:
+        """Claim the offered part again once other peers have had their time, unless one has taken
+        it. Any thread may call this."""
+        if (offered_s := self.offered_s) is None:
+            return
+        if waits:
+            self._pause(max(offered_s + OFFER_S - self._scope.now_s(), 0.0))
+        with self._offering, suppress(P2PError), interrupted_by(None):
+            is_due = waits or self._scope.now_s() >= offered_s + OFFER_S
+            if not (self.is_offering and is_due):
+                return
+            self._is_taken, old, state = True, self.claim, self._state
+            new = self._trackers.claim_part(state.name, self._peer, draft=state.draft)
+            if new is not None and (new.part, new.done) == (old.part, old.done):
+                self.renewed(new)
+                self.offered_s = None
+            elif new is not None:
+                self.release(new)
 
     def reads(self, size: int) -> None:
         """Record that the reader begins on ``size`` bytes of its part, or with 0, has ended."""
-        self._began_s = self._heard_s = self._scope.now_s()
-        self._got_bytes, self._rest_bytes = 0, size
+        with self._offering:
+            self._began_s = self._heard_s = self._scope.now_s()
+            self._got_bytes, self._rest_bytes = 0, size
 
     def pause(self, seconds: float) -> None:
         """Wait because of the origin, which other peers must not ask meanwhile either."""
@@ -171,10 +206,11 @@ class ClaimHolder:
             self._is_renewing = True
 
     def _renew(self, every_s: float, now_s: float) -> float:
-        claims = [*self._others, *self.ahead]
-        if self._claim is not None and now_s - self._renewed_at_s >= every_s:
+        claims = [*self._others, *(() if self._is_taken and self.offered_s else self.ahead)]
+        is_due = self.offered_s is None and now_s - self._renewed_at_s >= every_s
+        if self._claim is not None and is_due:
             claims.insert(0, self._claim)
-        for claim in claims if self.stalled_s < 0 and self.offered_s is None else ():
+        for claim in claims if self.stalled_s < 0 else ():
             with suppress(P2PError):  # the reader's next report tells it if the claim is over
                 self._trackers.report_part(self._state.name, self._peer, claim)
         return every_s

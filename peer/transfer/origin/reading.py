@@ -29,8 +29,6 @@ from tracker_raft.support.system import real_time as time
 
 REPORT_S: Final = 0.25
 """Pieces that were read within this time are reported together."""
-OFFER_S: Final = 0.5
-"""How long other peers have to take an offered part, before its reader claims again."""
 REPORT_PIECES_MAX: Final = 64
 REPORT_SHARE: Final = 4
 """A reader spends at most 1 / ``REPORT_SHARE`` of its time on reports, even with slow trackers."""
@@ -147,6 +145,10 @@ class PartReader:
         self._pause_s = REPORT_S
         self._unreported = b""
 
+    @property
+    def _claim(self) -> PartClaim:
+        return self._holder.claim
+
     def read(self, claim: PartClaim, cancel: Cancel, *, lost: bool = False) -> None:
         """Read a claimed part, or less once ``cancel`` is set. With ``lost``, also read the pieces
         that others have reported and that no connected peer has any more.
@@ -157,7 +159,7 @@ class PartReader:
         """
         first = (claim.part - 1) * self._state.part_pieces
         count = min(self._state.part_pieces, self._state.pieces - first)
-        self._claim, self._unreported = claim, b""
+        self._unreported = b""
         self._holder.hold(claim)
         self._reported_at_s = time.monotonic()
         begin = 0 if lost else claim.done
@@ -170,6 +172,7 @@ class PartReader:
         self._holder.reads((count - begin) * self._draft.piece_bytes)
         try:
             for span in self._draft.pieces.spans(first + begin, count - begin):
+                self._holder.end_offer(waits=True)
                 if cancel.is_set() or self._holder.offered_s is not None:
                     break
                 is_reported = span.piece - first < claim.done
@@ -177,13 +180,15 @@ class PartReader:
                     self._take(span, end, is_reported=is_reported)
         finally:
             self._holder.reads(0)
+            with suppress(Interrupted):
+                self._holder.end_offer(waits=True)
             # What was read must not be read again, whatever ended this.
             if self._unreported:
                 with suppress(P2PError):
                     self._report()
-        if (offered_s := self._holder.offered_s) is not None:
-            cancel.wait(max(offered_s + OFFER_S - time.monotonic(), 0.0))
-        elif self._claim.done < count or (claim.done == count and not self._state.in_order):
+        if self._holder.offered_s is not None:
+            return
+        if self._claim.done < count or (claim.done == count and not self._state.in_order):
             with interrupted_by(None):
                 self._trackers.release_part(self._state.name, self._peer, self._claim)
 
@@ -222,17 +227,17 @@ class PartReader:
             self._report()
 
     def _report(self) -> None:
-        if self._holder.offered_s is not None:  # the next claim on the part reports these pieces
+        if self._holder.offered_s is not None:  # they are reported if the claim comes back
             return
         begun_s = time.monotonic()
         with interrupted_by(None):  # a reader that stops still reports what it has read
-            self._claim = self._trackers.report_part(
+            claim = self._trackers.report_part(
                 self._state.name, self._peer, self._claim, self._unreported
             )
         if self._unreported:
             self._holder.alive()
         self._unreported = b""
-        self._holder.renewed(self._claim)
+        self._holder.renewed(claim)
         self._reported_at_s = time.monotonic()
         took_s = self._reported_at_s - begun_s
         self._pause_s = max(REPORT_S, (REPORT_SHARE - 1) * took_s)

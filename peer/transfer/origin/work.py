@@ -263,6 +263,8 @@ class OriginWork:
         elif len(others_s) == WINNING_PIECES:
             offers_s = (one.offered_s for one in [*self._readers] if one.reading())
             self._is_beaten |= any(one is not None and one < others_s[0] for one in offers_s)
+        for holder in [*self._readers]:
+            holder.end_offer()
         found = [(one, reading) for one in [*self._readers] if (reading := one.reading())]
         waited_s = now_s - max([self._unwaited_s, *others_s])
         for at in to_offer([one for _, one in found], waited_s, is_beaten=self._is_beaten):
@@ -271,7 +273,7 @@ class OriginWork:
     @property
     def _stands_back(self) -> bool:
         """Whether this peer claims nothing now, because the free parts are for others."""
-        return self._is_beaten or any(one.offered_s is not None for one in [*self._readers])
+        return self._is_beaten or any(one.is_offering for one in [*self._readers])
 
     def _give_up_alone(self, trouble: OriginError, update: OriginUpdate, now_s: float) -> None:
         """Raise ``trouble``, the reason why this peer cannot read the origin, unless other peers

@@ -230,7 +230,8 @@ class TrackerConnection:
                 return reply
             # The answer to a ping would wait behind a frame that is on its way.
             if heard and self._decoder.begun and whole is not None and not whole.over:
-                if self._read(whole.within(PATIENCE_S).left_s() or 0.001, heard):
+                gap_s = min(max(PATIENCE_S, 2 * silence_s), whole.left_s())
+                if self._read(max(gap_s, 0.001), heard):
                     continue
                 self._abandon(number)
                 raise ConnectionLost("fell silent during its reply", sent=True, silent=True)

@@ -8,6 +8,7 @@ import tempfile
 import threading
 from contextlib import closing
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from waiting import LIMIT_S, wait_until
@@ -40,6 +41,7 @@ def test_a_disk_hangs_while_a_write_waits_and_nothing_else_is_written(
     store, free, meter = ContentStore(tmp_path / "store"), threading.Event(), iter(range(999))
     step = is_busy * health_route.BUSY_BYTES
     monkeypatch.setattr(health_route, "WRITE_S", 0.01)
+    monkeypatch.setattr(health_route, "time", SimpleNamespace(monotonic=lambda: 0.0))
     monkeypatch.setattr(health, "PATIENCE_S", LIMIT_S)
     monkeypatch.setattr(store.disk, "set_time", lambda *_: free.wait(LIMIT_S))
     monkeypatch.setattr(store.disk, "write_meter", lambda _: lambda: step * next(meter))

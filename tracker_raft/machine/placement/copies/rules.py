@@ -119,7 +119,8 @@ class CurrentRules:
         self._mark_dirty((*said.held, *said.lost))
         if before.has_reported and (said.held or said.checked):
             self._state.spares.progressed(said.peer)
-        self._mark_dirty(content for content, _ in said.checked)
+        self._mark_dirty(checked := [content for content, _ in said.checked])
+        self._state.spares.checked(checked)
         if not before.has_reported or _rounded(said.room_bytes) > _rounded(before.room_bytes):
             self.reconsider(now_ms)
         if not before.has_reported:  # it may take over from an agent that fails

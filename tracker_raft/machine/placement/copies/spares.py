@@ -143,10 +143,17 @@ class Spares:
                 for other in filter(self._awaited.get, self._racing(demand)):
                     end_ms = self._end_of_patience(other, bytes_s)
                     self._awaited.put(other, min(self._awaited.get(other), end_ms))
-            if not self._racers.get(demand.name, peer):
+            spent_s, took_ms = (self.now_ms - began_ms) / 1000, self._took.get(demand.name)
+            is_slower = took_ms is not None and is_slow(spent_s, took_ms / 1000)
+            if not self._racers.get(demand.name, peer) and not is_slower:
                 self.forget(peer)
             self._charge(-SPARE_MS // COPIES_PER_SPARE)
             self._end_race(demand)
+
+    def checked(self, contents: Iterable[bytes]) -> None:
+        for demand in (one for each in contents for one in self._state.demands.of_content(each)):
+            if demand.is_kept:
+                self._end_race(demand)
 
     def dismissed(self, demand: Demand, peer: str) -> None:
         if demand.is_kept:
@@ -178,7 +185,7 @@ class Spares:
 
     def _racing(self, demand: Demand) -> list[str]:
         state = self._state
-        lacking = (one for one in demand.chosen if self.lacks(demand, one))
+        lacking = (one for one in sorted(demand.chosen) if self.lacks(demand, one))
         agents = filter(None, (state.agents.live(o) for o in lacking if o not in demand.marks))
         return [o.peer for o in agents if not state.failures.has(o, state.next_content(demand, o))]
 
@@ -244,7 +251,7 @@ class Spares:
         return [(peer, racer) for _, peer, racer in own]
 
     def _end_race(self, demand: Demand) -> None:
-        if len(demand.holding) == len(demand.chosen):
+        if not any(self.lacks(demand, one) for one in demand.chosen):
             self._began.put((demand.name,), None)
             self._took.put((demand.name,), None)
             for peer, _ in self._of(demand):

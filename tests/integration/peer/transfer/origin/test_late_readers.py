@@ -43,6 +43,7 @@ def world(tmp_path, monkeypatch):
     with quick_world(tmp_path, DATA, monkeypatch) as made:
         made.client.bind_origin(NAME, made.server.url)
         monkeypatch.setattr(offers, "PATIENCE_S", 0.05)
+        monkeypatch.setattr(claims, "OFFER_S", 0.2)
         yield made
 
 
@@ -62,6 +63,7 @@ def hold_readers(monkeypatch, of):
 
 @pytest.mark.full
 def test_a_healthy_host_finishes_beside_a_reader_that_hangs(world, monkeypatch):
+    monkeypatch.setattr(claims, "OFFER_S", LIMIT_S)
     sick, well = world.peer(), world.peer()
     held, free = hold_readers(monkeypatch, sick)
     with ThreadPoolExecutor(1) as pool:
@@ -70,6 +72,7 @@ def test_a_healthy_host_finishes_beside_a_reader_that_hangs(world, monkeypatch):
             assert held.wait(LIMIT_S)
             assert world.fetch(well, "well").bytes_read == len(DATA)
         finally:
+            monkeypatch.setattr(claims, "OFFER_S", 0)
             free.set()
         assert first.result().path.read_bytes() == DATA
 

@@ -30,6 +30,12 @@ class Race(Fleet):
         lists = tuple(map(content, held)), tuple(map(content, lost))
         self.do(ops.ReportCopies(peer, revision, *lists, self.rooms[peer], can_check=True))
 
+    def check(self, peer, versioned):
+        revision = self.query(ops.ReadHeldCopies(peer))["revision"]
+        number = self.machine.placements.copies.checks.number(versioned)
+        passed = ((content(self.done[versioned][0]), number),)
+        self.do(ops.ReportCopies(peer, revision, (), (), SIZE, can_check=True, checked=passed))
+
     def push(self, name="big", copies=2):
         self.count += 1
         label = f"{name}-{self.count}"
@@ -151,6 +157,44 @@ def test_below_cluster_version_9_only_the_lease_replaces_an_agent():
     race = Race(version=8)
     race.sicken(None)
     assert race.seconds_for(race.push(), limit=30) == 30
+
+
+def test_a_copy_that_is_very_late_ends_no_mark():
+    race = Race()
+    sick = race.sicken(None)
+    race.seconds_for(race.push())
+    race.rates[sick] = SIZE // 50
+    race.seconds_for(race.push(copies=6))
+    assert sick in race.marked()
+
+
+def test_a_spare_replaces_a_frozen_holder_that_owes_a_check():
+    race = Race()
+    frozen, other = race.racers(versioned := race.push())
+    race.seconds_for(versioned)
+    race.rates[frozen] = None
+    race.do(ops.KeepVersion(versioned, 2, check=True))
+    race.check(other, versioned)
+    race.wait(PATIENCE_MS + 1)
+    (spare,) = {*race.racers(versioned)} - {frozen, other}
+    race.hold(spare, race.done[versioned][0])
+    race.check(spare, versioned)
+    assert (race.racers(versioned), [*race.marked()]) == (sorted([other, spare]), [frozen])
+
+
+def test_a_restored_tracker_gives_the_last_spare_to_the_same_racer():
+    def states(restores):
+        race = Race(agents=12)
+        race.rates = dict.fromkeys(race.rates, SIZE // 500)
+        for name in "abcdefgh":
+            race.rates[race.racers(race.push(name, copies=4))[0]] = SIZE // 4
+        for _ in range(8):
+            if restores:
+                race.machine = TrackerMachine.restore(race.machine.snapshot())
+            race.second()
+            yield b"".join(race.machine.snapshot())
+
+    assert [*states(restores=True)] == [*states(restores=False)]
 
 
 @pytest.mark.parametrize("seed", range(12))
