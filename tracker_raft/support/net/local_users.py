@@ -1,8 +1,9 @@
 """Which user of this machine opened a connection, so that one cannot use the share of all, nor read
 what others send each other.
 
-The kernel tells it (``sock_diag`` of Linux), not the other side. It does not for connections that
-begin in another network namespace, such as those of a container.
+The kernel tells it, not the other side: by ``sock_diag`` of Linux, or else in ``/proc``, as under
+gVisor. It does not for connections that begin in another network namespace, such as those of a
+container. A caller whom it does not name counts as a stranger.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ import os
 import socket
 import struct
 from contextlib import suppress
+from pathlib import Path
 from typing import Self
 
 from tracker_raft.support.net.admission import is_local
@@ -31,6 +33,7 @@ _OWNER_AT = _HEADER.size + 4 + 48 + 12
 and three numbers."""
 _ANY_COOKIE = b"\xff" * 8
 _WAIT_S = 0.05
+TABLES = Path("/proc/net")
 ROOT = " (user 0)"
 
 
@@ -38,6 +41,26 @@ def is_own_user(source: str) -> bool:
     """Whether a connection of this :meth:`~LocalUsers.source_of` belongs to the user of this
     process, or to root."""
     return is_local(source) and (" (" not in source or source.endswith(ROOT))
+
+
+def _user_in_tables(connection: socket.socket) -> int | None:
+    """Find the other end of a connection in the kernel's table of TCP sockets."""
+    with suppress(OSError, ValueError):
+        ends = [
+            _as_in_table(connection.family, *one[:2])
+            for one in (connection.getpeername(), connection.getsockname())
+        ]
+        table = TABLES / ("tcp6" if connection.family == socket.AF_INET6 else "tcp")
+        for fields in map(str.split, table.read_text(encoding="ascii").splitlines()):
+            if fields[1:3] == ends:
+                user, _, inode = map(int, fields[7:10])
+                return user if inode else None  # closed already: then the user is 0
+    return None
+
+
+def _as_in_table(family: int, host: str, port: int) -> str:
+    words = struct.iter_unpack("=I", socket.inet_pton(family, host))
+    return "".join(f"{word:08X}" for (word,) in words) + f":{port:04X}"
 
 
 class LocalUsers:
@@ -48,7 +71,7 @@ class LocalUsers:
 
     def open(self) -> None:
         """Open the netlink socket to the kernel. Until then, and where the system has no such
-        service, users are not told apart."""
+        service, the slower tables in ``/proc`` answer."""
         with suppress(OSError, AttributeError):  # another system
             self._kernel = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _INET_DIAG)
             self._kernel.settimeout(_WAIT_S)
@@ -56,7 +79,7 @@ class LocalUsers:
     def source_of(self, connection: socket.socket, source: str) -> str:
         """Return the address ``source``. For a local connection of another or an unknown user, add
         that user."""
-        if self._kernel is None or not is_local(source):
+        if not is_local(source):
             return source
         user = self.user_of(connection)
         if user == os.geteuid():
@@ -67,7 +90,7 @@ class LocalUsers:
         """The user who opened an accepted connection on this machine; None: it is not known."""
         kernel = self._kernel
         if kernel is None:
-            return None
+            return _user_in_tables(connection)
         try:
             here, there = connection.getsockname(), connection.getpeername()
             addresses = (

@@ -202,7 +202,7 @@ def test_damage_is_never_delivered(world: World) -> None:
 
 
 def test_a_silent_agent_is_waited_for_once_and_asked_again_when_it_answers(socket, monkeypatch):
-    monkeypatch.setattr(silence, "PATIENCE_S", 0.01)
+    monkeypatch.setattr(silence, "BEAT_S", 0.01)
     with sockets.socket(sockets.AF_UNIX) as listener:
         listener.bind(str(socket))
         listener.listen()

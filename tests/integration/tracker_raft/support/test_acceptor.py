@@ -22,6 +22,7 @@ import pytest
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.support.net import acceptor as acceptor_module
+from tracker_raft.support.net import local_users
 from tracker_raft.support.net.acceptor import NEW_AT_ONCE, Acceptor
 from tracker_raft.support.net.admission import Admission, AdmissionLimits, ConnectionSlot, is_local
 from tracker_raft.support.net.local_users import LocalUsers
@@ -402,4 +403,15 @@ def test_users_of_this_machine_are_told_apart() -> None:
         assert own.fileno() == -1
         accepted.close()
     users.close()
-    assert users.source_of(accepted, "127.0.0.1") == "127.0.0.1"
+
+
+def test_without_sock_diag_the_tables_name_the_user_or_it_counts_as_a_stranger(tmp_path) -> None:
+    users = LocalUsers()  # it is not opened
+    with (
+        socket.create_server(("127.0.0.1", 0)) as listener,
+        socket.create_connection(listener.getsockname()),
+        listener.accept()[0] as accepted,
+    ):
+        assert users.user_of(accepted) == os.geteuid()
+        with patch.object(local_users, "TABLES", tmp_path):
+            assert not local_users.is_own_user(users.source_of(accepted, "127.0.0.1"))

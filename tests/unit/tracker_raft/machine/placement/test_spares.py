@@ -182,12 +182,12 @@ def test_a_spare_replaces_a_frozen_holder_that_owes_a_check():
     assert (race.racers(versioned), [*race.marked()]) == (sorted([other, spare]), [frozen])
 
 
-def test_a_restored_tracker_gives_the_last_spare_to_the_same_racer():
+@pytest.mark.parametrize("name", "abc")
+def test_a_restored_tracker_gives_the_last_spare_to_the_same_racer(name):
     def states(restores):
         race = Race(agents=12)
         race.rates = dict.fromkeys(race.rates, SIZE // 500)
-        for name in "abcdefgh":
-            race.rates[race.racers(race.push(name, copies=4))[0]] = SIZE // 4
+        race.rates[race.racers(race.push(name, copies=BURST + 4))[0]] = SIZE // 4
         for _ in range(8):
             if restores:
                 race.machine = TrackerMachine.restore(race.machine.snapshot())
