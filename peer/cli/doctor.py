@@ -15,6 +15,7 @@ import click
 from peer.store.disk import DISK
 from peer.store.room import SPARE_INODES
 from peer.support.agent_socket.connection import AgentFailed, AgentSilent, LocalAgent
+from peer.support.agent_socket.health import Sickness, sickness_of
 from peer.support.agent_socket.location import sockets_of
 from tracker_raft.admin.doctor.diagnosis import Diagnosis, ok, problem, warning
 from tracker_raft.cli import doctor as plain
@@ -31,7 +32,11 @@ def check_agent(settings: Settings) -> list[Diagnosis]:
     """Ask the agent of this user on this machine, and judge its address and its store."""
     for place in sockets_of(settings.agent):
         try:
-            return [*diagnose_agent(LocalAgent(place).about())]
+            found = [*diagnose_agent(LocalAgent(place).about())]
+            if sickness_of(place) is Sickness.HANGS:
+                cure = "Check that volume, and 'dmesg'. The agent goes on when the disk does"
+                found.append(problem("agent store", "its disk takes no writes", "an answer", cure))
+            return found
         except AgentSilent as error:
             cure = "Read its log, check the disk of its store, and restart it"
             return [problem("agent", f"{error} at {place}", "an answer", cure)]

@@ -53,7 +53,8 @@ def drain(
     until_s = time.monotonic() + timeout_s if timeout_s else float("inf")
     lacking = ""
     with TrackerClient(settings=cluster_meant(trackers)) as client:
-        found, note_at_s = client.drain(host, undo=undo), 0.0
+        found = client.drain(host, undo=undo)
+        note_at_s = time.monotonic() + TURN_S  # the trackers choose successors a moment later
         while waits and found.agents and not found.is_complete and time.monotonic() < until_s:
             if time.monotonic() >= note_at_s:
                 note_at_s = time.monotonic() + NOTE_S

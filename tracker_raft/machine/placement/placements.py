@@ -645,7 +645,7 @@ class PlacementTable(TimedPart):
             )
             for agent in found[:limit]
         ]
-        for row in rows:
+        for row in (one for one in rows if self._agents.live(one["peer"])):
             if (left_ms := self.copies.spares.marked_until_ms(row["peer"]) - now_ms) > 0:
                 row["late_ms"] = left_ms
         return {"agents": rows, "more": len(found) > limit}

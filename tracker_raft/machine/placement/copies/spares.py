@@ -7,6 +7,8 @@ Rules
 -----
 * An agent shows progress by reporting a rate or a copy, for any content. Its clock begins when it
   is chosen, and a restart does not reset it.
+* The only racer for a published version, as in a drain, is compared with the last large copy that
+  any agent has finished.
 * No spare begins while all racers are silent, because the fault is then the source's or the
   trackers'. None begins for a copy that has counted before, so a restart moves nothing.
 * Spares share a budget: a few at once, then one for 20 finished copies or for ten minutes. A spare
@@ -34,7 +36,14 @@ from tracker_raft.machine.snapshot.keyed import KeyedRows
 from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.protocol.agents import FetchState
 from tracker_raft.protocol.fields import check_int, split_reference
-from tracker_raft.support.lateness import BEAT_S, PATIENCE_S, is_slow, patience_s, time_for
+from tracker_raft.support.lateness import (
+    BEAT_S,
+    PATIENCE_BYTES,
+    PATIENCE_S,
+    is_slow,
+    patience_s,
+    time_for,
+)
 
 if TYPE_CHECKING:
     from tracker_raft.machine.placement.copies.state import CopyState
@@ -70,6 +79,7 @@ class Spares:
         self._began = KeyedRows[int]("races", digest)
         self._took = KeyedRows[int]("race_times", digest)
         self._racers = KeyedRows[int]("late_racers", digest)
+        self._usual = KeyedRows[int]("copy_rate", digest)
         self._budget = KeyedRows[int]("spares", digest)
 
     # -- for the choice ---------------------------------------------------------------------------
@@ -140,6 +150,8 @@ class Spares:
             if self._took.get(demand.name) is None and peer != demand.apart:
                 self._took.put((demand.name,), self.now_ms - began_ms)
                 bytes_s = demand.size * 1000 / max(self.now_ms - began_ms, 1)
+                if demand.size >= PATIENCE_BYTES:
+                    self._usual.put((), max(round(bytes_s), 1))
                 for other in filter(self._awaited.get, self._racing(demand)):
                     end_ms = self._end_of_patience(other, bytes_s)
                     self._awaited.put(other, min(self._awaited.get(other), end_ms))
@@ -220,6 +232,8 @@ class Spares:
         whole_s = spent_s * 100 / percent if percent >= SIBLING_PERCENT else math.inf
         if (took_ms := self._took.get(demand.name)) is not None:
             whole_s = took_ms / 1000
+        elif not demand.is_staged and len(self._racing(demand)) == 1:
+            whole_s = time_for(demand.size, self._usual.get() or 0)
         return max(whole_s, demand.size / FASTEST_BYTES_S)
 
     # -- the budget -------------------------------------------------------------------------------
@@ -260,13 +274,17 @@ class Spares:
     def tables(self) -> tuple[Table, ...]:
         """Describe the snapshot tables ``awaited`` and ``late`` (peer, until_ms), ``times_late``
         (peer, count), ``races`` (NAME@vN, began_ms), ``race_times`` (NAME@vN, took_ms),
-        ``late_racers`` (NAME@vN, peer, :class:`Racer`) and ``spares`` (full_ms)."""
+        ``late_racers`` (NAME@vN, peer, :class:`Racer`), ``copy_rate`` (bytes_s) and ``spares``
+        (full_ms)."""
         return (
             *(one.table() for one in (self._awaited, self._marked)),
             self._times.table(_check_times),
             *(one.table(_check_race) for one in (self._began, self._took)),
             self._racers.table(_check_racer),
-            self._budget.table(lambda full_ms: row_checks.numbers(full_ms)),
+            *(
+                one.table(lambda value: row_checks.numbers(value))
+                for one in (self._usual, self._budget)
+            ),
         )
 
 

@@ -86,7 +86,9 @@ class Race(Fleet):
         return sick
 
 
-@pytest.mark.parametrize(("rate", "copies"), [(None, 1), (None, 2), (0, 2), (SIZE // 500, 2)])
+@pytest.mark.parametrize(
+    ("rate", "copies"), [(None, 1), (SIZE // 500, 1), (None, 2), (0, 2), (SIZE // 500, 2)]
+)
 def test_a_sick_agent_costs_one_push_seconds_and_the_next_one_nothing(rate, copies):
     race = Race()
     sick = race.sicken(rate, copies)
