@@ -20,13 +20,13 @@ from bench.swarm_sim.scenario import Scenario
 from bench.swarm_sim.tracker import Tracker
 from peer.content.pieces import PieceMap, Run
 from peer.content.ranges import Ranges
-from peer.limits import DEFAULT_TUNING, PeerLimits
+from peer.limits import DEFAULT_TUNING, RUN_BYTES_MAX, PeerLimits
 from peer.trackers import Trackers
 from peer.transfer.announce.trackers import PeerFinder
 from peer.transfer.download.peer_table import PeerTable
 from peer.transfer.download.pool import PeerPool
 from peer.transfer.protocol.messages import EXCHANGED_MAX
-from peer.transfer.swarm.brain import Swarm
+from peer.transfer.swarm.brain import PASS_S, Swarm
 from peer.transfer.swarm.decisions import Disconnect, Done, GiveUp, RequestRun, Wait
 from peer.transfer.swarm.known_peers import FRUITLESS_MAX, KnownPeer, KnownPeers
 from peer.transfer.swarm.need import Need
@@ -259,7 +259,7 @@ class Node:
         if len(pipe.queue) > 1 and (brain.pieces_stolen or brain.pieces_doubled):
             self._cancel(pipe, brain)
         while True:
-            decision = brain.next(pipe.source.name, now_s)
+            decision = brain.next(pipe.source.name, now_s, long_bytes_max=RUN_BYTES_MAX)
             if not isinstance(decision, RequestRun):
                 break
             pipe.queue.append((decision.run, 0))
@@ -332,6 +332,7 @@ class Node:
             pipe.source.copies.sent(run.first, run.count)
             if pipe.source.complete and brain.in_crowd:
                 brain.proposed(pipe.source.name, pipe.source.copies.propose_next())
+            pipe.began_s = self.world.now_s
             self.world.start(pipe)
             return
         for run, _ in pipe.queue:
@@ -386,7 +387,10 @@ class Node:
         if piece not in self.here:
             self.here.add(piece, piece + 1)
             self.mask |= 1 << piece
-            self._tell(piece)
+            pipe.untold.append(piece)
+        is_held = brain.trades_blocks and world.now_s < pipe.began_s + PASS_S
+        while pipe.untold and (got + 1 == run.count or not is_held):
+            self._tell(pipe.untold.pop(0))
         if got + 1 < run.count:
             pipe.queue[0] = (run, got + 1)
         else:
@@ -449,6 +453,8 @@ class Node:
 
     def _drop(self, pipe: Pipe[Node]) -> None:
         pipe.closed = True
+        while pipe.untold:
+            self._tell(pipe.untold.pop(0))
         if pipe.active:
             self.world.stop(pipe)
         pipe.queue.clear()

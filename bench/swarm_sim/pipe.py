@@ -33,8 +33,8 @@ class Pipe(Generic[End]):
     """A connection: ``node`` fetches from ``source`` over one flow."""
 
     __slots__ = (
-        "bytes", "closed", "computed_s", "flow", "greeted", "left", "loan", "look_at_s", "node",
-        "queue", "since_s", "source", "starting", "version",
+        "began_s", "bytes", "closed", "computed_s", "flow", "greeted", "left", "loan", "look_at_s",
+        "node", "queue", "since_s", "source", "starting", "untold", "version",
     )  # fmt: skip
 
     def __init__(self, node: End, source: End, flow: Flow, now_s: float) -> None:
@@ -47,12 +47,14 @@ class Pipe(Generic[End]):
         self.greeted = self.closed = self.starting = False
         self.left = 0.0
         """Bytes of the piece that is under way, as of ``since_s``."""
-        self.since_s = self.look_at_s = 0.0
+        self.began_s = self.since_s = self.look_at_s = 0.0
         self.computed_s = 0.0
         """The time at which both processors are done with that piece."""
         self.version = 0
         """Of the event that tells the end of the piece; older ones are void."""
         self.bytes = 0
+        self.untold: list[int] = []
+        """The pieces of the present run, which are passed on together."""
 
     @property
     def active(self) -> bool:

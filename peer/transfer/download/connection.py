@@ -40,6 +40,7 @@ from peer.transfer.protocol.messages import (
     Pass,
     ShowTicket,
 )
+from peer.transfer.swarm.brain import PASS_S
 from peer.transfer.swarm.decisions import (
     Decision,
     Disconnect,
@@ -125,7 +126,7 @@ class DownloadConnection:
         self._pending: deque[_Pending] = deque()
         self._number = 0
         self._buffer = memoryview(bytearray(0))
-        self._batch_bytes = 0
+        self._batch_bytes, self._trades_blocks = 0, False
         self._features: frozenset[str] = frozenset()
         self._takes_turns = self._queued = self._has_turn = False
         """The state of taking turns: whether the peer may queue this connection, whether this
@@ -353,6 +354,7 @@ class DownloadConnection:
                 cancelled = self._cancel_unneeded(in_crowd=queue)
             if self._is_base_new:
                 return None  # the manifest has arrived a moment ago
+            self._trades_blocks = swarm.trades_blocks
             self._batch_bytes = swarm.batch_bytes(self.peer, now_s)
             while len(self._pending) < depth:
                 decision = swarm.next(self.peer, now_s, long_bytes_max=self._long_bytes_max)
@@ -544,8 +546,9 @@ class DownloadConnection:
     def _report_together(self, run: Run, written: Iterator[tuple[int, int]]) -> None:
         """Report the pieces of a run while they are ``written``, in few events: one event costs as
         much for many pieces as for one. Each item has a number of pieces, and their bytes."""
-        first, count, size = run.first, 0, 0
+        first, count, size, passed = run.first, 0, 0, run.first
         report_at_s = time.monotonic() + REPORT_INTERVAL_S
+        pass_at_s = time.monotonic() + (PASS_S if self._trades_blocks else 0.0)
         try:
             for more, more_bytes in written:
                 self._task.wake_readers()
@@ -554,9 +557,14 @@ class DownloadConnection:
                     report_at_s = now_s + REPORT_INTERVAL_S
                     self._report(run, first, count, size)
                     first, count, size = first + count, 0, 0
+                    if now_s >= pass_at_s:
+                        self._task.gained(passed, first - passed)
+                        passed = first
         finally:
             if count:
                 self._report(run, first, count, size)
+            if passed < first + count:
+                self._task.gained(passed, first + count - passed)
 
     def _receive_payload(self, view: memoryview) -> None:
         """Fill ``view`` from the connection, and count progress on the way. A whole piece from a
@@ -578,7 +586,6 @@ class DownloadConnection:
             swarm.arrived(self.peer, run, first, count, time.monotonic())
             if swarm.done:
                 self._task.wake()
-        self._task.gained(first, count)
 
     def _end_run(self, run: Run) -> None:
         """End the request for ``run``, and let other connections request its missing pieces."""
@@ -661,6 +668,7 @@ class DownloadConnection:
         """End a run whose first ``stored`` pieces were copied from the base without a request. Its
         other pieces can be requested again."""
         self._report(pending.run, pending.run.first, stored, 0)
+        self._task.gained(pending.run.first, stored)
         self._pending.remove(pending)
         self._end_run(pending.run)
 

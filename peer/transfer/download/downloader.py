@@ -627,7 +627,8 @@ class Download:
         self.expects_data = is_hopeful or self._works_here()
         self.changed.wait(tick_s := self._tick_s())
         woken_s = time.monotonic()
-        budget.delayed(woken_s - now_s - tick_s, woken_s)
+        budget.delayed(late_s := woken_s - now_s - tick_s, woken_s)
+        self.swarm.lagged(late_s)
         return outlook
 
     def _pieces_needed(self) -> float:

@@ -49,6 +49,9 @@ Rules, each tested under its name (``tests/unit/peer/transfer/swarm/test_brain.p
 * **runs by rate and time**: a run is what the peer delivers in ``run_s``.
 * **long runs from a fast peer**: outside a crowd, a peer that has proved fast gets runs beyond
   ``run_bytes_target``, unless a reader waits.
+* **blocks in a crowd**: a request costs the same CPU time whatever its size. So a crowd trades a
+  large content in whole blocks if links are fast or this host is short of CPU time, unless a reader
+  waits or the peer offers no long runs. On slow links, single pieces spread sooner.
 * **wrong bytes ban a peer**: it gets no further request in this download, and the reason is kept.
 * **false announcements**: announcing a piece that does not exist is a protocol violation.
 * **a refusal ends a source**: a peer that answers a request with an error gets no further requests,
@@ -83,7 +86,7 @@ from peer.transfer.swarm.decisions import (
     RequestRun,
     Wait,
 )
-from peer.transfer.swarm.picker import PickerPeer, Priorities, pick
+from peer.transfer.swarm.picker import PickerPeer, Priorities, block_pieces, pick
 from peer.transfer.swarm.rates import PieceTime, batch_bytes, long_run_bytes, run_bytes
 from peer.transfer.swarm.requests import OutstandingRequest, PeerState, missing_pieces
 from peer.transfer.swarm.stealing import StealContext, duplicate, steal
@@ -101,6 +104,13 @@ DELIVERING_S = 0.2
 DELIVERING_PIECES = 1.0
 """The silence, in units of the usual time per piece, after which a peer no longer counts as
 delivering. It applies if it is longer than :data:`DELIVERING_S`."""
+FAST_BLOCK_S, SLOW_BLOCK_S = 0.5, 6.0
+"""Links are fast if a block usually takes up to the first time. A peer that needs more than the
+second gets short runs in any case."""
+LAG_S, LAG_FADE = 0.01, 0.98
+"""A download whose timers have lately been this late is short of CPU time."""
+PASS_S = 2.0
+"""The pieces of a block that takes longer than this are passed on as they arrive."""
 MUCH_FASTER = 4
 """A peer that is over this many times as fast as a delivering peer need not wait for that one."""
 
@@ -120,6 +130,7 @@ class Swarm:
         self._random = random_source
         self._sequential = sequential
         self._pieces: PieceMap | None = None
+        self._block, self._lag_s = 1, 0.0
         self._manifest_asked: dict[str, float] = {}
         self._wanted = Ranges()
         self._free = Ranges()
@@ -191,6 +202,8 @@ class Swarm:
         """Record that a valid manifest has arrived. Call it once. ``wanted`` is the pieces to
         fetch, or None for all."""
         self._pieces = pieces
+        is_large = block_pieces(pieces) * pieces.piece_bytes >= self.tuning.run_bytes_target
+        self._block = block_pieces(pieces) if is_large and self.tuning.lengthens_runs else 1
         self._manifest_asked.clear()
         self._wanted = Ranges((0, pieces.count)) if wanted is None else wanted.copy()
         self._free = self._wanted.copy()
@@ -429,6 +442,18 @@ class Swarm:
         return is_shared and all(one.is_fetcher or one.distance == 1 for one in peers)
 
     @property
+    def trades_blocks(self) -> bool:
+        """Whether the download asks for whole blocks, and passes them on whole."""
+        if self._block == 1 or self._preferred or self._sequential or not self.in_crowd:
+            return False
+        usual_s = self._piece_time.usual_s
+        return self._lag_s >= LAG_S or 0 < self._block * usual_s <= FAST_BLOCK_S
+
+    def lagged(self, seconds: float) -> None:
+        """Record how late a timer of the download has fired."""
+        self._lag_s = max(seconds, LAG_FADE * self._lag_s)
+
+    @property
     def piece_s(self) -> float:
         """How long a piece usually takes to arrive."""
         return max(self._piece_time.usual_s, self.delay_s)
@@ -504,9 +529,15 @@ class Swarm:
         if rate and self.tuning.lengthens_runs and not self._needs_short_runs:
             left = self._free.count * pieces.piece_bytes
             bytes_max = max(bytes_max, min(long_run_bytes(rate, state.bytes, left), long_bytes_max))
+        block_bytes = min(self._block * pieces.piece_bytes, long_bytes_max)
+        is_slow = rate is not None and block_bytes > rate * SLOW_BLOCK_S
+        if takes_block := bool(block_bytes) and not is_slow and self.trades_blocks:
+            bytes_max = block_bytes
         pieces_max = self.tuning.run_pieces_max
         asked = PickerPeer(
-            state.has, state.go_on_at, state.start_at, bytes_max, pieces_max, self.in_crowd
+            *(state.has, state.go_on_at, state.start_at, bytes_max, pieces_max),
+            in_crowd=self.in_crowd,
+            takes_block=takes_block,
         )
         preferred = [Ranges((preferred.first, preferred.end)) for preferred in self._preferred]
         priorities = Priorities(preferred, self._started, self._sequential)
@@ -558,7 +589,10 @@ class Swarm:
         return Wait(min(idle_close_s, max(1.0, 2 * self.delay_s)))
 
     def _look_again(self) -> Wait:
-        return Wait(max(LOOK_AGAIN_S, LOOK_AGAIN_PIECES * self.piece_s))
+        run_s = self.piece_s
+        if self._free and self.trades_blocks:  # near the end, a late piece must be noticed soon
+            run_s = max(run_s, min(self._block * run_s, PASS_S))
+        return Wait(max(LOOK_AGAIN_S, LOOK_AGAIN_PIECES * run_s))
 
     # -- queries -----------------------------------------------------------------------------------
 

@@ -7,8 +7,10 @@ Rules, each tested under its name (``tests/unit/peer/transfer/swarm/test_picker.
 * **runs have bounds**: at most :data:`RUN_PIECES_MAX` pieces and the bytes that the caller allows,
   never more than :data:`RUN_BYTES_MAX`; at least one piece.
 * **whole blocks**: a run that reaches the end of a block and could continue ends there, and a
-  random start is the start of a block. So the pieces of a peer form few ranges. A block is one run
-  of the largest size, and at most one part in :data:`BLOCKS_MIN` of the content.
+  random start is the start of a block. So the pieces of a peer form few ranges. A block has
+  :data:`BLOCK_BYTES`, more in a huge content, and at most one part in :data:`BLOCKS_MIN`.
+* **a block at once**: if the caller says so, a run begins with the first usable piece of its block,
+  and continues into more common pieces up to the block's end.
 * **preferred first**: pieces that a reader waits for, the latest call first.
 * **started first**: then pieces whose request was broken off, so that no run stays incomplete.
 * **in order, on request**: a sequential download then takes the lowest piece.
@@ -36,6 +38,9 @@ from tracker_raft.support.structs import dataclass
 BLOCKS_MIN = 64
 """The fewest blocks into which a content's pieces are grouped. With fewer pieces, each is a
 block."""
+BLOCK_BYTES = 4 * 1024 * 1024
+BLOCKS_MANY = 512
+"""A content with more blocks than this gets larger ones."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,6 +70,8 @@ class PickerPeer:
     """The size limit of the next run: the bytes that the peer delivers in the time of one run."""
     pieces_max: int = RUN_PIECES_MAX
     in_crowd: bool = False
+    takes_block: bool = False
+    """Whether a run covers its block as far as it can."""
 
 
 def pick(
@@ -83,7 +90,11 @@ def pick(
         start = random_source.randrange(pieces.count) // block * block if pieces.count else 0
         go_on_at = peer.start_at if peer.go_on_at is None else peer.go_on_at
         part = _rarest(usable, availability.rarest_first(), go_on_at, start, pieces.count)
-        if peer.in_crowd and part and part[0] == peer.start_at and peer.go_on_at is None:
+        if part and peer.takes_block:
+            begin = part[0] // block * block
+            first, end = first_common(usable, begin, pieces.count) or part
+            part = first, min(end, begin + block)
+        elif peer.in_crowd and part and part[0] == peer.start_at and peer.go_on_at is None:
             part = part[0], min(part[1], (part[0] // block + 1) * block)
     if part is None:
         return None
@@ -99,8 +110,9 @@ def pick(
 def block_pieces(pieces: PieceMap) -> int:
     """Return the number of pieces in a block, the unit to which runs are aligned. A content has
     many blocks, so that peers can start apart."""
-    whole = min(DEFAULT_TUNING.run_bytes_target // pieces.piece_bytes, RUN_PIECES_MAX)
-    return max(min(whole, pieces.count // BLOCKS_MIN), 1)
+    usual = min(BLOCK_BYTES // pieces.piece_bytes, pieces.count // BLOCKS_MIN)
+    longest = min(RUN_BYTES_MAX // pieces.piece_bytes, RUN_PIECES_MAX)
+    return max(min(max(usual, pieces.count // BLOCKS_MANY), longest), 1)
 
 
 def _prioritized(

@@ -136,7 +136,7 @@ class UploadConnection:
         self._begun_s: float | None = None  # when the incomplete frame began to arrive
         self._idle_since_s: float | None = None
         self._wait_s, self._asked = -1.0, False
-        self._handed_over = False
+        self._handed_over = self._is_queued = False
         self.released_s: float | None = None
         """The time since which no download of the other peer uses the connection."""
         self._dismissal: Busy | None = None
@@ -247,7 +247,10 @@ class UploadConnection:
             self.give_up(error)
 
     def announce(self) -> bool:
-        """Announce new pieces without blocking. Return False if some are still unsent."""
+        """Announce new pieces without blocking. Return False if some are still unsent. A peer
+        in the queue cannot ask for them, and gets them with its turn."""
+        if self._is_queued:
+            return True
         if not self._sending.acquire(blocking=False):
             return False
         try:
@@ -518,10 +521,17 @@ class UploadConnection:
         if request.queue and not self._host.may_send(self, total):
             for waiting in (number, *self._requests_behind(content.id)):
                 self._reply(waiting, {"bytes": 0, "queued": True})
-            self._host.wait_turn(self)
+            self._is_queued = True
+            try:
+                self._host.wait_turn(self)
+            finally:
+                self._is_queued = False
             if (start := self._host.announcements.next_start(content.id)) is None:
                 start = self._host.announcements.start(content)
-            self._send_all(messages.encode_turn(content.id, start))
+            with self._sending:
+                self._send_unsent()
+                self._send_announcements()
+                self._throttled(messages.encode_turn(content.id, start))
             return
         run = Run(request.first, request.count)
         self._host.announcements.sent(content.id, run)

@@ -490,6 +490,32 @@ def test_a_request_that_would_wait_is_given_back(
         assert two.ask(GetPieces(content, 7, 1, queue=True))["bytes"] == 512 * 1024
 
 
+def test_a_peer_in_the_queue_learns_of_new_pieces_with_its_turn(world, monkeypatch):
+    """Broken if each piece wakes every waiting peer, or if those never learn of it."""
+    content = seed_for_one(world, monkeypatch)
+    whole = world.seeders["seeder"].announcements.find(content)
+    with closing(Seeder("a", {}, LOOPBACK, limits=QUICK)) as seeder:
+        monkeypatch.setattr(type(whole), "complete", False)
+        seeder.add(whole, Ranges((0, 32)))
+        with Asker(seeder.address) as one, Asker(seeder.address) as two:
+            two.payload(two.ask(Have(content, follow=True)).get("bytes", 0))
+            size = one.ask(GetPieces(content, 0, 32))["bytes"]
+            assert two.ask(GetPieces(content, 0, 1, queue=True))["queued"]
+            with Asker(seeder.address) as idle:
+                idle.payload(idle.ask(Have(content, follow=True)).get("bytes", 0))
+                for piece in range(40, 50):
+                    seeder.gained(content, piece, 1)
+                    idle.link.receive_frame(65536)
+            one.payload(size)
+            frames = []
+            while "turn" not in (frame := two.link.receive_frame(65536)):
+                frames.append(messages.parse_new_pieces(frame, content))
+    assert [n for news in frames for run in news for n in range(run.first, run.end)] == [
+        *range(40, 50)
+    ]
+    assert len(frames) < 10
+
+
 def test_a_request_that_cannot_be_given_back_is_answered_in_time(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -40,6 +40,7 @@ FEW = Ranges((0, 4))
 def small_runs(monkeypatch: pytest.MonkeyPatch) -> None:
     """A run is a few of these pieces."""
     tune(monkeypatch, run_bytes_target=4 * PIECE)
+    monkeypatch.setattr(picker, "BLOCK_BYTES", 4 * PIECE)
     monkeypatch.setattr(picker, "RUN_BYTES_MAX", 8 * PIECE)
     monkeypatch.setattr(picker, "RUN_PIECES_MAX", 6)
 

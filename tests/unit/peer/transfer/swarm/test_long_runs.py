@@ -45,9 +45,9 @@ def test_runs_are_short_during_the_first_burst_and_near_the_end():
     assert max(runs[:8] + runs[-8:]) == 2
 
 
-@pytest.mark.parametrize("given", [{"peers": "abcd"}, {"longest": 0}])
-def test_runs_stay_short_in_a_crowd_and_with_an_older_peer(given):
-    assert max(download(FAST, **given)[0]) == 2
+def test_runs_are_one_block_in_a_crowd_and_short_with_an_older_peer():
+    assert max(download(FAST, peers="abcd")[0]) == 4
+    assert max(download(FAST, longest=0)[0]) == 2
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,6 @@ import dataclasses
 import random
 
 import pytest
-from tuning import tune
 
 from peer.content.pieces import PieceMap, Run
 from peer.content.ranges import Ranges
@@ -24,7 +23,7 @@ ANYBODY = PickerPeer(bytes_max=4 * PIECE)
 @pytest.fixture(autouse=True)
 def small_runs(monkeypatch: pytest.MonkeyPatch) -> None:
     """A run is a few of these pieces, and a block one."""
-    tune(monkeypatch, run_bytes_target=PIECE)
+    monkeypatch.setattr(picker, "BLOCK_BYTES", PIECE)
     monkeypatch.setattr(picker, "RUN_BYTES_MAX", 8 * PIECE)
     monkeypatch.setattr(picker, "RUN_PIECES_MAX", 6)
 
@@ -141,7 +140,7 @@ def test_it_starts_where_the_seeder_proposed() -> None:
 
 def test_a_proposal_is_taken_exactly_or_not_at_all(monkeypatch: pytest.MonkeyPatch) -> None:
     """Broken if a crowd asks for what the seeder has sent already, or all for the same piece."""
-    tune(monkeypatch, run_bytes_target=4 * PIECE)
+    monkeypatch.setattr(picker, "BLOCK_BYTES", 4 * PIECE)
     assert picked(Ranges((0, 1000)), whoever(start_at=619)) == Run(619, 1)
     elsewhere = {picked(Ranges((0, 600)), whoever(start_at=619), seed=seed) for seed in range(20)}
     assert len(elsewhere) > 5
@@ -149,7 +148,7 @@ def test_a_proposal_is_taken_exactly_or_not_at_all(monkeypatch: pytest.MonkeyPat
 
 def test_whole_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
     """Broken if what peers have falls into ever more and smaller ranges while they trade."""
-    tune(monkeypatch, run_bytes_target=4 * PIECE)
+    monkeypatch.setattr(picker, "BLOCK_BYTES", 4 * PIECE)
     free = Ranges((0, 1000))
     for seed in range(20):
         run = picked(free, seed=seed)

@@ -1,0 +1,88 @@
+"""A crowd trades a large content in blocks, unless single pieces serve it better."""
+
+import random
+
+import pytest
+
+from peer.content.pieces import PieceMap, Run
+from peer.content.ranges import Ranges
+from peer.transfer.swarm.availability import Availability
+from peer.transfer.swarm.brain import LAG_S, Swarm
+from peer.transfer.swarm.picker import PickerPeer, block_pieces, pick
+
+MIB = 1024 * 1024
+PIECE = MIB // 2
+FAST, SLOW, CRAWLING = 100 * MIB, 2 * MIB, MIB // 10
+
+
+def usual_run(bytes_s, *, mib=1024, longest=16 * MIB, lag_s=0.0, reader_waits=False, **how):
+    """Fetch from one peer of four. Return the most bytes of a request, once the rate is known."""
+    swarm = Swarm(random.Random(1), **how)
+    swarm.described(PieceMap([mib * MIB], PIECE))
+    for peer in "abcd":
+        swarm.connected(peer, start_at=0)
+    if reader_waits:
+        swarm.prefer(0, 1)
+    now_s, counts = 0.0, []
+    while not swarm.done and len(counts) < 60:
+        swarm.lagged(lag_s)
+        run = swarm.next("a", now_s, long_bytes_max=longest).run
+        counts.append(run.count)
+        now_s += run.count * PIECE / bytes_s
+        swarm.arrived("a", run, run.first, run.count, now_s)
+        swarm.ended("a", run)
+    return max(counts[4:]) * PIECE
+
+
+def test_blocks_in_a_crowd():
+    assert usual_run(FAST) == 4 * MIB
+    assert usual_run(FAST, mib=16 * 1024) == 16 * MIB
+
+
+def test_slow_links_get_blocks_only_while_the_host_is_short_of_cpu_time():
+    assert usual_run(SLOW) == PIECE
+    assert usual_run(SLOW, lag_s=LAG_S) == 4 * MIB
+    assert usual_run(CRAWLING, lag_s=LAG_S) == PIECE
+
+
+@pytest.mark.parametrize(
+    "given", [{"mib": 40}, {"longest": 0}, {"reader_waits": True}, {"sequential": True}]
+)
+def test_small_contents_older_peers_and_readers_keep_short_runs(given):
+    assert usual_run(FAST, **given) <= 2 * MIB
+
+
+def test_no_block_exceeds_what_its_connection_can_request():
+    assert usual_run(FAST, mib=16 * 1024, longest=4 * MIB) == 4 * MIB
+
+
+def test_a_block_at_once():
+    pieces = PieceMap([1024 * MIB], PIECE)
+    counts = Availability(pieces.count)
+    counts.gained(Ranges((0, 20), (21, pieces.count)))
+    peer = PickerPeer(bytes_max=4 * MIB, in_crowd=True, takes_block=True)
+    for free, run in (
+        (Ranges((0, pieces.count)), Run(16, 8)),
+        (Ranges((18, 22), (23, 99)), Run(18, 4)),
+    ):
+        assert pick(free, peer, counts, pieces, random.Random(1)) == run
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_blocks_cover_exactly_the_free_pieces_that_the_peer_has(seed):
+    dice = random.Random(seed)
+    pieces = PieceMap([dice.randrange(200 * MIB, 600 * MIB) for _ in range(3)], PIECE)
+
+    def some():
+        edges = sorted(dice.sample(range(pieces.count + 1), 80))
+        return Ranges(*zip(edges[::2], edges[1::2], strict=True))
+
+    free, has, counts, block = some(), some(), Availability(pieces.count), block_pieces(pieces)
+    counts.gained(some())
+    expected, asked = [n for n in range(pieces.count) if n in free and n in has], []
+    peer = PickerPeer(has, bytes_max=4 * MIB, in_crowd=True, takes_block=True)
+    while run := pick(free, peer, counts, pieces, dice):
+        assert run.first // block == (run.end - 1) // block
+        free.remove(run.first, run.end)
+        asked += range(run.first, run.end)
+    assert sorted(asked) == expected
