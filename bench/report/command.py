@@ -16,6 +16,7 @@ from bench.harness import measure
 from bench.report import (
     busy,
     costs,
+    crowds,
     data_sets,
     delegated,
     first_push,
@@ -39,6 +40,7 @@ def _named(*cases: Case) -> dict[str, Case]:
 
 CASES: dict[str, Case] = {
     **{name: shape.measure for name, shape in fleet.SHAPES.items()},
+    **{name: crowd.measure for name, crowd in crowds.CROWDS.items()},
     **_named(
         busy.names_40,
         busy.names_400,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import resource
 import shutil
 import signal
@@ -25,6 +26,7 @@ from bench.report.transfers import Pair, Scale
 BARE = "a bare Python loop"
 NAME = "large"
 SAMPLES_PER_S = 200
+FAVOURED_NICE = -19
 
 
 class _Way(NamedTuple):
@@ -115,8 +117,8 @@ def _sampler(output: Path) -> list[str]:
 
 
 @contextmanager
-def _sampling(pid: int, output: Path) -> Iterator[None]:
-    command = [*_sampler(output), "--pid", str(pid)]
+def _sampling(pid: int, output: Path, *before: str) -> Iterator[None]:
+    command = [*before, *_sampler(output), "--pid", str(pid)]
     with subprocess.Popen(command, stdout=subprocess.PIPE) as sampler:
         assert sampler.stdout is not None
         try:
@@ -128,7 +130,17 @@ def _sampling(pid: int, output: Path) -> Iterator[None]:
             sampler.communicate()
 
 
-def _held_s(output: Path) -> float:
+@contextmanager
+def sampling_favoured(pid: int, output: Path) -> Iterator[None]:
+    """Record who holds the lock in a process that gets a core before all others. New threads
+    inherit that priority. The sampler gets it too."""
+    for thread in psutil.Process(pid).threads():
+        os.setpriority(os.PRIO_PROCESS, thread.id, FAVOURED_NICE)
+    with _sampling(pid, output, "nice", "-n", str(FAVOURED_NICE)):
+        yield
+
+
+def held_s(output: Path) -> float:
     """Reads and removes a recording. Imports are left out, because they do not grow with a file."""
     stacks = (line.rpartition(" ") for line in output.read_text("utf-8").splitlines())
     samples = sum(int(count) for stack, _, count in stacks if "_find_and_load" not in stack)
@@ -158,7 +170,7 @@ def _lock(folder: Path, mib: int, rounds: int) -> Iterator[Figure]:
                     pair.taker.run(*sampled, *way.command)
                 same_and_remove(pair.giver.home / NAME, pair.taker.home / "copy")
                 for end, output in outputs.items():
-                    held[end, label].append(_held_s(output) * 1024 / mib)
+                    held[end, label].append(held_s(output) * 1024 / mib)
     for end in outputs:
         case = f"the {end} holds the interpreter lock, for a file of {mib:,} MiB"
         limit = f"the {end}'s interpreter lock, for a file of {mib:,} MiB"

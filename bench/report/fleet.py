@@ -5,9 +5,10 @@ from __future__ import annotations
 import os
 import statistics
 import subprocess
+import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack
+from contextlib import AbstractContextManager, ExitStack, nullcontext
 from dataclasses import dataclass
 from importlib.util import find_spec
 from pathlib import Path
@@ -15,10 +16,12 @@ from tempfile import TemporaryDirectory
 
 import psutil
 
+from bench.harness.certificates import make_certificate
 from bench.harness.children import End
 from bench.harness.hosts import FRAME_OVERHEAD, PROGRAM, Host, hosts, on_each
 from bench.harness.measure import random_file, same_and_remove
-from bench.harness.waiting import LIMIT_S
+from bench.harness.waiting import LIMIT_S, wait_until
+from bench.report import chain
 from bench.report.figure import Figure
 from bench.report.transfers import Scale
 from bench.rivals import libtorrent_ends
@@ -36,6 +39,11 @@ class Cost:
     seconds: float
     copies_sent: float
     cpu_s: float
+    user_s: float
+
+
+def _user_s(pids: Sequence[int]) -> float:
+    return float(sum(psutil.Process(pid).cpu_times().user for pid in pids))
 
 
 def _busy_s() -> float:
@@ -51,6 +59,8 @@ class Fleet:
         self._every, self._size = every, size
         self._tracker, self._seeder, *self._receivers = every
         self._source = self._seeder.home / NAME
+        self.watch_first: Callable[[int], AbstractContextManager[object]] = nullcontext
+        """Is entered with the first receiver's process id, while the file is distributed."""
         random_file(self._source, size)
         if mbit is not None:
             on_each([self._seeder, *self._receivers], lambda host: host.limit_uplink(mbit))
@@ -58,19 +68,42 @@ class Fleet:
     def _sent_bytes(self) -> int:
         return sum(host.sent_bytes() for host in self._every)
 
-    def _cost(self, distribute: Callable[[], None]) -> Cost:
+    def _cost(self, distribute: Callable[[], None], pids: Sequence[int] = ()) -> Cost:
         os.sync()
-        sent, busy_s, begun_s = self._sent_bytes(), _busy_s(), time.perf_counter()
-        distribute()
-        count = len(self._receivers)
-        return Cost(
-            seconds=time.perf_counter() - begun_s,
-            copies_sent=(self._sent_bytes() - sent) / self._size / count,
-            cpu_s=(_busy_s() - busy_s) / count,
-        )
+        with self.watch_first(pids[0]) if pids else nullcontext():
+            sent, user_s = self._sent_bytes(), _user_s(pids)
+            busy_s, begun_s = _busy_s(), time.perf_counter()
+            distribute()
+            count = len(self._receivers)
+            return Cost(
+                seconds=time.perf_counter() - begun_s,
+                copies_sent=(self._sent_bytes() - sent) / self._size / count,
+                cpu_s=(_busy_s() - busy_s) / count,
+                user_s=(_user_s(pids) - user_s) / count,
+            )
 
-    def by_agents(self) -> Cost:
-        sharing = self._seeder.serve("share", NAME, "--name", NAME)
+    def by_chain(self, piece_bytes: int) -> Cost:
+        keys = make_certificate(self._seeder.home, self._seeder.address)
+        link = sys.executable, "-m", chain.__name__, NAME, *keys, piece_bytes
+        order = [*(host.address for host in self._receivers), ""]
+        links = [
+            host.start(*link, host.address, after, ready="listening")
+            for host, after in zip(self._receivers, order[1:], strict=True)
+        ]
+
+        def pass_on() -> None:
+            self._seeder.run(*link, "", order[0])
+            for host in self._receivers:
+                wait_until((host.home / f"{NAME}.done").exists, f"{host.name} has synced its copy")
+
+        cost = self._cost(pass_on, [process.pid for process in links])
+        for host, process in zip(self._receivers, links, strict=True):
+            process.kill()
+            same_and_remove(self._source, host.home / NAME)
+        return cost
+
+    def by_agents(self, publisher: Sequence[str] = PROGRAM) -> Cost:
+        sharing = self._seeder.start(*publisher, "share", NAME, "--name", NAME, ready="serving")
         # The paths show each agent's copy. A `get` would fetch what the agent lacks.
         agents = on_each(
             self._receivers, lambda host: host.serve("agent", "--paths", host.home / "paths")
@@ -81,7 +114,7 @@ class Fleet:
             for words in (("place", NAME), ("rollout", NAME, "--wait")):
                 self._tracker.run("nice", "-n", TRACKER_NICE, *PROGRAM, *words)
 
-        cost = self._cost(roll_out)
+        cost = self._cost(roll_out, [agent.pid for agent in agents])
         for host in self._receivers:
             subprocess.run(["cmp", self._source, host.home / "paths" / NAME], check=True)
         for process in (sharing, *agents):  # idle agents would count as the rival's CPU time

@@ -79,6 +79,11 @@ RUNS = [
         needs_namespaces,
     ),
     run(
+        "report --case model-5 --runs 1 --scale 0.05",
+        "a host's user time among 5",
+        needs_namespaces,
+    ),
+    run(
         "report --case names-400 --runs 1 --scale 0.05",
         "20 names, while the tracker and all agents are killed and restart at once",
         needs_namespaces,
