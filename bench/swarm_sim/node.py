@@ -26,8 +26,9 @@ from peer.transfer.announce.trackers import PeerFinder
 from peer.transfer.download.peer_table import PeerTable
 from peer.transfer.download.pool import PeerPool
 from peer.transfer.protocol.messages import EXCHANGED_MAX
-from peer.transfer.swarm.brain import PASS_S, Swarm
+from peer.transfer.swarm.brain import Swarm
 from peer.transfer.swarm.decisions import Disconnect, Done, GiveUp, RequestRun, Wait
+from peer.transfer.swarm.held import PASS_S
 from peer.transfer.swarm.known_peers import FRUITLESS_MAX, KnownPeer, KnownPeers
 from peer.transfer.swarm.need import Need
 from peer.transfer.swarm.peer_selection import Candidate, PeerSelection, layered

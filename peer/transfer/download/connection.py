@@ -40,7 +40,6 @@ from peer.transfer.protocol.messages import (
     Pass,
     ShowTicket,
 )
-from peer.transfer.swarm.brain import PASS_S
 from peer.transfer.swarm.decisions import (
     Decision,
     Disconnect,
@@ -546,25 +545,21 @@ class DownloadConnection:
     def _report_together(self, run: Run, written: Iterator[tuple[int, int]]) -> None:
         """Report the pieces of a run while they are ``written``, in few events: one event costs as
         much for many pieces as for one. Each item has a number of pieces, and their bytes."""
-        first, count, size, passed = run.first, 0, 0, run.first
+        first, count, size, holds = run.first, 0, 0, self._trades_blocks
         report_at_s = time.monotonic() + REPORT_INTERVAL_S
-        pass_at_s = time.monotonic() + (PASS_S if self._trades_blocks else 0.0)
         try:
             for more, more_bytes in written:
                 self._task.wake_readers()
                 count, size = count + more, size + more_bytes
                 if count and (now_s := time.monotonic()) >= report_at_s:
                     report_at_s = now_s + REPORT_INTERVAL_S
-                    self._report(run, first, count, size)
+                    self._report(run, first, count, size, holds=holds)
                     first, count, size = first + count, 0, 0
-                    if now_s >= pass_at_s:
-                        self._task.gained(passed, first - passed)
-                        passed = first
         finally:
             if count:
                 self._report(run, first, count, size)
-            if passed < first + count:
-                self._task.gained(passed, first + count - passed)
+            if holds and first > run.first:
+                self._task.pass_on(run)
 
     def _receive_payload(self, view: memoryview) -> None:
         """Fill ``view`` from the connection, and count progress on the way. A whole piece from a
@@ -578,7 +573,7 @@ class DownloadConnection:
                     self.bytes_payload += size
         self._is_slow = time.monotonic() - began_s > SLOW_S
 
-    def _report(self, run: Run, first: int, count: int, size: int) -> None:
+    def _report(self, run: Run, first: int, count: int, size: int, *, holds: bool = False) -> None:
         """Report pieces of a run that are on disk."""
         self.bytes_verified += size
         with self._task.changed:
@@ -586,6 +581,7 @@ class DownloadConnection:
             swarm.arrived(self.peer, run, first, count, time.monotonic())
             if swarm.done:
                 self._task.wake()
+        self._task.gained(first, count, holds=holds)
 
     def _end_run(self, run: Run) -> None:
         """End the request for ``run``, and let other connections request its missing pieces."""
@@ -668,7 +664,6 @@ class DownloadConnection:
         """End a run whose first ``stored`` pieces were copied from the base without a request. Its
         other pieces can be requested again."""
         self._report(pending.run, pending.run.first, stored, 0)
-        self._task.gained(pending.run.first, stored)
         self._pending.remove(pending)
         self._end_run(pending.run)
 

@@ -31,7 +31,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from peer.content.manifest import Manifest, content_id, decode
-from peer.content.pieces import Span
+from peer.content.pieces import Run, Span
 from peer.content.ranges import Ranges
 from peer.files.destination import FreeBytes, check_destination, exists, free_bytes
 from peer.files.resume import LocalPieces, RepairablePieces, manifest_to_repair
@@ -59,6 +59,7 @@ from peer.transfer.download.time_limits import MORE_TIME
 from peer.transfer.protocol import messages
 from peer.transfer.protocol.tls import PeerTls
 from peer.transfer.swarm.brain import Swarm
+from peer.transfer.swarm.held import HeldPieces
 from peer.transfer.swarm.need import PIECES_PER_PEER
 from peer.transfer.swarm.peer_selection import (
     PeerSelection,
@@ -213,6 +214,7 @@ class Download:
         ends."""
         self.store: PieceFiles | None = None
         self.swarm = Swarm(chance, sequential=options.sequential, tuning=limits.tuning)
+        self._held = HeldPieces()
         self.down, self.waiting = self.pool.down, set[IdleConnection]()
         self._destination, self._options, self._limits = destination, options, limits
         self._manifest_bytes, self._may_read = trackers.manifest_bytes, trackers.may_read
@@ -408,13 +410,22 @@ class Download:
         with self.arrived:
             self.arrived.notify_all()
 
-    def gained(self, first: int, count: int) -> None:
-        self._service.gained(first, count)
+    def gained(self, first: int, count: int, *, holds: bool = False) -> None:
+        if not holds:
+            self._service.gained(first, count)
         with self.changed:
+            if holds:
+                self._held.hold(Run(first, count), time.monotonic())
             self.arrived.notify_all()
             self._search.wake()
             if self._copies is not None:
                 self._copies.arrived(first, first + count)
+
+    def pass_on(self, ended: Run | None = None) -> None:
+        with self.changed:
+            runs = self._held.take(time.monotonic(), ended)
+        for run in runs:
+            self._service.gained(run.first, run.count)
 
     @property
     def pieces_max(self) -> int:
@@ -575,6 +586,7 @@ class Download:
                 moment = self._moment()
                 now_payload_bytes = self._connections.payload_bytes
                 hopeless = self._is_hopeless(time.monotonic())
+            self.pass_on()
             now_s = time.monotonic()
             alive_at_s += max(now_s - turned_at_s - TURN_S_MAX, 0.0)
             if turned_at_s - alive_at_s > STALL_S:

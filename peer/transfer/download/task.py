@@ -6,6 +6,7 @@ from __future__ import annotations
 import threading
 from typing import TYPE_CHECKING, Protocol
 
+from peer.content.pieces import Run
 from peer.files.store import PieceFiles
 from peer.support.throttle import Throttle
 from peer.transfer.download.pool import PeerPool
@@ -83,8 +84,12 @@ class Task(Protocol):
         """Wake the threads that wait to read. The store has new pieces, which may not be reported
         yet."""
 
-    def gained(self, first: int, count: int) -> None:
-        """Report that these pieces are verified and on disk. The caller must hold no lock."""
+    def gained(self, first: int, count: int, *, holds: bool = False) -> None:
+        """Report that these pieces are verified and on disk. With ``holds``, their announcement
+        waits for the end of their run. The caller must hold no lock."""
+
+    def pass_on(self, ended: Run | None = None) -> None:
+        """Announce the held pieces of the run ``ended``, and all that are overdue."""
 
     def pause(self, seconds: float) -> None:
         """Wait, unless the download stops."""

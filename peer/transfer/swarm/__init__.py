@@ -12,6 +12,7 @@ peer would deliver late, and in the *endgame* it requests the last pieces a seco
 * :mod:`.brain` holds the state of one download and lists the rules. Read it first.
 * :mod:`.decisions` defines what the brain returns.
 * :mod:`.picker` chooses the next pieces, and :mod:`.availability` counts the peers that have each.
+* :mod:`.held` delays announcements until a block is complete.
 * :mod:`.requests` records what each peer was asked for, and :mod:`.rates` measures its speed.
 * :mod:`.stealing` decides about stealing and the endgame.
 * :mod:`.known_peers` remembers the peers, and :mod:`.peer_selection` chooses those to connect to.

@@ -86,7 +86,8 @@ from peer.transfer.swarm.decisions import (
     RequestRun,
     Wait,
 )
-from peer.transfer.swarm.picker import PickerPeer, Priorities, block_pieces, pick
+from peer.transfer.swarm.held import PASS_S
+from peer.transfer.swarm.picker import BLOCK_BYTES, PickerPeer, Priorities, block_pieces, pick
 from peer.transfer.swarm.rates import PieceTime, batch_bytes, long_run_bytes, run_bytes
 from peer.transfer.swarm.requests import OutstandingRequest, PeerState, missing_pieces
 from peer.transfer.swarm.stealing import StealContext, duplicate, steal
@@ -107,10 +108,9 @@ delivering. It applies if it is longer than :data:`DELIVERING_S`."""
 FAST_BLOCK_S, SLOW_BLOCK_S = 0.5, 6.0
 """Links are fast if a block usually takes up to the first time. A peer that needs more than the
 second gets short runs in any case."""
-LAG_S, LAG_FADE = 0.01, 0.98
-"""A download whose timers have lately been this late is short of CPU time."""
-PASS_S = 2.0
-"""The pieces of a block that takes longer than this are passed on as they arrive."""
+LAG_S, LAG_WEIGHT = 0.01, 0.1
+"""A download is short of CPU time if the moving average of its timers' delays reaches the first
+value. One delay counts for at most four times that, so it takes three to get there."""
 MUCH_FASTER = 4
 """A peer that is over this many times as fast as a delivering peer need not wait for that one."""
 
@@ -451,7 +451,8 @@ class Swarm:
 
     def lagged(self, seconds: float) -> None:
         """Record how late a timer of the download has fired."""
-        self._lag_s = max(seconds, LAG_FADE * self._lag_s)
+        if seconds >= 0:  # an event may end the wait early
+            self._lag_s += LAG_WEIGHT * (min(seconds, 4 * LAG_S) - self._lag_s)
 
     @property
     def piece_s(self) -> float:
@@ -530,6 +531,8 @@ class Swarm:
             left = self._free.count * pieces.piece_bytes
             bytes_max = max(bytes_max, min(long_run_bytes(rate, state.bytes, left), long_bytes_max))
         block_bytes = min(self._block * pieces.piece_bytes, long_bytes_max)
+        if rate is None:
+            block_bytes = min(block_bytes, BLOCK_BYTES)
         is_slow = rate is not None and block_bytes > rate * SLOW_BLOCK_S
         if takes_block := bool(block_bytes) and not is_slow and self.trades_blocks:
             bytes_max = block_bytes

@@ -10,7 +10,8 @@ Rules, each tested under its name (``tests/unit/peer/transfer/swarm/test_picker.
   random start is the start of a block. So the pieces of a peer form few ranges. A block has
   :data:`BLOCK_BYTES`, more in a huge content, and at most one part in :data:`BLOCKS_MIN`.
 * **a block at once**: if the caller says so, a run begins with the first usable piece of its block,
-  and continues into more common pieces up to the block's end.
+  and continues into more common pieces up to the block's end. Blocks of small files are too short
+  for that.
 * **preferred first**: pieces that a reader waits for, the latest call first.
 * **started first**: then pieces whose request was broken off, so that no run stays incomplete.
 * **in order, on request**: a sequential download then takes the lowest piece.
@@ -90,7 +91,7 @@ def pick(
         start = random_source.randrange(pieces.count) // block * block if pieces.count else 0
         go_on_at = peer.start_at if peer.go_on_at is None else peer.go_on_at
         part = _rarest(usable, availability.rarest_first(), go_on_at, start, pieces.count)
-        if part and peer.takes_block:
+        if part and peer.takes_block and _is_full(pieces, part[0] // block * block, block):
             begin = part[0] // block * block
             first, end = first_common(usable, begin, pieces.count) or part
             part = first, min(end, begin + block)
@@ -113,6 +114,12 @@ def block_pieces(pieces: PieceMap) -> int:
     usual = min(BLOCK_BYTES // pieces.piece_bytes, pieces.count // BLOCKS_MIN)
     longest = min(RUN_BYTES_MAX // pieces.piece_bytes, RUN_PIECES_MAX)
     return max(min(max(usual, pieces.count // BLOCKS_MANY), longest), 1)
+
+
+def _is_full(pieces: PieceMap, begin: int, block: int) -> bool:
+    """Return whether the pieces of a block have at least half their nominal size."""
+    count = min(block, pieces.count - begin)
+    return 2 * pieces.bytes_of(begin, count) >= count * pieces.piece_bytes
 
 
 def _prioritized(

@@ -38,6 +38,7 @@ from peer.transfer.protocol.messages import (
     ShowTicket,
 )
 from peer.transfer.protocol.tls import TLS_BUSY, PeerTls
+from peer.transfer.swarm.held import PASS_S
 from peer.transfer.swarm.reach import not_to_be_dialled
 from peer.transfer.upload.access import Access
 from peer.transfer.upload.announcements import not_served
@@ -136,7 +137,8 @@ class UploadConnection:
         self._begun_s: float | None = None  # when the incomplete frame began to arrive
         self._idle_since_s: float | None = None
         self._wait_s, self._asked = -1.0, False
-        self._handed_over = self._is_queued = False
+        self._handed_over = False
+        self._told_in_queue_s, self._is_queued = 0.0, False
         self.released_s: float | None = None
         """The time since which no download of the other peer uses the connection."""
         self._dismissal: Busy | None = None
@@ -248,9 +250,12 @@ class UploadConnection:
 
     def announce(self) -> bool:
         """Announce new pieces without blocking. Return False if some are still unsent. A peer
-        in the queue cannot ask for them, and gets them with its turn."""
-        if self._is_queued:
-            return True
+        in the queue cannot ask for them. It gets them with its turn, and now and then before, so
+        that it does not count them as lost."""
+        if self._is_queued and not self._unsent:
+            if time.monotonic() < self._told_in_queue_s + PASS_S:
+                return False
+            self._told_in_queue_s = time.monotonic()
         if not self._sending.acquire(blocking=False):
             return False
         try:
@@ -521,7 +526,7 @@ class UploadConnection:
         if request.queue and not self._host.may_send(self, total):
             for waiting in (number, *self._requests_behind(content.id)):
                 self._reply(waiting, {"bytes": 0, "queued": True})
-            self._is_queued = True
+            self._told_in_queue_s, self._is_queued = time.monotonic(), True
             try:
                 self._host.wait_turn(self)
             finally:

@@ -8,6 +8,7 @@ from peer.content.pieces import PieceMap, Run
 from peer.content.ranges import Ranges
 from peer.transfer.swarm.availability import Availability
 from peer.transfer.swarm.brain import LAG_S, Swarm
+from peer.transfer.swarm.held import PASS_S, HeldPieces
 from peer.transfer.swarm.picker import PickerPeer, block_pieces, pick
 
 MIB = 1024 * 1024
@@ -41,8 +42,8 @@ def test_blocks_in_a_crowd():
 
 def test_slow_links_get_blocks_only_while_the_host_is_short_of_cpu_time():
     assert usual_run(SLOW) == PIECE
-    assert usual_run(SLOW, lag_s=LAG_S) == 4 * MIB
-    assert usual_run(CRAWLING, lag_s=LAG_S) == PIECE
+    assert usual_run(SLOW, lag_s=4 * LAG_S) == 4 * MIB
+    assert usual_run(CRAWLING, lag_s=4 * LAG_S) == PIECE
 
 
 @pytest.mark.parametrize(
@@ -54,6 +55,48 @@ def test_small_contents_older_peers_and_readers_keep_short_runs(given):
 
 def test_no_block_exceeds_what_its_connection_can_request():
     assert usual_run(FAST, mib=16 * 1024, longest=4 * MIB) == 4 * MIB
+
+
+def crowd(sizes):
+    swarm = Swarm(random.Random(1))
+    swarm.described(PieceMap(sizes, PIECE))
+    for peer in "abcd":
+        swarm.connected(peer, start_at=0)
+    return swarm
+
+
+def test_one_late_timer_is_no_shortage_of_cpu_time():
+    swarm = crowd([1024 * MIB])
+    swarm.lagged(5.0)
+    assert not swarm.trades_blocks
+
+
+def test_a_peer_of_unknown_rate_gets_no_huge_block():
+    swarm = crowd([16 * 1024 * MIB])
+    for _ in range(9):
+        swarm.lagged(1.0)
+    assert swarm.next("a", 0.0, long_bytes_max=16 * MIB).run.count * PIECE == 4 * MIB
+
+
+def test_small_files_travel_many_at_a_time():
+    swarm, requests = crowd([4096] * 2000), 0
+    while not swarm.done:
+        swarm.lagged(1.0)
+        run = swarm.next("a", requests / 1000, long_bytes_max=16 * MIB).run
+        requests += 1
+        swarm.arrived("a", run, run.first, run.count, requests / 1000)
+        swarm.ended("a", run)
+    assert requests <= 2000 // 64 + 3
+
+
+def test_held_pieces_are_passed_on_once_although_their_sender_freezes():
+    held = HeldPieces()
+    held.hold(Run(0, 3), 10.0)
+    held.hold(Run(8, 2), 11.0)
+    assert held.take(11.0) == []
+    assert held.take(11.0, ended=Run(8, 8)) == [Run(8, 2)]
+    assert held.take(10.0 + PASS_S) == [Run(0, 3)]
+    assert held.take(99.0, ended=Run(0, 8)) == []
 
 
 def test_a_block_at_once():
