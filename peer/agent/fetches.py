@@ -160,7 +160,7 @@ class Fetches:
             store.give_up(content)
             raise
         # Until now it was served from where it arrived.
-        self._serving.serve(stored, content)
+        self._serving.serve_soon(stored, content)
         return fetched
 
     def _download(self, fetch: ContentFetch) -> Fetched:

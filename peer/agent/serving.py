@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence, Set
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Final
 
@@ -19,10 +19,12 @@ from peer.files.scan import Scanned
 from peer.store import ContentStore
 from peer.support.boundary import BOUNDARY
 from peer.tasks import Scope
-from tracker_raft.errors import NotFound, OutcomeUnknown, P2PError, Unavailable
+from peer.tasks.scope import Closing
+from tracker_raft.errors import Busy, NotFound, OutcomeUnknown, P2PError, Unavailable
 
 LOOK_S: Final = 2.0
 """The interval at which the loop compares the store with what is served, and retries failures."""
+ANNOUNCE_S: Final = 1.0
 TASKS_MAX: Final = 4
 TOGETHER_MIN: Final = 2
 """While this many contents arrive or wait, they are announced together."""
@@ -108,6 +110,12 @@ class StoreServing:
         """Serve a content that has just arrived. A failure raises nothing, and is retried later."""
         with self._alone(content):
             self._attempt(content, partial(self._serve, scanned, content))
+
+    def serve_soon(self, scanned: Scanned, content: bytes) -> None:
+        """Like :meth:`serve`, but trackers that are away hold the caller up only briefly."""
+        work = partial(self.serve, scanned, content)
+        with suppress(Closing, Busy):  # the loop tries again
+            self._scope.spawn("agent-serve", work, wait_s=ANNOUNCE_S)
 
     @contextmanager
     def arriving(self, content: bytes) -> Iterator[None]:

@@ -142,15 +142,21 @@ class Scope:
         return loop
 
     def spawn(
-        self, name: str, work: Callable[[], T], *, abandon: bool = False, lasting: bool = False
+        self,
+        name: str,
+        work: Callable[[], T],
+        *,
+        abandon: bool = False,
+        lasting: bool = False,
+        wait_s: float = 0.0,
     ) -> Future[T]:
         """Run ``work`` once as a task, and return its future, which fails only with a
         :class:`P2PError`.
 
         With ``abandon``, :meth:`close` does not wait for the task. This is for a call that holds
         nothing and cannot be woken, such as a request to a name server. A ``lasting`` task should
-        end only when it is cancelled, and :meth:`lost` names it otherwise. Raises the errors of
-        :meth:`every`.
+        end only when it is cancelled, and :meth:`lost` names it otherwise. The caller waits up to
+        ``wait_s`` for the task to end. Raises the errors of :meth:`every`.
         """
         future: Future[T] = Future()
         future.set_running_or_notify_cancel()  # only the token cancels it
@@ -174,6 +180,8 @@ class Scope:
                 self._tasks[future] = running
             if lasting:
                 self._lasting[future] = name
+        if wait_s:
+            running.join(wait_s)
         return future
 
     def lost(self) -> list[str]:

@@ -10,7 +10,7 @@ class Pending:
     def is_alive(self):
         return self.work is not None
 
-    def join(self):
+    def join(self, timeout=None):
         work, self.work = self.work, None
         if work is not None:
             work()

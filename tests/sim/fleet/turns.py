@@ -64,8 +64,8 @@ class _Job:
         if self._is_killed:
             raise PowerCut
 
-    def join(self):
-        while self.is_alive():
+    def join(self, timeout=None):
+        while self.is_alive() and (timeout is None or self.may_run()):
             require(self.may_run(), Promise.SOUND, f"{self.name} outlasts its scope")
             self.run()
 

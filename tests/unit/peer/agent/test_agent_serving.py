@@ -34,3 +34,14 @@ def test_it_ends_while_no_tracker_answers(tmp_path):
         StoreServing(scope, store, transfers, Wakeups()).look()
         assert transfers.waiting.wait(PATIENCE_S)
     assert transfers.was_interrupted
+
+
+def test_a_fetch_ends_while_no_tracker_answers(tmp_path):
+    """Broken: a get stays at 100 % for ten seconds."""
+    store, transfers = ContentStore(tmp_path / "store"), SilentTrackers()
+    put(store, random_file(tmp_path / "a"), "a")
+    [content] = store.snapshot().stored
+    with Scope() as scope:
+        StoreServing(scope, store, transfers, Wakeups()).serve_soon(store.find(content), content)
+        assert transfers.waiting.wait(PATIENCE_S)
+    assert transfers.was_interrupted
