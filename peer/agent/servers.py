@@ -42,6 +42,9 @@ LOADS_MAX: Final = 3
 meanwhile."""
 SETTLE_S: Final = 1.0
 """How long the workers must outlive their loads, so that the first requests count too."""
+NEWCOMERS_MAX: Final = 4
+"""Only this many workers that come during a switch begin that time anew. A server may replace all
+its workers every second."""
 YOUNG_S: Final = 30.0
 CRASHES: Final = 3
 """A version crashes after this many deaths in a row, each within ``YOUNG_S`` of a load. That lasts
@@ -115,6 +118,7 @@ class Server:
         self._left_s = self._served_s = now_s
         self._deaths, self._is_return = dict[str, Deaths](), False
         self._settled_s: float | None = None
+        self._newcomers = 0
 
     # -- what happens -----------------------------------------------------------------------------
 
@@ -153,7 +157,9 @@ class Server:
             worker.verdict, worker.loads = failure, None
             if not failure and not is_same(worker.loaded, worker.order.record):
                 worker.loaded, worker.loaded_s = worker.order.record, now_s
-                is_recycled = worker.parent and worker.joined_s > self._began_s
+                is_new = worker.joined_s > self._began_s
+                self._newcomers += is_new
+                is_recycled = is_new and (worker.parent or self._newcomers > NEWCOMERS_MAX)
                 if self._settled_s is None or (worker.is_awaited and not is_recycled):
                     self._settled_s = now_s + SETTLE_S
             self._failure = self._failure or failure
@@ -197,7 +203,7 @@ class Server:
     def begin(self, record: FileRecord, now_s: float, *, is_return: bool) -> None:
         self._switch, self._began_s, self._failure = record, now_s, ""
         self.running = record if is_return else self.running
-        self._is_return, self._settled_s = is_return, None
+        self._is_return, self._settled_s, self._newcomers = is_return, None, 0
         for worker in self.workers.values():
             self._order(worker, now_s)
 
