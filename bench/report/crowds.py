@@ -54,7 +54,7 @@ class Crowd:
                 chain.append(fleet.by_chain(piece_bytes))
                 if has_rival:
                     rival.append(fleet.by_libtorrent())
-                ours.append(fleet.by_agents(program))
+                ours.append(fleet.by_agents(program, is_warm=True))
 
         def per_gib(spent: Sequence[Cost], field: str) -> list[float]:
             return [getattr(cost, field) * 2**30 / size for cost in spent]
@@ -88,7 +88,7 @@ class Crowd:
                 fleet.watch_first = lambda pid: costs.sampling_favoured(pid, folder / "samples")
                 fleet.by_chain(piece_bytes)
                 chain.append(costs.held_s(folder / "samples") * 2**30 / size)
-                fleet.by_agents()
+                fleet.by_agents(is_warm=True)
                 ours.append(costs.held_s(folder / "samples") * 2**30 / size)
         return Figure(
             f"a host among {self.agents} holds the interpreter lock",

@@ -102,7 +102,7 @@ class Fleet:
             same_and_remove(self._source, host.home / NAME)
         return cost
 
-    def by_agents(self, publisher: Sequence[str] = PROGRAM) -> Cost:
+    def by_agents(self, publisher: Sequence[str] = PROGRAM, *, is_warm: bool = False) -> Cost:
         sharing = self._seeder.start(*publisher, "share", NAME, "--name", NAME, ready="serving")
         # The paths show each agent's copy. A `get` would fetch what the agent lacks.
         agents = on_each(
@@ -110,9 +110,14 @@ class Fleet:
         )
         self._tracker.p2p("agents", "--wait", len(agents))
 
-        def roll_out() -> None:
-            for words in (("place", NAME), ("rollout", NAME, "--wait")):
+        def roll_out(name: str = NAME) -> None:
+            for words in (("place", name), ("rollout", name, "--wait")):
                 self._tracker.run("nice", "-n", TRACKER_NICE, *PROGRAM, *words)
+
+        if is_warm:  # an agent imports much of its code during its first fetch
+            random_file(self._seeder.home / "small", 1000)
+            self._seeder.p2p("push", "small", "--name", "small")
+            roll_out("small")
 
         cost = self._cost(roll_out, [agent.pid for agent in agents])
         for host in self._receivers:
