@@ -13,7 +13,8 @@ Rules
 * A server without workers is *away*. A switch waits for it for a while, and then fails. Only a
   server that the operator has *retired* counts as none.
 * A program whose last worker has died beside another program is *missing*. The server counts as
-  away until that program answers again, or is retired.
+  away until that program answers again, or is retired. A parent does not stand for the children
+  that serve for it, neither here nor in a crash loop.
 * Each load has the time limit. A worker that has exceeded it *hangs*. Until it answers, nothing
   waits for it again.
 * A version *crashes* if one worker after another dies soon after it has loaded it. While it does,
@@ -49,6 +50,7 @@ YOUNG_S: Final = 30.0
 CRASHES: Final = 3
 """A version crashes after this many deaths in a row, each within ``YOUNG_S`` of a load. That lasts
 until one has lived longer, or none has died for ``AWAY_S``."""
+ON_PURPOSE: Final = "; a worker that is stopped on purpose must close its follower first"
 
 
 @dataclass(eq=False)
@@ -77,6 +79,10 @@ class Worker:
     """The version of the oldest order that it has not answered, and when that answer is due."""
     serves: bool = False
     """Whether a server has forked it as its worker, so that it closes when it ends on purpose."""
+
+    @property
+    def kind(self) -> tuple[str, bool]:
+        return self.program, self.serves
 
     def is_young(self, now_s: float) -> bool:
         return self.loaded is None or now_s < self.loaded_s + YOUNG_S
@@ -116,7 +122,7 @@ class Server:
         self._switch: FileRecord | None = None
         self._orders, self._began_s, self._failure = 0, now_s, ""
         self._left_s = self._served_s = now_s
-        self._deaths, self._is_return = dict[str, Deaths](), False
+        self._deaths, self._is_return = dict[tuple[str, bool], Deaths](), False
         self._settled_s: float | None = None
         self._newcomers = 0
 
@@ -175,7 +181,8 @@ class Server:
             for child in (one for one in others if one.parent == worker.process):
                 child.is_left_over = True
             return
-        is_last = worker.program not in {"", *(one.program for one in others)}
+        heirs = (one for one in others if one.serves or not worker.serves)
+        is_last = worker.program not in {"", *(one.program for one in heirs)}
         if is_last and (others or self.missing) and not worker.is_left_over:
             self.missing.setdefault(worker.program, now_s)
         if worker.serves or not any(one.process == worker.parent for one in others):
@@ -183,16 +190,16 @@ class Server:
 
     def _note_death(self, worker: Worker, now_s: float) -> None:
         if not worker.is_left_over:
-            before = self._deaths.get(worker.program, Deaths())
-            self._deaths[worker.program] = before.after(worker, now_s)
+            before = self._deaths.get(worker.kind, Deaths())
+            self._deaths[worker.kind] = before.after(worker, now_s)
         if not worker.order.is_switch or self._switch is None or self._failure:
             return
         if self._is_return and (worker.loaded or worker.joined_s < self._began_s):
             return  # the version that has failed may have killed it
         if worker.verdict is None and not self._crashing(worker.loaded, now_s):
-            self._failure = f"process {worker.process} has died in load()"
+            self._failure = f"process {worker.process} has died in load(){ON_PURPOSE}"
         elif worker.verdict == "" and not (self._is_return or worker.is_left_over):
-            self._failure = f"process {worker.process} has died just after load()"
+            self._failure = f"process {worker.process} has died just after load(){ON_PURPOSE}"
 
     def _note_service(self, now_s: float) -> None:
         if any(one.loaded is not None for one in self.workers.values()):
@@ -234,10 +241,8 @@ class Server:
 
     def _crashing(self, version: FileRecord | None, now_s: float) -> str:
         workers = self.workers.values()
-        lasting = {
-            o.program for o in workers if is_same(o.loaded, version) and not o.is_young(now_s)
-        }
-        series = (one for program, one in self._deaths.items() if program not in lasting)
+        lasting = {o.kind for o in workers if is_same(o.loaded, version) and not o.is_young(now_s)}
+        series = (one for kind, one in self._deaths.items() if kind not in lasting)
         if version is None or not any(one.go_on(version, now_s) for one in series):
             return ""
         undo = quoted_command("rollout", self._reference, "--undo")

@@ -6,7 +6,8 @@ Rules
 * A parent confirms no version until each child has reached the agent, or has ended. A pipe for each
   child shows that: the child closes it then, and so do its exit and ``exec``.
 * A fork of the main thread waits for a running ``load``, because the child would inherit its locks
-  and its half-made state. A load holds up forks only for a while, and only once.
+  and its half-made state. A load holds up forks only for a while, and only once. A server that
+  replaces a worker stops waiting when half of its other workers have ended too.
 * A child that ``load`` itself forks is its helper, and follows nothing.
 """
 
@@ -18,15 +19,17 @@ import signal
 import sys
 import threading
 import weakref
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from functools import partial
+from types import FrameType
 from typing import Final, Protocol
 
 from peer.progress import Fetched
 from peer.tasks import Cancel
 from peer.tasks.runner import THREADS
+from tracker_raft.errors import P2PError
 from tracker_raft.support.system import forks  # noqa: F401 as concurrent.futures.thread
 from tracker_raft.support.system import real_time as time
 
@@ -58,13 +61,22 @@ class Family:
         self._children: list[int] = []
         self._is_loading = self._began_in_load = False
         self._lock = threading.RLock()
-        self.serves = self.is_forking = self.has_crashed = False
+        self.serves = self.is_forking = self._has_crashed = False
         self._forks_go_s: float | None = None
 
     @property
     def advice(self) -> str:
         """What a user should know if a load hangs in this process."""
         return TORN if self._began_in_load else ""
+
+    @property
+    def has_crashed(self) -> bool:
+        """Whether an error ends the follower's block, or its whole program."""
+        is_exiting = not threading.main_thread().is_alive() and not hasattr(sys, "ps1")
+        return self._has_crashed or (is_exiting and _is_crash(getattr(sys, "last_value", None)))
+
+    def left_block(self, exc_info: tuple[object, ...]) -> None:
+        self._has_crashed |= any(map(_is_crash, exc_info))
 
     @contextmanager
     def loading(self, fetched: Fetched) -> Iterator[None]:
@@ -92,6 +104,9 @@ class Family:
                 return False
             self._forks_go_s = self._forks_go_s or time.monotonic() + FORK_S
             return time.monotonic() < self._forks_go_s
+
+    def let_forks_go(self) -> None:
+        self._forks_go_s = time.monotonic()
 
     def is_helped(self) -> bool:
         """Whether a child that is forked now is a helper of ``load``. Those of its threads show
@@ -154,6 +169,31 @@ class Family:
                 os.close(self._children.pop())
 
 
+def _is_crash(error: object) -> bool:
+    if isinstance(error, SystemExit):  # a handler of a signal exits with 128 plus its number
+        return error.code not in (None, 0, 128 + signal.SIGINT, 128 + signal.SIGTERM)
+    return isinstance(error, Exception) and not isinstance(error, P2PError)
+
+
+def _is_server(caller: FrameType | None) -> bool:
+    return caller is not None and str(caller.f_globals.get("__name__")).split(".")[0] in PREFORK
+
+
+def _watch_workers() -> Callable[[], bool]:
+    """Return a function that says whether over half of this process's present children live."""
+    import psutil  # only a server that forks during a load needs it
+
+    def lives(child: psutil.Process) -> bool:
+        with suppress(psutil.Error, OSError):
+            return child.status() != psutil.STATUS_ZOMBIE
+        return False
+
+    children = []
+    with suppress(psutil.Error, OSError):
+        children = [*filter(lives, psutil.Process().children())]
+    return lambda: 2 * sum(map(lives, children)) > len(children)
+
+
 def _runs_a_loop() -> bool:
     """Whether this thread runs an event loop, which a load may need."""
     with suppress(KeyError, AttributeError, RuntimeError):
@@ -178,21 +218,26 @@ def _before() -> None:
     found = ((one, one._family()) for one in RUNNING.copy())
     families = [(one, family) for one, family in found if family is not None]
     if threading.current_thread() is threading.main_thread() and not _runs_a_loop():
-        _await_loads([family for _, family in families])
+        _await_loads([family for _, family in families], _is_server(sys._getframe().f_back))
     _forking[threading.get_ident()] = [(o, f, f.before_fork()) for o, f in families]
 
 
-def _await_loads(families: list[Family]) -> None:
+def _await_loads(families: list[Family], is_server: bool) -> None:
     """Wait for the running loads, or for a signal that asks the process to end. Its handler runs
     after the fork, because Python discards an exception here."""
     if not sum(one.holds_up_fork() for one in families):
         return
+    has_clients = is_server and any(one.version for one in families)
+    may_wait = _watch_workers() if has_clients else lambda: True
     handlers = {one: signal.getsignal(one) for one in (signal.SIGINT, signal.SIGTERM)}
     handlers = {number: one for number, one in handlers.items() if callable(one)}
     try:
         for number in handlers:
             signal.signal(number, lambda number, _: _deferred.append(number))
         while not _deferred and any(one.holds_up_fork() for one in families):
+            if not may_wait():
+                for one in families:
+                    one.let_forks_go()
             time.sleep(LOOK_S)
     finally:
         for number, handler in handlers.items():
@@ -221,13 +266,12 @@ def _in_parent() -> None:
 
 def _in_child() -> None:
     forked, caller = _forking.pop(threading.get_ident(), ()), sys._getframe().f_back
-    package = "" if caller is None else str(caller.f_globals.get("__name__")).partition(".")[0]
     _deferred.clear()
     for thread in [*_forking]:
         _close_pipes(thread)
     for follower, family, pipe in forked:
         child = family.in_child(pipe)
-        child.serves = package in PREFORK
+        child.serves = _is_server(caller)
         if pipe is not None:
             follower._go_on(child)
 

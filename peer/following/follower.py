@@ -18,7 +18,6 @@ from peer.support.collector import close_outside_collector
 from peer.tasks import Cancel
 from peer.tasks.runner import THREADS
 from peer.transfer.download.downloader import Cancelled
-from tracker_raft.errors import P2PError
 from tracker_raft.support.awaiting import AsyncClosing, completed
 from tracker_raft.support.system.cancel import interrupted_by, interrupting
 from tracker_raft.support.unused import Reminder
@@ -268,16 +267,12 @@ class Following(AsyncClosing, Generator[Fetched, None, None]):
         return self
 
     def __exit__(self, *exc_info: object) -> None:
-        self._note_crash(exc_info)
+        self._own().family.left_block(exc_info)
         self.close()
 
     async def __aexit__(self, *exc_info: object) -> None:
-        self._note_crash(exc_info)
+        self._own().family.left_block(exc_info)
         await super().__aexit__(*exc_info)
-
-    def _note_crash(self, exc_info: tuple[object, ...]) -> None:
-        errors = (one for one in exc_info if isinstance(one, Exception))
-        self._own().family.has_crashed |= any(not isinstance(one, P2PError) for one in errors)
 
     def __repr__(self) -> str:
         return f"<Following {self._name}>"

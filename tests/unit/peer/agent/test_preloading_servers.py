@@ -1,0 +1,39 @@
+"""A parent that lives on hides no death of the children that serve for it."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from peer.agent.servers import AWAY_S, CRASHES, YOUNG_S, Server, Worker
+from peer.agent.switch_commands import Evidence
+
+VERSION = SimpleNamespace(version=1, content=b"1")
+
+
+def started(server, process, now_s, parent=""):
+    worker = Worker(process, "m", process, lambda: None, parent, program="app", serves=bool(parent))
+    server.admit(worker, now_s)
+    server.report(worker, worker.order.number, "", now_s)
+    return worker
+
+
+@pytest.fixture
+def server():
+    server = Server("m", 600.0, 0.0, is_retired=False)
+    server.running = VERSION
+    started(server, "master", 0.0)
+    return server
+
+
+def test_a_crash_loop_of_the_children_counts_although_the_parent_lasts(server):
+    for now_s in range(int(YOUNG_S), int(YOUNG_S) + CRASHES):
+        server.lose(started(server, str(now_s), now_s, "master"), now_s + 0.5, has_closed=False)
+    started(server, "next", now_s + 1, "master")
+    assert server.evidence(VERSION, now_s + 1) is Evidence.DOWN
+
+
+def test_a_server_whose_children_die_before_they_connect_is_down_until_one_answers(server):
+    server.lose(started(server, "child", 1.0, "master"), 2.0, has_closed=False)
+    assert server.evidence(VERSION, 2 + AWAY_S) is Evidence.DOWN
+    started(server, "next", 3 + AWAY_S, "master")
+    assert server.evidence(VERSION, 3 + AWAY_S) is Evidence.SERVES
