@@ -76,8 +76,11 @@ class Host:
 
     def store_hangs(self) -> bool:
         """Whether the host's agent says that a write to its store would not return."""
+        return self.sickness() is Sickness.HANGS
+
+    def sickness(self, answer_s: float = math.inf) -> Sickness | None:
         places = sockets_of(self._agent) if self.own is None else ()
-        return any(sickness_of(one) is Sickness.HANGS for one in places)
+        return next(filter(None, (sickness_of(one, answer_s) for one in places)), None)
 
     def cluster(self) -> list[str]:
         """Return the ids by which bindings name this peer's cluster: its authorities, or else its

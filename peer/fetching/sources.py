@@ -12,6 +12,7 @@ from peer.fetching.through_agent import AgentFetch
 from peer.files.shared_files import SharedFiles
 from peer.limits import PeerLimits
 from peer.support.agent_socket.connection import LocalAgent, OptionalAgent
+from peer.support.agent_socket.health import Sickness
 from peer.support.agent_socket.location import find_socket
 from peer.support.counters import FetchCounters
 from peer.trackers import Trackers
@@ -20,7 +21,7 @@ from peer.transfer.announce.service import SharingService
 from peer.transfer.announce.tracker_location import TrackerLocation
 from peer.transfer.announce.trackers import PeerFinder, may_read
 from peer.transfer.download.arriving import Demand
-from peer.transfer.download.downloader import Download
+from peer.transfer.download.downloader import TICK_S, Download
 from peer.transfer.download.interfaces import FindPeers, PieceSource, TrackerView
 from peer.transfer.download.last_resort import KnownOrigins, LastResort
 from peer.transfer.download.neighbours import Neighbours
@@ -75,14 +76,16 @@ class Sources:
         store = (
             None if by_itself and not request.is_local else self.host.store_with(request.content)
         )
-        if store is not None and not request.is_local and self.host.store_hangs():
-            store = None  # even a copy records its use there
+        answer_s = max(request.left_s or math.inf, TICK_S) / 2
+        sickness = None if store is None or request.is_local else self.host.sickness(answer_s)
+        if sickness is Sickness.HANGS:
+            store = None  # its reads may hang too
 
         def direct(silent_s: float) -> Download:
             return self.download(self.after_agent(request, silent_s), takes_turns)
 
         if agent is not None or store is not None:
-            return AgentFetch(agent, request, direct, patience_s, store)
+            return AgentFetch(agent, request, direct, patience_s, store, records_use=not sickness)
         if request.link and not request.offline:
             raise BadRequest(NO_LINK)
         return self.download(request, takes_turns)

@@ -60,7 +60,8 @@ class AgentFetch:
 
     ``direct`` builds the download that takes over if the agent cannot help, given the time without
     progress so far. ``patience_s`` is the longest such time. ``here`` is a store that already has
-    the content. ``agent`` is None if only that store can deliver it.
+    the content. ``agent`` is None if only that store can deliver it. Without ``records_use``, a
+    copy writes nothing to the store.
     """
 
     store = None
@@ -74,9 +75,11 @@ class AgentFetch:
         direct: Callable[[float], Download],
         patience_s: float,
         here: ContentStore | None = None,
+        *,
+        records_use: bool = True,
     ) -> None:
         self._agent = agent
-        self._here = here
+        self._here, self._records_use = here, records_use
         self._wanted = wanted
         self._direct = direct
         self._patience_s = patience_s
@@ -289,7 +292,7 @@ class AgentFetch:
         wanted, self._reported_at_s = self._wanted, time.monotonic()
         with ExitStack() as held:
             with _blaming_the_agent():
-                stored = held.enter_context(store.hold(wanted.content))
+                stored = held.enter_context(store.hold(wanted.content, use=self._records_use))
                 size = select_files(stored.manifest, wanted.options.include).size
                 verified_s = store.verified_s(wanted.content) if wanted.link else None
             if wanted.link and wanted.verify:

@@ -82,7 +82,10 @@ class Choice:
             best = _best(demand, [*candidates, *self._newcomers(demand, may_have, known)])
             work += len(self._agents)
         peers = dict.fromkeys(one.peer for one in best)
-        if demand.is_covered_by(one.peer for one in best if one.holds):
+        holding = (one.peer for one in best if one.holds)
+        if demand.is_covered_by(
+            o for o in holding if not self._state.spares.is_unproved(demand, o)
+        ):
             self.has_dismissed |= self._state.spares.decide(demand)
             staying = self._still_trying(demand, best, candidates)
             staying += self._still_serving(best, candidates)
@@ -104,6 +107,7 @@ class Choice:
             for peer in peers
             if self._eligibility.holds(peer, demand.content) and not self.fails(demand, peer)
             if not self._state.spares.ranks_last(demand, peer, holds=True)
+            if not self._state.spares.is_unproved(demand, peer)
         }
         if not demand.is_covered_by(holding):
             return peers

@@ -93,6 +93,7 @@ class CurrentRules:
 
     def agent_restarted(self, peer: str, now_ms: int) -> None:
         self._state.away.begin(peer, now_ms)
+        self._mark_dirty(self._state.spares.restarted(peer))
 
     def agent_reported(self, before: AgentRow, agent: AgentRow, now_ms: int) -> None:
         self.failures_reported(agent, self._state.failures.of(before), now_ms)

@@ -6,7 +6,7 @@ that are chosen for a version *race* until it has its copies.
 Rules
 -----
 * An agent shows progress by reporting a rate or a copy, for any content. Its clock begins when it
-  is chosen, and a restart does not reset it.
+  is chosen. One that restarts during its race is late at once.
 * The only racer for a published version, as in a drain, is compared with the last large copy that
   any agent has finished.
 * No spare begins while all racers are silent, because the fault is then the source's or the
@@ -91,6 +91,10 @@ class Spares:
         if not demand.is_kept or (holds and not self._state.checks.owes(demand, peer)):
             return False
         return bool(self._racers.get(demand.name, peer)) or self.marked_until_ms(peer) > 0
+
+    def is_unproved(self, demand: Demand, peer: str) -> bool:
+        """Whether a holder cannot beat a late agent yet, because it has not hashed its copy."""
+        return self._state.checks.owes(demand, peer) and bool(self._of(demand))
 
     def marked_until_ms(self, peer: str) -> int:
         """Return the end of an agent's mark, or 0 if it has none that counts."""
@@ -182,12 +186,19 @@ class Spares:
 
     def expire(self) -> tuple[list[bytes], bool]:
         """Return the contents that need a spare now, and whether a mark has ended."""
-        due = list[bytes]()
-        for peer in self._awaited.expire(self.now_ms):
-            for demand in nsmallest(LOOKED_AT_MAX, self._owed_by(peer), key=lambda one: one.key):
-                if peer in self._racing(demand) and self._has_working_sibling(demand, peer):
-                    due += self._fall_late(demand, peer)
+        due = [one for peer in self._awaited.expire(self.now_ms) for one in self._stopped(peer)]
         return due, bool(self._marked.expire(self.now_ms))
+
+    def restarted(self, peer: str) -> list[bytes]:
+        """Return the contents that need a spare because an agent has restarted."""
+        return self._stopped(peer) if self._awaited.get(peer) else []
+
+    def _stopped(self, peer: str) -> list[bytes]:
+        due = list[bytes]()
+        for demand in nsmallest(LOOKED_AT_MAX, self._owed_by(peer), key=lambda one: one.key):
+            if peer in self._racing(demand) and self._has_working_sibling(demand, peer):
+                due += self._fall_late(demand, peer)
+        return due
 
     # -- the measure ------------------------------------------------------------------------------
 

@@ -184,6 +184,29 @@ def test_a_spare_replaces_a_frozen_holder_that_owes_a_check():
     assert (race.racers(versioned), [*race.marked()]) == (sorted([other, spare]), [frozen])
 
 
+def test_a_cached_copy_beats_a_late_holder_only_once_it_is_hashed():
+    race = Race()
+    (late,) = race.racers(versioned := race.push(copies=1))
+    race.seconds_for(versioned)
+    cache, label = next(one for one in race.rates if one != late), race.done[versioned][0]
+    race.hold(cache, label)
+    race.do(ops.KeepVersion(versioned, 1, check=True))
+    race.wait(PATIENCE_MS + 1)
+    assert (race.racers(versioned), race.marked()) == (sorted([late, cache]), {})
+    assert not race.may_evict(late, label)
+    race.check(cache, versioned)
+    assert (race.racers(versioned), [*race.marked()]) == ([cache], [late])
+
+
+def test_the_only_racer_gets_a_spare_when_it_restarts():
+    race = Race()
+    (sick,) = race.racers(versioned := race.push(copies=1))
+    for run in (2, 3):
+        race.say(sick, ops.RegisterAgent, run=run)
+        race.wait(100)
+    assert len(race.racers(versioned)) == 2
+
+
 @pytest.mark.parametrize("name", "abc")
 def test_a_restored_tracker_gives_the_last_spare_to_the_same_racer(name):
     def states(restores):
