@@ -151,6 +151,7 @@ def test_a_defect_is_found() -> None:
 
 @pytest.mark.full
 @pytest.mark.seconds(150)
+@pytest.mark.timeout(1800)
 @pytest.mark.tracker_cluster(election_timeout_s=0.25)  # so that faults outlast it
 @pytest.mark.cold  # a forked tracker has taken the real clock, which does not drift
 def test_all_promises_hold_under_every_nemesis(
@@ -161,7 +162,8 @@ def test_all_promises_hold_under_every_nemesis(
         Workload(tracker_cluster, operations_s=100) as load,  # some 50 while the shortest lasts
         Chaos(tracker_cluster, seed=chaos_seed, history=load.history) as chaos,
     ):
-        chaos.wait_for(len(NEMESES))
+        for faults in range(len(NEMESES)):  # each has its own limit
+            chaos.wait_for(faults + 1)
     assert {step.nemesis for step in chaos.done} == NEMESES.keys() >= STOPPING
     load.check()
     assert {one.operation for one in load.evidence().answers} == READS | CHANGES | SWARM
