@@ -107,6 +107,7 @@ class ClaimHolder:
             if self._rest_bytes:
                 self.offered_s, self._is_taken = self._scope.now_s(), False
                 self.release(self.claim)
+                self.offered_s = self._scope.now_s()  # on a slow link, that took their time
 
     def end_offer(self, *, waits: bool = False) -> None:
         """Claim the offered part again once other peers have had their time, unless one has taken
