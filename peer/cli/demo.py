@@ -217,7 +217,9 @@ class _Play:
         """Return the fraction of the file that each peer has. A copy that has its final name is
         complete."""
         return [
-            1.0 if self._copy(number).exists() else peer.bytes_written / max(1, self._report.bytes)
+            1.0
+            if self._copy(number).exists()
+            else peer.bytes_written(self._copy(number)) / max(1, self._report.bytes)
             for number, peer in enumerate(self._fetchers, 1)
         ]
 
@@ -226,8 +228,8 @@ class _Play:
         fetching."""
         total = self._report.bytes
         first = max(1, min(total, PIECE_BYTES))
-        while running := [peer for peer in self._fetchers if peer.running]:
-            have = [peer.bytes_written for peer in running]
+        while running := [one for one in enumerate(self._fetchers, 1) if one[1].running]:
+            have = [peer.bytes_written(self._copy(number)) for number, peer in running]
             if min(have) >= first or max(have) >= KILL_AT_MOST * total > 0:
                 return
             time.sleep(POLL_S)

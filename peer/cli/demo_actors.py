@@ -13,6 +13,8 @@ from typing import Self
 import psutil
 
 from peer.files import hash_cache
+from peer.files.destination import partials_at
+from peer.files.partial import allocated_bytes
 from peer.tasks import Scope, interrupted_by
 from tracker_raft.client import TrackerClient
 from tracker_raft.cluster.command_process import CommandProcess
@@ -32,11 +34,11 @@ class PeerProcess(CommandProcess):
     def __init__(self, label: str, words: Sequence[object], directory: Path) -> None:
         super().__init__(label, "peer", words, directory, {hash_cache.ENVIRONMENT: "off"})
 
-    @property
-    def bytes_written(self) -> int:
-        """The verified bytes that the peer has written to files, or 0 once its process has
-        ended."""
+    def bytes_written(self, destination: Path) -> int:
+        """Return the verified bytes that the peer has written, or 0 once its process has ended."""
         try:
+            if not psutil.LINUX or not hasattr(psutil.Process, "io_counters"):
+                return sum(map(allocated_bytes, partials_at(destination)))  # none is reserved
             return int(psutil.Process(self.pid).io_counters().write_chars)
         except (psutil.Error, OSError):
             return 0

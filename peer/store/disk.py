@@ -33,7 +33,7 @@ from peer.store.under_way import watched
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.disk_traffic import bytes_written
 from tracker_raft.support.system.syscalls import sync_file_system
-from tracker_raft.support.system.this_machine import boot_id
+from tracker_raft.support.system.this_machine import boot_id, boot_time
 
 Place = str | Path
 
@@ -134,7 +134,7 @@ class Disk:
 
     def boot_id(self) -> bytes:
         """Return an id that changes with each restart of the machine."""
-        return boot_id() or b"unknown"
+        return boot_id() or boot_time()
 
     @watched
     def open(self, place: Place, flags: int, mode: int = 0o600) -> int:

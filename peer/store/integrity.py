@@ -24,6 +24,7 @@ from peer.store.layout import ContentDirectory, StoreLayout
 from peer.store.verification import VerificationPass, confirm, restore
 from peer.support.throttle import Throttle
 from tracker_raft.errors import LocalError
+from tracker_raft.support.system.syscalls import drop_cached
 
 SYNCED_FILES_MAX: Final = 64
 """The most files that are synced one by one. For more, one sync of the file system is faster."""
@@ -214,7 +215,7 @@ class Integrity:
         for source in found.sources:
             fd = self._disk.open(source.path, source.flags)
             try:
-                os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_DONTNEED)
+                drop_cached(fd)
             finally:
                 os.close(fd)
         damaged = self.verify(entry)

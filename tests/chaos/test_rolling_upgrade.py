@@ -1,13 +1,12 @@
 """Trackers of the release before and of this one in one cluster, while clients write.
 
-The release before is a wheel in ``tests/interop/releases``. Its trackers are real processes.
+The release before comes from the git history. Its trackers are real processes.
 """
 
 from __future__ import annotations
 
 import json
 import sys
-import zipfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -15,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from releases import FIRST, unpacked
 from waiting import wait_until
 
 from tracker_raft import Cluster, TrackerClient
@@ -30,7 +30,6 @@ from tracker_raft.testing.replay import CHANGES, SWARM
 from tracker_raft.versions import NEWEST, SOFTWARE
 
 HERE = Path(__file__).parent
-WHEEL = HERE.parent / "interop" / "releases" / "tracker_raft-0.1.0-py3-none-any.whl"
 
 
 BATCH = [NewFile(f"batch/{name}", **placeholder(name)) for name in "ab"]
@@ -65,9 +64,7 @@ class Machines:
 
 @contextmanager
 def machines(tmp_path: Path) -> Iterator[Machines]:
-    folder, releases = tmp_path / "old", tmp_path / "releases.json"
-    with zipfile.ZipFile(WHEEL) as wheel:
-        wheel.extractall(folder)
+    folder, releases = unpacked(FIRST, tmp_path), tmp_path / "releases.json"
     releases.write_text(json.dumps(dict.fromkeys(("n1", "n2", "n3"), str(folder))))
     command = (sys.executable, str(HERE / "release_node.py"), str(releases), "node")
     # The old release knows no identity.

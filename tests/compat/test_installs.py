@@ -11,22 +11,7 @@ from releases import ROOT, Release
 
 pytestmark = [pytest.mark.extended, pytest.mark.seconds(40)]
 
-WITHOUT_LINUX_CALLS = """
-import ctypes, os, socket
-
-for name in "eventfd fdatasync posix_fallocate copy_file_range preadv RWF_NOWAIT".split():
-    vars(os).pop(name, None)
-for name in "TCP_CONGESTION TCP_QUICKACK MSG_MORE SO_PEERCRED AF_NETLINK".split():
-    vars(socket).pop(name, None)
-look_up = ctypes.CDLL.__getattr__
-
-def without(library, name):
-    if name in ("fallocate64", "syncfs", "renameat2", "prctl"):
-        raise AttributeError(name)
-    return look_up(library, name)
-
-ctypes.CDLL.__getattr__ = without
-"""
+WITHOUT_LINUX_CALLS = (ROOT / "tests/drivers/like_macos.py").read_text() + "del os.preadv"
 
 
 def run(*command):
@@ -84,3 +69,17 @@ def test_the_wheel_works_on_the_newest_python_of_conda_forge(tmp_path):
     run("micromamba", "create", "-qy", "-p", place, "-c", "conda-forge", "python", "pip")
     run(place / "bin" / "python", "-m", "pip", "install", "-q", wheel(tmp_path))
     try_everyday_commands(place / "bin" / "python", tmp_path)
+
+
+@pytest.mark.parametrize(
+    "old", [("pytest==6.2.5", "pluggy==0.13.1"), ("pytest==7.2.1", "pluggy==1.0")]
+)
+def test_the_plugin_works_under_an_old_pytest(tmp_path, old):
+    python = installed(wheel(tmp_path), tmp_path / "venv")
+    run(sys.executable, "-m", "pip", "--python", python, "install", "-q", *old)
+    (tmp_path / "pytest.ini").touch()
+    (tests := tmp_path / "test_two.py").write_text(
+        "def test_unrelated(): pass\n"
+        "def test_ours(tracker_cluster): assert tracker_cluster.leader()"
+    )
+    run(python, "-P", "-m", "pytest", tests)

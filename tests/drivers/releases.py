@@ -30,6 +30,8 @@ PROGRAMS_OF = ("b588d32f", "4a7ea541", "4ce05f42", "00919029", "0d155c02", "8542
 0.3.0, 0.4.0, 0.5.0, 0.6.0 and 0.7.0."""
 DATA_OF = ("bdaa75d2", *PROGRAMS_OF)
 """What these commits stored opens whole. The first is 0.1.0."""
+FIRST = DATA_OF[0]
+"""Release 0.1.0, the last one without a cluster version."""
 
 
 def newest_in_each_run(commits):

@@ -6,10 +6,12 @@ from __future__ import annotations
 import subprocess
 import sys
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import msgpack
 import pytest
 from machine_driver import Driver, content, publish
+from releases import FIRST, unpacked
 from signer import Signer
 
 from tracker_raft.errors import BadRequest
@@ -18,7 +20,6 @@ from tracker_raft.protocol.commands import FileRecord, Lookup
 from tracker_raft.protocol.entries import pack_entry, pack_operation
 from tracker_raft.versions import NEWEST, OLDEST, SIGNED_SINCE
 
-WHEEL = Path(__file__).parent / "releases" / "tracker_raft-0.1.0-py3-none-any.whl"
 TIME_MS = 1_700_000_000_000
 OLD = """
 import sys
@@ -49,14 +50,15 @@ else:
 
 def release_before(kind: str, data: object) -> str:
     """What release 0.1.0 makes of ``data``."""
-    done = subprocess.run(
-        [sys.executable, "-P", "-c", OLD],
-        input=msgpack.packb((kind, data)),
-        env={"PYTHONPATH": str(WHEEL)},
-        capture_output=True,
-        timeout=60,
-        check=False,
-    )
+    with TemporaryDirectory() as place:
+        done = subprocess.run(
+            [sys.executable, "-P", "-c", OLD],
+            input=msgpack.packb((kind, data)),
+            env={"PYTHONPATH": str(unpacked(FIRST, Path(place)))},
+            capture_output=True,
+            timeout=60,
+            check=False,
+        )
     assert done.returncode == 0, done.stderr.decode()
     return done.stdout.decode().strip()
 

@@ -9,7 +9,13 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Mapping
 from importlib import import_module
-from typing import Any
+from typing import Any, Final
+
+WINDOWS: Final = "tracker-raft does not run on Windows itself; install it inside WSL 2"
+
+
+def is_windows() -> bool:
+    return sys.platform == "win32"
 
 
 def attach(
@@ -26,6 +32,8 @@ def attach(
 
     def get(name: str) -> Any:
         if name in module_of:
+            if is_windows():
+                raise ImportError(WINDOWS)
             value = getattr(import_module(f"{package}.{module_of[name]}"), name)
             setattr(sys.modules[package], name, value)
             return value

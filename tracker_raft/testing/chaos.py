@@ -176,7 +176,7 @@ class Chaos:
                     where = f" on {', '.join(map(str, hit))}" if isinstance(hit, tuple) else ""
                     self.timeline.note(f"{step.nemesis} begins{where}")
                     self._stop.wait(step.hold_s)
-                    self.timeline.note(f"{step.nemesis} ends")
+                self.timeline.note(f"{step.nemesis} ends")
                 self._current = None
                 with self._changed:
                     self.done.append(step)

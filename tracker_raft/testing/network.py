@@ -21,6 +21,7 @@ from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.unused import must_enter
 from tracker_raft.testing.conditions import Conditions
+from tracker_raft.testing.proxy import short_path
 
 CLIENTS = "clients"
 """The name that stands for all clients at one end of a :data:`Direction`."""
@@ -146,9 +147,9 @@ def between(ones: Iterable[str], others: Iterable[str]) -> list[Direction]:
 def request(path: Path, message: Mapping[str, Any]) -> dict[str, Any]:
     """Send ``message`` to the proxy at ``path``, and return its answer. Raises ``OSError`` if the
     proxy is gone."""
-    with socket.socket(socket.AF_UNIX) as link:
+    with short_path(path) as short, socket.socket(socket.AF_UNIX) as link:
         link.settimeout(START_S)
-        link.connect(str(path))
+        link.connect(short)
         link.sendall(json.dumps(message).encode() + b"\n")
         with link.makefile("r") as answers:
             answer = json.loads(answers.readline() or "null")

@@ -2,7 +2,7 @@
 
 Every run of pytest loads it where the package is installed. So it imports clients and clusters only
 when a test asks for one of its fixtures. When the first cluster is made, what killed test runs have
-left behind is removed.
+left behind is removed. It uses only what pytest 6.2 and pluggy 0.13 have.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ import os
 from collections.abc import Callable, Generator, Iterator, MutableMapping
 from contextlib import ExitStack
 from typing import Any
+from weakref import WeakKeyDictionary
 
 import pytest
 
@@ -30,8 +31,8 @@ MARKER = (
 
 Pool = dict[str, Any]
 """Clusters that no test uses now, by their settings."""
-_seed_key = pytest.StashKey[int]()
-_default_key = pytest.StashKey[DefaultCluster]()
+_seed_of = WeakKeyDictionary[object, int]()
+_default_of = WeakKeyDictionary[object, DefaultCluster]()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -45,8 +46,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", MARKER)
-    config.stash[_default_key] = DefaultCluster()
-    config.add_cleanup(config.stash[_default_key].close)
+    _default_of[config] = DefaultCluster()
+    config.add_cleanup(_default_of[config].close)
     if hasattr(config, "workerinput"):  # of pytest-xdist
         reserve_ports(config)
 
@@ -71,7 +72,7 @@ def chaos_seed(request: pytest.FixtureRequest) -> int:
 
     given = request.config.getoption("--chaos-seed")
     seed = new_seed() if given is None else int(given)
-    request.node.stash[_seed_key] = seed
+    _seed_of[request.node] = seed
     return seed
 
 
@@ -88,13 +89,13 @@ def make_tracker_cluster(pytestconfig: pytest.Config) -> Iterator[Callable[..., 
     Code that names no trackers finds the first cluster of its test that still runs, and never the
     user's own. What is still up at the end of the session is stopped then.
     """
-    from tracker_raft.testing.cluster import ChaosCluster
+    from tracker_raft.testing import ChaosCluster
     from tracker_raft.testing.directories import remove_leftovers
 
     reserve_ports(pytestconfig)
     remove_leftovers()
     made: list[ChaosCluster] = []
-    default = pytestconfig.stash[_default_key]
+    default = _default_of[pytestconfig]
 
     def make(nodes: int = 3, **settings: Any) -> ChaosCluster:
         default.isolate()
@@ -128,7 +129,7 @@ def tracker_cluster(
     between them, which takes milliseconds. After a failed test, and after one that left a fault
     or other members, the next one gets new trackers. So does each test with ``agents=3``.
     """
-    default = request.config.stash[_default_key]
+    default = _default_of[request.config]
     default.isolate()
     settings = _settings(request.node)
     fresh = settings.pop("fresh", False)
@@ -142,7 +143,7 @@ def tracker_cluster(
     default.choose(cluster)
     _timelines().pop(cluster, None)
     yield cluster
-    has_failed = request.node.stash.get(_failed_key, False)
+    has_failed = _failed_of.get(request.node, False)
     if has_failed or fresh or key in _tracker_clusters or settings.get("agents"):
         cluster.down()
     else:
@@ -162,74 +163,74 @@ def _settings(node: pytest.Item) -> dict[str, Any]:
 # -- which cluster a test finds -------------------------------------------------------------------
 
 
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_setup(item: pytest.Item) -> Generator[None, None, None]:
-    item.config.stash[_default_key].begin_test(getattr(item, "fixturenames", ()))
-    return (yield)
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_setup(item: pytest.Item) -> Generator[None, Any, None]:
+    _default_of[item.config].begin_test(getattr(item, "fixturenames", ()))
+    yield
 
 
-@pytest.hookimpl(wrapper=True)
+@pytest.hookimpl(hookwrapper=True)
 def pytest_fixture_setup(
     fixturedef: pytest.FixtureDef[Any], request: pytest.FixtureRequest
-) -> Generator[None, object, object]:
+) -> Generator[None, Any, None]:
     if fixturedef.scope == "function":
-        return (yield)
-    default = request.config.stash[_default_key]
+        yield
+        return
+    default = _default_of[request.config]
     request.addfinalizer(lambda: default.end_fixture(fixturedef.argname))
     with default.wide_fixture(fixturedef.argname):
-        return (yield)
+        yield
 
 
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, None, None]:
-    default = item.config.stash[_default_key]
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, Any, None]:
+    default = _default_of[item.config]
     default.begin_teardown()
     try:
-        return (yield)
+        yield
     finally:
         default.end_test()
 
 
 # -- reports --------------------------------------------------------------------------------------
 
-_failed_key = pytest.StashKey[bool]()
-_log_key = pytest.StashKey[dict[str, int]]()
+_failed_of = WeakKeyDictionary[object, bool]()
+_log_of = WeakKeyDictionary[object, dict[str, int]]()
 
 
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_call(item: pytest.Item) -> Generator[None, object, object]:
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_call(item: pytest.Item) -> Generator[None, Any, None]:
     """Remember how long the logs are: the report shows what was logged during this test."""
-    item.stash[_log_key] = {
+    _log_of[item] = {
         str(path): path.stat().st_size
         for cluster in _clusters(item)
         for path in map(cluster.log_path, cluster.nodes)
         if path.exists()
     }
-    return (yield)
+    yield
 
 
-@pytest.hookimpl(wrapper=True)
+@pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
-) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+) -> Generator[None, Any, None]:
     """Attach the seed, and status and logs of every cluster that a failed test has used."""
-    report = yield
-    if report.failed:
-        item.stash[_failed_key] = True
-        if (seed := item.stash.get(_seed_key, None)) is not None:
+    outcome = yield
+    if outcome.excinfo is None and (report := outcome.get_result()).failed:
+        _failed_of[item] = True
+        if (seed := _seed_of.get(item, None)) is not None:
             again = f"pytest --chaos-seed {seed} '{item.nodeid}'"
             report.sections.append(("chaos", f"seed {seed}; the same faults again: {again}"))
         if call.when == "call":
             for cluster in _clusters(item):
-                report.sections += _said(cluster, item.stash.get(_log_key, {}))
-    return report
+                report.sections += _said(cluster, _log_of.get(item, {}))
 
 
 def _clusters(item: pytest.Item) -> list[Any]:
     """Return the clusters among the values of the test's fixtures."""
     values = getattr(item, "funcargs", {}).values()
     bases = (base for value in values for base in type(value).__mro__)
-    if not any(base.__module__.startswith("tracker_raft.") for base in bases):
+    if not any(str(base.__module__).startswith("tracker_raft.") for base in bases):
         return []  # nothing of the package is imported for other tests
     from tracker_raft.cluster import Cluster
 

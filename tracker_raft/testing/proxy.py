@@ -25,8 +25,10 @@ import json
 import os
 import socket
 import sys
-from collections.abc import Coroutine
-from contextlib import suppress
+from collections.abc import Coroutine, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
 from tracker_raft.config import Address
@@ -215,10 +217,23 @@ async def _hello(reader: asyncio.StreamReader) -> tuple[bytes, str]:
     return head + body, str(wire.decode_body(body).get("node"))
 
 
+@contextmanager
+def short_path(path: Path) -> Iterator[str]:
+    """Yield a path to the socket ``path`` that fits into a socket's address, of about 100 bytes."""
+    if len(os.fsencode(path)) < 100:
+        yield str(path)
+        return
+    with TemporaryDirectory(prefix="p2p-", dir="/tmp") as short:
+        Path(short, "to").symlink_to(path.parent.absolute())
+        yield f"{short}/to/{path.name}"
+
+
 async def serve(path: str) -> None:
     """Serve requests at the Unix socket ``path`` until standard input ends."""
     proxy = Proxy()
-    async with await asyncio.start_unix_server(proxy.serve_requests, path):
+    with short_path(Path(path)) as short:
+        server = await asyncio.start_unix_server(proxy.serve_requests, short)
+    async with server:
         await asyncio.to_thread(sys.stdin.buffer.read)
         os._exit(0)  # every connection ends at once, as when a network is gone
 

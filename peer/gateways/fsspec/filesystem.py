@@ -30,6 +30,8 @@ from tracker_raft.support.arguments import Duration, checked, in_seconds
 
 EXPIRY_S: Final = 10.0
 """The time after which a name is looked up again. A scan keeps its version all the same."""
+COMMON_OPTIONS: Final = ("asynchronous", "loop", "batch_size", "max_paths")
+"""Callers may give these to any file system. Here they mean nothing."""
 BATCH_FILES: Final = 128
 BATCH_BYTES: Final = 16 * 1024 * 1024
 """The most bytes that ``get`` requests at once, in up to ``BATCH_FILES`` files. In a batch, a small
@@ -59,6 +61,7 @@ class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no 
         **settings: Any,
     ) -> None:
         super().__init__()
+        settings = {key: value for key, value in settings.items() if key not in COMMON_OPTIONS}
         if unknown := settings.keys() - PeerSettings.__annotations__.keys():
             known = ", ".join([*PeerSettings.__annotations__, "signed_by", "stall_timeout_s"])
             raise TypeError(f"p2p:// has no option {min(unknown)!r}; it has {known}")

@@ -64,7 +64,8 @@ def close(connection: socket.socket) -> None:
 
 
 def shut(connection: socket.socket) -> None:
-    """Wake a thread that is blocked on the socket, also in ``accept``. Its owner closes it."""
+    """Wake a thread that is blocked on the socket, on Linux also in ``accept``. Its owner closes
+    it."""
     with contextlib.suppress(OSError):
         connection.shutdown(socket.SHUT_RDWR)
 

@@ -69,6 +69,7 @@ from tracker_raft.support.net.admission import (
 from tracker_raft.support.net.tcp import GONE
 from tracker_raft.support.system import descriptors, forks
 from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.syscalls import Waker
 
 ACCEPT_PAUSE_MIN_S, ACCEPT_PAUSE_MAX_S = 0.05, 1.0
 """The first and the longest pause after ``accept`` failed for lack of descriptors or memory. The
@@ -152,10 +153,12 @@ class Seeder:
         self._invited: dict[bytes, TakeIn] = {}
         self._accept_failures, self._log_at_s, self._announce_at_s = 0, 0.0, 0.0
         self._scope = Scope() if scope is None else scope.child()
+        self._waker: Waker | None = None
         self.deltas = DeltaSender(self._served_base, other_bases, scope=self._scope)
         try:
+            self._waker = Waker()
             self._announcer = self._scope.every("seeder-announce", self._announce, first_s=None)
-            self._scope.every("seeder-accept", self._accept)
+            self._scope.every("seeder-accept", partial(self._accept, self._waker))
         except BaseException:
             self.close()
             raise
@@ -414,6 +417,8 @@ class Seeder:
             old, self._listener = self._listener, listener
             self._former.append(old)
             shut(old)
+            if self._waker is not None:
+                self._waker.wake()
 
     def disconnect(self) -> None:
         """End all connections. After this host has lost an address, dead ones would keep their
@@ -429,24 +434,29 @@ class Seeder:
         for listener in (self._listener, *self._former):
             close(listener)
         with self._lock:
-            sessions = dict(self._sessions)
+            sessions, waker, self._waker = dict(self._sessions), self._waker, None
+        if waker is not None:
+            waker.close()
         for session in sessions:
             session.abort()
         for thread in sessions.values():
             thread.join()
 
-    def _accept(self, now_s: float) -> float:
+    def _accept(self, waker: Waker, now_s: float) -> float:
         """Accept the next connection, and return the pause before the next call."""
         with self._lock:
             listener = self._listener
             while self._former:
                 close(self._former.pop())
         try:
-            with self._scope.cancel.waking(partial(shut, listener)):
-                connection, remote = listener.accept()
-                forks.register(connection)
+            with self._scope.cancel.waking(waker.wake):  # only Linux ends accept on a shutdown
+                waker.wait_beside(listener)
+            connection, remote = listener.accept()
+            forks.register(connection).setblocking(True)  # BSD passes the listener's mode on
             self._accept_failures = 0
             self._admit(in_the_clear(connection), str(remote[0]))
+        except BlockingIOError:
+            return 0.0
         except OSError as error:
             if self._scope.cancel.is_set() or error.errno in GONE or listener is not self._listener:
                 return 0.0
@@ -552,6 +562,7 @@ def _listen(bind: Address) -> socket.socket:
         tune(listener, bind.host)
         listener.bind(place)
         listener.listen(256)
+        listener.setblocking(False)
     except OSError as error:
         listener.close()
         why = error.strerror or error

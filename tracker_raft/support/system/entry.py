@@ -14,6 +14,7 @@ import sys
 from collections.abc import Callable
 from typing import TYPE_CHECKING, NoReturn
 
+from tracker_raft.support.exports import WINDOWS, is_windows
 from tracker_raft.support.system import streams
 
 if TYPE_CHECKING:
@@ -25,6 +26,8 @@ STATUS_INTERRUPTED = 130
 
 def run(load: Callable[[], click.Group], name: str) -> None:
     """Import a command line by ``load`` and run it under ``name``. Ends the process."""
+    if is_windows():
+        sys.exit(f"error: {WINDOWS}")
     # A script's background job starts with SIGINT ignored; that stays.
     interruptible = signal.getsignal(signal.SIGINT) is signal.default_int_handler
     if interruptible:

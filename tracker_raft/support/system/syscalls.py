@@ -8,7 +8,9 @@ from __future__ import annotations
 
 import ctypes
 import errno
+import fcntl
 import os
+import select
 import socket
 import struct
 import sys
@@ -44,7 +46,20 @@ def _last_error(*path: str) -> OSError:
 
 def sync_data(fd: int) -> None:
     """Sync the contents of a file, if possible without its times."""
+    if (full := getattr(fcntl, "F_FULLFSYNC", None)) is not None:  # macOS's fsync skips the drive
+        try:
+            fcntl.fcntl(fd, full)
+            return
+        except OSError as error:
+            if error.errno not in (errno.ENOTSUP, errno.ENOTTY, *_UNSUPPORTED):
+                raise
     getattr(os, "fdatasync", os.fsync)(fd)
+
+
+def drop_cached(fd: int) -> None:
+    """Make the next read of a file come from its disk, where the system can."""
+    if hasattr(os, "posix_fadvise"):
+        os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_DONTNEED)
 
 
 def sync_file_system(place: str | Path) -> None:
@@ -191,6 +206,14 @@ class Waker:
     def wake(self) -> None:
         with suppress(BlockingIOError):  # full, so it is readable
             os.write(self._writing, (1).to_bytes(8, sys.byteorder))
+
+    def wait_beside(self, other: socket.socket) -> None:
+        """Block until ``other`` is readable, or until :meth:`wake`."""
+        both = select.poll()
+        for fd in (self._reading, other.fileno()):
+            both.register(fd, select.POLLIN)
+        if self._reading in dict(both.poll()):
+            self.clear()
 
     def clear(self) -> None:
         with suppress(BlockingIOError):

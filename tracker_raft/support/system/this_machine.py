@@ -19,6 +19,18 @@ def boot_id() -> bytes | None:
         return None
 
 
+@cache
+def boot_time() -> bytes:
+    """Return what stands for the boot id without ``/proc``. It may also change without a
+    restart."""
+    import psutil  # slow to import
+
+    try:
+        return b"%d" % psutil.boot_time()
+    except (OSError, RuntimeError):
+        return os.urandom(16).hex().encode()
+
+
 def network_cards() -> list[str]:
     """Return the hardware addresses of the machine's network cards, without virtual links."""
     with suppress(OSError):

@@ -12,6 +12,7 @@ import sys
 import tempfile
 import threading
 from contextlib import ExitStack
+from importlib.util import find_spec
 from types import SimpleNamespace
 
 import pytest
@@ -424,3 +425,45 @@ def test_the_collector_closes_a_file_under_a_lock_of_its_download(
         gc.collect()
     wait_until(lambda: not list(tmp_path.glob("p2p-scratch-*")), "its data is removed")
     assert set(could_lock) == {True}
+
+
+@pytest.mark.parametrize("cache", ["simplecache", "filecache", "blockcache"])
+def test_the_caches_of_fsspec_read_a_file_twice(trackers, giver, tmp_path, cache):
+    (tmp_path / "a").write_bytes(DATA)
+    giver.share(tmp_path / "a", "a")
+    options = {"p2p": {"trackers": trackers}, cache: {"cache_storage": str(tmp_path / "cache")}}
+    for start in (2_000_000, 0):
+        with fsspec.open(f"{cache}::p2p://a@v1", **options) as file:
+            file.seek(start)
+            assert file.read() == DATA[start:]
+    cached, path = fsspec.core.url_to_fs(f"{cache}::p2p://a", **options)
+    assert (cached.cat(path), cached.cat_file(path, 5, 9)) == (DATA, DATA[5:9])
+
+
+@pytest.mark.parametrize("cache", ["filecache", "blockcache"])
+def test_a_cache_that_checks_its_files_notices_a_new_version(fs, giver, tmp_path, cache):
+    cached = fsspec.filesystem(cache, fs=fs, cache_storage=str(tmp_path / "c"), check_files=True)
+    for text in ("one", "two"):
+        (tmp_path / text).write_text(text)
+        giver.share(tmp_path / text, "a", replace=True)
+        fs.invalidate_cache()
+        with cached.open("a") as file:
+            assert file.read() == text.encode()
+
+
+ARRAYS = """
+import sys, peer, xarray, zarr
+top, *trackers = sys.argv[1:]
+data = xarray.Dataset({"x": ("n", [0] * 10 + [*range(90)])})
+data.to_zarr(top, encoding={"x": {"chunks": (10,)}})
+with peer.share(top, "sets/a", trackers=trackers):
+    options = {"storage_options": {"trackers": trackers}}
+    assert zarr.open("p2p://sets/a@v1", mode="r", **options)["x"][:].sum() == sum(range(90))
+    for listed in (True, False):
+        assert xarray.open_zarr("p2p://sets/a", consolidated=listed, **options).equals(data)
+"""
+
+
+@pytest.mark.skipif(not (find_spec("zarr") and find_spec("xarray")), reason="needs '.[loaders]'")
+def test_zarr_and_xarray_open_a_url(trackers, tmp_path):
+    subprocess.run([sys.executable, "-c", ARRAYS, tmp_path / "array", *trackers], check=True)
