@@ -259,7 +259,7 @@ class Peer:
             self._fetches,
             host,
             PeerPool(limits, tls),
-            KnownOrigins(self.trackers, meant.origins),
+            KnownOrigins(self.trackers, meant.origins, self.scope),
         )
         self._fetcher = Fetcher(self._resolver, sources, weakly(self.publish_read))
         self._openers: dict[int, Opener] = {}
@@ -1170,6 +1170,7 @@ class Peer:
         self._service.close()
         self.scope.close()
         self.sources.pool.close()
+        self.sources.origins.spools.clear()
         self._close_trackers()
 
     def _close_trackers(self) -> None:

@@ -1,14 +1,14 @@
 """Finds the content of a name that is bound to an origin, so that every call can read it.
 
 The agent reads the origin if one runs, so the host takes the files once. Otherwise this process
-hashes them, and its downloads read them there (:mod:`peer.transfer.download.last_resort`).
+hashes them, and sets them aside for its downloads (:mod:`peer.transfer.download.last_resort`).
 """
 
 from __future__ import annotations
 
 import logging
 import math
-from contextlib import closing, suppress
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
@@ -88,10 +88,10 @@ def _hashed(
     sources: Sources, request: FetchRequest, state: OriginState, record: FileRecord
 ) -> FileRecord:
     # Imported here: they load libraries that others do not need.
-    from peer.transfer.origin.draft import draft_of
+    from peer.transfer.origin.draft import listing_id
     from peer.transfer.origin.files import describe_all
-    from peer.transfer.origin.opening import open_origin
-    from peer.transfer.origin.whole import LoneReader
+    from peer.transfer.origin.spool import Spool
+    from peer.transfer.origin.whole import reading_alone
 
     def pause(seconds: float) -> None:
         if (request.cancel or Cancel()).wait(min(seconds, max(request.left_s or seconds, 0))):
@@ -99,13 +99,15 @@ def _hashed(
         if request.stopped():
             raise Unavailable(f"deadline exceeded; {request.name} was not read. {MORE_TIME}")
 
-    with closing(open_origin(state.url, sources.settings.origins)) as origin:
-        files = describe_all(origin, pause, sha256=state.sha256)
-        note = origin_note(state.url, content_id(draft_of(files).encode()))
+    terms = sources.settings.origins, pause, [sources.pool.down], state.readers
+    with reading_alone(state.url, *terms) as reader:
+        files = describe_all(reader.origin, pause, sha256=state.sha256)
+        note = origin_note(state.url, listing_id(files))
         for known in sources.origins.records() if all(o.is_pinned for o in files) else ():
             if (known.name, known.origin_note) == (record.name, note):
                 return known
-        manifest = LoneReader(origin, pause, [sources.pool.down]).manifest(files)
+        spool = Spool(None, sum(one.size for one in files))
+        manifest = reader.manifest(files, sink=spool.put)
     record = replace(_described(record, manifest), origin_note=note)
-    sources.origins.add(record, manifest.encode())
+    sources.origins.add(record, manifest.encode(), spool)
     return record

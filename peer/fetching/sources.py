@@ -135,7 +135,8 @@ class Sources:
         record = next(hashed, request.record)
         if not (record.origin if record else isinstance(source, Demand)):
             return None
-        place = None if request.options.only_manifest else request.destination.parent
+        store = None if self.host.own is None else self.host.own.directory
+        place = store if request.options.only_manifest else request.destination.parent
         is_unpublished = record is not None and not record.version  # so it has no swarm
         return LastResort(self.origins, record, tuple if is_unpublished else find, place)
 

@@ -11,16 +11,17 @@ its files at the origin that the version remembers.
 from __future__ import annotations
 
 import logging
+import os
 import shutil
 import time
-from collections.abc import Sequence
-from contextlib import closing, suppress
+from collections.abc import Iterator, Sequence
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Final
 
-from peer.content.manifest import Kind, Manifest, content_id
+from peer.content.manifest import FileEntry, Kind, Manifest, content_id
 from peer.pushing import rollouts
 from peer.pushing.interfaces import PushingPeer
 from peer.pushing.request import NotPushed, Pushed, PushRequest
@@ -28,12 +29,13 @@ from peer.pushing.restarts import takers
 from peer.pushing.run import Push
 from peer.pushing.served import is_served
 from peer.pushing.staged import place_in_order
+from peer.pushing.unchanged import known_listing, remember_listing, unchanged
 from peer.support.scratch import scratch_directory
 from peer.support.throttle import Throttle
-from peer.transfer.origin.draft import draft_of
+from peer.transfer.origin.draft import Draft, draft_of, listing_id
 from peer.transfer.origin.files import (
+    IndexPage,
     Interrupted,
-    Origin,
     OriginError,
     OriginFile,
     OriginRefused,
@@ -43,11 +45,20 @@ from peer.transfer.origin.oci.manifests import BadManifest
 from peer.transfer.origin.oci.names import Image, is_digest
 from peer.transfer.origin.oci.origin import ArtifactOrigin
 from peer.transfer.origin.opening import open_origin
-from peer.transfer.origin.whole import LoneReader
+from peer.transfer.origin.urls import names_a_folder
+from peer.transfer.origin.whole import LoneReader, reading_alone
 from tracker_raft.client import VersionCopies
 from tracker_raft.client.calls.waiting import Waiter
 from tracker_raft.client.transport.deadline import Deadline
-from tracker_raft.errors import BadRequest, Conflict, LocalError, NotFound, NotTrusted, Unsupported
+from tracker_raft.errors import (
+    BadRequest,
+    Conflict,
+    LocalError,
+    NotFound,
+    NotTrusted,
+    P2PError,
+    Unsupported,
+)
 from tracker_raft.protocol.commands import FileRecord, NewFile
 from tracker_raft.protocol.image_names import names_a_registry
 from tracker_raft.protocol.meta import ORIGIN_KEY, Meta, origin_note, with_origin
@@ -99,12 +110,15 @@ class UrlPublication:
             return self._bind()
         is_listed, self.began = False, place_in_order(client, request)
         try:
-            with closing(open_origin(self.url, self.peer.settings.origins)) as origin:
+            limits = [Throttle(self.bytes_s), self.peer.sources.pool.down]
+            terms = self.peer.settings.origins, self._pause, limits, self.readers
+            with reading_alone(self.url, *terms) as reader:
+                origin = reader.origin
                 files, is_listed = describe_all(origin, self._pause, sha256=self.sha256), True
                 self.url = origin.pinned_url if isinstance(origin, ArtifactOrigin) else self.url
-                pushed = self._publish(origin, files, is_new=not before)
+                pushed = self._publish(reader, files, is_new=not before)
         except OriginError as error:
-            if is_listed or not may_bind:
+            if is_listed or not may_bind or isinstance(error, IndexPage):
                 raise
             bound = self._bind()
             _log.warning(
@@ -134,20 +148,17 @@ class UrlPublication:
 
     # -- a version --------------------------------------------------------------------------------
 
-    def _publish(self, origin: Origin, files: Sequence[OriginFile], *, is_new: bool) -> Pushed:
+    def _publish(self, reader: LoneReader, files: Sequence[OriginFile], *, is_new: bool) -> Pushed:
         if not files:  # a volume that is not mounted looks like this
             raise NotPushed(f"{self.url} has no files; nothing was published. Check the URL")
         draft, newest = draft_of(files), self._newest()
         if self.sha256 and draft.kind is not Kind.FILE:
             raise BadRequest(f"{self.url} is a directory; leave --sha256 out, which is for a file")
-        note = origin_note(self.url, content_id(draft.encode()))
+        note = origin_note(self.url, listing_id(files))
         is_pinned = all(one.is_pinned for one in files)
         if newest and newest.origin_note == note and is_pinned and self._is_served(newest):
             return self._tagged(newest)
-        meta = self._meta(note)
-        reader = LoneReader(
-            origin, self._pause, [Throttle(self.bytes_s), self.peer.sources.pool.down]
-        )
+        meta, origin = self._meta(note), reader.origin
         with scratch_directory() as directory:
             top, has_room = (
                 directory / "files",
@@ -156,7 +167,7 @@ class UrlPublication:
             has_agents = bool(takers([*self.peer.client.agents()], None))
             hands_over = (has_room and has_agents) or ORIGIN_KEY not in meta
             _log.warning("this machine reads %s, to sign it as a version", self.url)
-            manifest = _download(reader, files, top) if hands_over else reader.manifest(files)
+            manifest = self._read(reader, files, top if hands_over else None)
             if isinstance(origin, ArtifactOrigin) and origin.has_moved():
                 raise Conflict(  # an older artifact must not follow one that another job published
                     f"{origin.image.url} moved during the download; nothing was published. Run "
@@ -180,6 +191,42 @@ class UrlPublication:
         warning = f"only the origin has this version, so keep its files until hosts do{cure}"
         pushed = self._tagged(lost) if lost else self._without_copies(manifest, meta)
         return replace(pushed, warning=". ".join(filter(None, [pushed.warning, warning])))
+
+    def _read(self, reader: LoneReader, files: Sequence[OriginFile], top: Path | None) -> Manifest:
+        """Hash the files that have changed. With ``top``, put all files there."""
+        draft, old = draft_of(files), top and top.with_name("old")
+        entries = {one.path: one for one in self._unchanged(files, old)}
+        rest = replace(draft, files=tuple(one for one in draft.files if one.path not in entries))
+        if top is None or old is None:
+            read = reader.manifest(files, Draft.of(rest))
+        else:
+            with _in_temporary_directory():
+                read = reader.copy(files, Draft.of(rest), top)
+                for path in entries:
+                    os.renames(old / path, top / path)
+        entries |= {one.path: one for one in read.files}
+        manifest = replace(draft, files=tuple(entries[one.path] for one in draft.files))
+        remember_listing(self.url, content_id(manifest.encode()), draft)
+        return manifest
+
+    def _unchanged(self, files: Sequence[OriginFile], place: Path | None) -> list[FileEntry]:
+        """Return the files that peers have already, and fetch them to ``place``."""
+        peer, limit = self.peer, self.limit
+        with suppress(P2PError, OSError):  # then the origin gives them
+            last = peer.resolve(self.request.name, fresh=True).record if files[0].path else None
+            if last is None or last.origin != self.url or not self._is_served(last):
+                return []
+            old = peer.list_files(last.content, deadline_s=limit.rest() if limit else None)
+            listing = known_listing(self.url, last.content)
+            found = unchanged(self.url, files, old, last.origin_note, listing)
+            if found and place is not None:
+                peer.fetch(last.content, place, deadline_s=limit.rest() if limit else None)
+                for entry in {*old.files} - {*found}:
+                    (place / entry.path).unlink()
+            return found
+        for rest in place.parent.iterdir() if place else ():
+            shutil.rmtree(rest, ignore_errors=True)
+        return []
 
     def _has_moved(self, record: FileRecord) -> bool:
         return record.origin not in ("", self.url) and not names_a_registry(self.url)
@@ -241,6 +288,8 @@ class UrlPublication:
         if names_a_registry(url):
             with closing(ArtifactOrigin(url, self.peer.settings.origins)) as origin:
                 url = _pinned(origin)
+        elif names_a_folder(url):
+            _refuse_index_page(url, self.peer.settings.origins)
         bind = partial(
             client.bind_origin,
             name,
@@ -271,21 +320,26 @@ class UrlPublication:
         return False
 
 
-def _download(reader: LoneReader, files: Sequence[OriginFile], top: Path) -> Manifest:
-    def append(file: OriginFile, piece: bytes) -> None:
-        with (top / file.path).open("ab") as written:
-            written.write(piece)
-
+@contextmanager
+def _in_temporary_directory() -> Iterator[None]:
     try:
-        for file in files:
-            (path := top / file.path).parent.mkdir(parents=True, exist_ok=True)
-            path.touch(0o755 if file.executable else 0o644, exist_ok=False)
-        return reader.manifest(files, append)
-    except OSError as error:
+        yield
+    except OriginError:
+        raise
+    except (LocalError, OSError) as error:
         raise LocalError(
-            f"cannot write below {top}: {error.strerror}; nothing was published. Set TMPDIR to a "
-            f"directory with room for the files"
+            f"{error}. Nothing was published. Set TMPDIR to a directory with room for the files"
         ) from None
+
+
+def _refuse_index_page(url: str, allowed: Sequence[str]) -> None:
+    try:
+        with closing(open_origin(url, allowed)) as origin:
+            origin.describe()
+    except IndexPage:
+        raise
+    except (OriginError, Interrupted):
+        pass  # a binding needs no access from this machine
 
 
 def _pinned(origin: ArtifactOrigin) -> str:

@@ -32,6 +32,7 @@ def on_a_mac(tmp_path, own_machine):
     (long := tmp_path / ("long" * 25)).mkdir()
     shutil.copy(ROOT / "tests/drivers/like_macos.py", long / "sitecustomize.py")
     environment = os.environ | {"PYTHONPATH": str(long), "TMPDIR": str(long)}
+    environment["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"  # other plugins take this for Linux
 
     def run(*words):
         how = {"cwd": tmp_path, "env": environment, "capture_output": True, "text": True}
@@ -45,7 +46,7 @@ def on_a_mac(tmp_path, own_machine):
 @pytest.mark.seconds(15)
 def test_a_chaos_test_kills_a_leader_on_a_mac(on_a_mac, tmp_path):
     (tmp_path / "test_app.py").write_text(CHAOS_TEST)
-    assert "1 passed" in on_a_mac("pytest", "test_app.py")
+    assert "1 passed" in on_a_mac("pytest", "-p", "tracker_raft.testing.plugin", "test_app.py")
 
 
 @pytest.mark.seconds(15)

@@ -17,6 +17,7 @@ from peer.gateways.oci.replies import VERSION, QuotaSpent, Unlisted, as_error, a
 from peer.gateways.oci.routes import BLOBS, MANIFESTS, Route, is_accepted, list_query, route_of
 from peer.gateways.pull_through.blob import Refusal, WrongBytes
 from peer.gateways.pull_through.opening import Opener
+from peer.transfer.origin.oci.manifests import Manifest, own_platform
 from peer.transfer.origin.oci.names import is_digest
 from tracker_raft.errors import P2PError
 from tracker_raft.support.http.messages import JSON, Request, Response
@@ -90,7 +91,9 @@ class OciApi:
         if request.method == "HEAD":
             body = Unread(found.size)
         elif route.kind == MANIFESTS:
-            body = HeldBody(self._catalog.manifest(grant).body)
+            body = HeldBody((manifest := self._catalog.manifest(grant)).body)
+            if route.is_path_form:
+                self._read_ahead(route, manifest, authorization)
         else:
             body, is_whole = self._open(request, route, grant, tag)
             request = replace(request, range="") if is_whole else request
@@ -99,6 +102,18 @@ class OciApi:
         if response.status == 416:
             return error_reply(416, "SIZE_INVALID", response.body.decode(), *response.headers)
         return response
+
+    def _read_ahead(self, route: Route, index: Manifest, authorization: str) -> None:
+        """Read the manifest that an index has for this platform. podman and skopeo fall back to the
+        registry only at their first manifest, so a spent quota must show there."""
+        try:
+            if index.is_index:
+                own = replace(route, reference=index.choose(own_platform()).digest)
+                self._catalog.manifest(self._catalog.find(own, authorization))
+        except QuotaSpent:
+            raise
+        except P2PError:
+            pass  # the caller may want another platform
 
     def _open(
         self, request: Request, route: Route, grant: Grant, tag: str

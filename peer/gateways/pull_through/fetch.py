@@ -8,26 +8,23 @@ and time but fail no download.
 
 from __future__ import annotations
 
-import hashlib
 import logging
 import os
 import threading
-from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 from peer.agent.drafts import adopt_draft, drop_draft
 from peer.agent.store_job import StoreJob
-from peer.content.manifest import FileEntry, Manifest, content_id
-from peer.content.ranges import Ranges
+from peer.content.manifest import Manifest, content_id
+from peer.content.pieces import HASH_BYTES, Span
 from peer.fetching.fetcher import Fetcher
 from peer.files.destination import explained, part_path
 from peer.files.scan import Scanned
-from peer.files.touches import Touches, has_coarse_time
-from peer.files.verification import count_damaged
 from peer.gateways.pull_through.blob import Blob, Key, WrongBytes, is_of_registry
 from peer.gateways.pull_through.meter import Meter
 from peer.gateways.pull_through.questions import Recent
@@ -38,19 +35,17 @@ from peer.tasks import Cancel, Scope, interrupted_by, wait_for
 from peer.trackers import Trackers
 from peer.transfer.download.downloader import Cancelled, Download, DownloadOptions
 from peer.transfer.download.request import FetchRequest
-from peer.transfer.origin.checking import new_hashes
-from peer.transfer.origin.draft import draft_of
+from peer.transfer.origin.draft import Draft, draft_of
 from peer.transfer.origin.files import OriginChanged, OriginFile, OriginRefused
 from peer.transfer.origin.given import GivenOrigin
-from peer.transfer.origin.whole import LoneReader
+from peer.transfer.origin.whole import LoneReader, WrongDigest
 from tracker_raft.client import OriginState
+from tracker_raft.client.features import if_supported
 from tracker_raft.errors import (
+    BadRequest,
     Conflict,
-    LocalError,
     P2PError,
     Unavailable,
-    UnknownOperation,
-    Unsupported,
 )
 from tracker_raft.protocol.commands import Level
 from tracker_raft.protocol.hashed_files import hashed_name, version_of
@@ -98,7 +93,7 @@ class _FileOrigin:
     def read(self, file: OriginFile, start: int, end: int) -> Iterator[bytes]:
         self.has_asked = True
         try:
-            for chunk in self._origin.read(replace(file, version=""), start, end):
+            for chunk in self._origin.read(replace(self.file, version=""), start, end):
                 with self._lock:
                     self.bytes_read, self.trouble = self.bytes_read + len(chunk), None
                 self._on_bytes(len(chunk))
@@ -233,7 +228,7 @@ class FileFetch(StoreJob[None]):
         the origin's state. The trackers' errors are passed on."""
         file, name = (self.blob.key.bound_as, self.blob.size), ""
         if is_of_registry(self.blob.repository):  # one plain request, as a runtime would send
-            with suppress(UnknownOperation, Unsupported):
+            with if_supported():
                 trackers.call(BindStream(*file), deadline_s=TRACKERS_S)
                 name = hashed_name(*file)
         name = name or trackers.bind_hash(*file, deadline_s=TRACKERS_S)
@@ -247,8 +242,7 @@ class FileFetch(StoreJob[None]):
         """Download, verify and store the blob. Use the swarm unless ``together`` is None. Always
         call :meth:`clear` afterwards."""
         self.store.room_for(self.draft, self._draft)
-        place, read, kept = self.store.incoming(self.draft), None, Ranges()
-        partial = part_path(place, self.draft)
+        place, read, kept = self.store.incoming(self.draft), None, Draft.of(self._draft)
         if together is not None:
             try:
                 read = self._together(*together, place)
@@ -258,14 +252,14 @@ class FileFetch(StoreJob[None]):
                 _log.warning("%s is read without the swarm: %s", self.title, error)
                 self._arriving, self.has_company = None, False
                 pieces = self.current.store if self.current else None
-                if pieces and not isinstance(error, OriginChanged) and partial.exists():
-                    kept = pieces.verified
+                if pieces and not isinstance(error, OriginChanged):
+                    for number in (one for run in pieces.verified for one in range(*run)):
+                        kept.learn(number, pieces.manifest.hash_of(0, number))
         if read is None:
-            place = partial
             with interrupted_by(self.cancel):
-                with suppress(OriginChanged):  # a piece from a peer may be wrong
-                    read = self._alone(place, kept) if kept else None
-                read = read or self._alone(place, Ranges())
+                with suppress(OriginChanged, BadRequest):  # a piece from a peer may be wrong
+                    read = self._alone(place, kept) if kept.known else None
+                read = read or self._alone(place, Draft.of(self._draft))
         return adopt_draft(self.store, self.draft, place, read, self.blob.name)
 
     def clear(self, *, resumable: bool) -> None:
@@ -316,60 +310,27 @@ class FileFetch(StoreJob[None]):
         )
         return read.manifest
 
-    def _alone(self, place: Path, kept: Ranges) -> Manifest:
-        """Download the blob from upstream to ``place`` without the swarm, and return its manifest.
-        ``kept`` has the pieces that are already there. Raises :class:`WrongBytes` for a wrong hash,
-        and :class:`LocalError` if something else has changed the file."""
-        size, hashes = self.blob.size, bytearray()
-        wholes = new_hashes(len(self.blob.digest), size)
-        if not self.blob.may_be_git_id:
-            del wholes[1:]
+    def _alone(self, place: Path, draft: Draft) -> Manifest:
+        """Download the blob without the swarm. The partial has the pieces that ``draft`` knows."""
+        blob, file, partial = self.blob, self._origin.file, part_path(place, self.draft)
+        is_git = blob.may_be_git_id or len(blob.digest) != HASH_BYTES
+        file = replace(file, git_blob=blob.digest) if is_git else replace(file, sha256=blob.digest)
+
+        def arrived(span: Span) -> None:
+            self.bytes_done += span.length
+            self.wake()
+
+        with explained(f"write {place}"):
+            place.unlink(missing_ok=True)
         self.bytes_done = 0
-        self._arriving = place, lambda number: number * self.piece_bytes < self.bytes_done
-        with explained(f"write {place}"), ExitStack() as ends:
-            if not kept:
-                place.unlink(missing_ok=True)
-            file = ends.enter_context(place.open("r+b" if kept else "xb"))
-            touches = Touches(1, size)
-            ends.callback(touches.end_watch)
-            touches.opened(0, file.fileno())
-            touches.note(0, os.fstat(file.fileno()))
-            arriving = self._from_upstream(kept.gaps(0, self._draft.pieces.count))
-            ends.callback(arriving.close)
-            for number in range(self._draft.pieces.count):
-                self.pause()
-                data = file.read(self.piece_bytes) if number in kept else next(arriving)
-                if number not in kept:
-                    with touches.writing(0, file.fileno()):
-                        file.write(data)
-                        file.flush()
-                for whole in wholes:
-                    whole.update(data)
-                hashes += hashlib.sha256(data).digest()
-                self.bytes_done += len(data)
-                self.wake()
-        if all(whole.digest() != self.blob.digest for whole in wholes):
+        self._arriving = partial, lambda number: number * self.piece_bytes < self.bytes_done
+        try:
+            reader = LoneReader(self._origin, self.pause, [self.meter.down])
+            return reader.copy([file], draft, place, arrived)
+        except WrongDigest as error:
             self._arriving = None
             raise WrongBytes(
-                f"{self.blob.upstream.name} sent bytes with the hash {wholes[0].hexdigest()}, and "
-                f"lists {self.blob.digest.hex()}; nothing was kept. Try again, and check the "
-                f"agent's upstream and proxy"
-            )
-        read = replace(self._draft, files=(FileEntry("", size, False, bytes(hashes)),))
-        with explained(f"read {place}"):
-            status = place.stat()
-            is_in_doubt = touches.take_doubt(0, status) or has_coarse_time(status)
-            if status.st_size != size or (
-                is_in_doubt and count_damaged(read, str(place), [0], self.pause)
-            ):
-                self._arriving = None
-                raise LocalError(f"{place} was changed while it was written; ask for it again")
-        return read
-
-    def _from_upstream(self, runs: Iterable[tuple[int, int]]) -> Generator[bytes, None, None]:
-        """Yield the pieces of each range ``(first, end)`` in ``runs``, with one upstream request
-        for each range."""
-        size, reader = self.piece_bytes, LoneReader(self._origin, self.pause, [self.meter.down])
-        for first, end in runs:
-            stop = min(end * size, self.blob.size)
-            yield from reader.pieces(self._origin.file, first * size, stop, size)
+                f"{blob.upstream.name} sent bytes with the hash {error.found.hex()}, and lists "
+                f"{blob.digest.hex()}; nothing was kept. Try again, and check the agent's upstream "
+                f"and proxy"
+            ) from None

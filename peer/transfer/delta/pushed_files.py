@@ -2,7 +2,8 @@
 
 ``STATE_DIR/pushed/CONTENT_ID`` is a JSON list with a row for each file: its path in the content,
 then the fields of :class:`SourceFile`. A record counts only while every file is unchanged, because
-a patch reveals the bytes of its base. Losing a record costs only traffic.
+a patch reveals the bytes of its base. Losing a record costs only traffic. The directory also
+has the listings of :mod:`peer.pushing.unchanged`.
 """
 
 from __future__ import annotations
@@ -34,10 +35,18 @@ def remember(content: bytes, scanned: Scanned) -> None:
         (entry.path, one.path, one.size, one.mtime_ns, (one.stamps or b"").hex(), one.linked)
         for entry, one in zip(scanned.manifest.files, scanned.sources, strict=True)
     ]
+    write(content, json.dumps(rows))
+
+
+def read(key: bytes) -> str:
+    return own_files.read_own(_directory() / key.hex())
+
+
+def write(key: bytes, record: str) -> None:
     try:
         directory = _directory()
         own_files.make_directories(directory)
-        own_files.write_whole(directory / content.hex(), json.dumps(rows).encode())
+        own_files.write_whole(directory / key.hex(), record.encode())
         for old in sorted(directory.iterdir(), key=os.path.getmtime)[:-RECORDS_MAX]:
             old.unlink()
     except (OSError, LocalError) as error:
@@ -48,7 +57,7 @@ def find(content: bytes) -> Base | None:
     """Return the files that ``content`` was pushed from, if they are still the same."""
     files = []
     try:
-        rows = json.loads(own_files.read_own(_directory() / content.hex()))
+        rows = json.loads(read(content))
         for path, place, size, mtime_ns, stamps, linked in rows:
             source = SourceFile(place, size, mtime_ns, bytes.fromhex(stamps), linked)
             source.check(Path(place).stat())

@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from peer.tasks.scope import Scope
 from peer.trackers import Trackers
@@ -15,6 +15,11 @@ from peer.transfer.download.interfaces import FindPeers
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import FileRecord, PeerRecord
 
+if TYPE_CHECKING:
+    from peer.transfer.origin.spool import Spool
+
+IDLE_S: Final = 300.0
+"""Pieces that were set aside are dropped after this time without use."""
 QUIET_S: Final = 1.0
 """The origin is first read after this time without a byte from a peer."""
 
@@ -23,14 +28,27 @@ class KnownOrigins:
     """What one peer has lately learned by hashing origins. ``allowed`` is its setting
     ``origins``."""
 
-    def __init__(self, trackers: Trackers, allowed: Sequence[str]) -> None:
-        self.trackers, self.allowed = trackers, allowed
+    def __init__(self, trackers: Trackers, allowed: Sequence[str], scope: Scope) -> None:
+        self.trackers, self.allowed, self._scope = trackers, allowed, scope
+        self.spools: dict[bytes, Spool] = {}
         self.changed: deque[bytes] = deque(maxlen=256)
         """The pairs of a draft id and a content id that have proved to differ."""
+        self._expiry: object = None
         self._hashed: deque[tuple[FileRecord, bytes]] = deque(maxlen=8)
 
-    def add(self, record: FileRecord, encoded: bytes) -> None:
+    def add(self, record: FileRecord, encoded: bytes, spool: Spool) -> None:
         self._hashed.appendleft((record, encoded))
+        self.spools[record.content] = spool
+        for content in self.spools.keys() - {one.content for one in self.records()}:
+            self.spools.pop(content, None)
+        with suppress(P2PError):  # the peer is closing
+            self._expiry = self._expiry or self._scope.every("origin-spools", self._expire)
+
+    def _expire(self, _now_s: float) -> float:
+        for content, spool in self.spools.copy().items():
+            if spool.idle_s > IDLE_S:
+                self.spools.pop(content, None)
+        return IDLE_S / 5
 
     def records(self) -> list[FileRecord]:
         return [record for record, _ in self._hashed.copy()]
@@ -63,7 +81,8 @@ class LastResort:
 
     def look(self, download: Download, scope: Scope, silent_s: float) -> None:
         """Begin to read the origin if that is due."""
-        is_due = (self._has_read or silent_s >= QUIET_S) and not (self.works or self._is_spent)
+        is_ready = self._has_read or download.content in self.known.spools
+        is_due = (is_ready or silent_s >= QUIET_S) and not (self.works or self._is_spent)
         if is_due and self.is_needed(download):
             with suppress(P2PError):  # the download is ending
                 if self._record is None:

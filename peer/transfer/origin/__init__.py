@@ -19,7 +19,8 @@ reading it.
 * :mod:`session`: HTTP requests; :mod:`connections`: pools, proxies and the address guard;
   :mod:`address`: keeps a signed address; :mod:`waking`: cancels a request;
   :mod:`credentials`: passwords and tokens of this user.
-* :mod:`whole`: reads without the swarm; :mod:`rereading`: reads a version whose copies are gone.
+* :mod:`whole`: reads without the swarm; :mod:`rereading`: reads a version whose copies are gone;
+  :mod:`spool`: keeps the pieces that were hashed for that.
 * :mod:`patience`: time limits for the calls of other packages.
 * :mod:`replies`: compares the status, headers and body of a reply with each other.
 * :mod:`publishing`: serves and publishes a name once its files are read.

@@ -17,7 +17,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import field, replace
 from typing import Final, Self
 
-from peer.content.manifest import FileEntry, Kind, Manifest, piece_bytes_for
+from peer.content.manifest import FileEntry, Kind, Manifest, content_id, piece_bytes_for
 from peer.content.pieces import HASH_BYTES, Run
 from peer.content.ranges import Ranges
 from peer.transfer.origin.files import OriginFile
@@ -51,6 +51,14 @@ def draft_of(files: Sequence[OriginFile]) -> Manifest:
     ]
     kind = Kind.FILE if [file.path for file in files] == [""] else Kind.TREE
     return Manifest(kind, piece_bytes, tuple(entries))
+
+
+def listing_id(files: Sequence[OriginFile]) -> bytes:
+    """Return a hash that stays the same only while pinned ``files`` do. Without a redirect, it is
+    the id of their draft. Hosts may be led to different targets, so a draft has none."""
+    targets = "".join(one.target for one in files if not one.sha256).encode()
+    draft = content_id(draft_of(files).encode())
+    return hashlib.sha256(draft + targets).digest() if targets else draft
 
 
 def _stand_ins(file: OriginFile, piece_bytes: int) -> bytes:

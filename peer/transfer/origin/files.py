@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import random
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from dataclasses import field, replace
 from typing import TYPE_CHECKING, Protocol
 
@@ -78,6 +78,10 @@ class OriginRefused(OriginError):
         """The status and the headers of the HTTP reply, if there was one."""
 
 
+class IndexPage(OriginError):
+    """A URL gives the page that a web server shows for a folder."""
+
+
 class Interrupted(Unavailable):
     """Reading broke off. It can go on where it stopped, after ``retry_after_s``."""
 
@@ -112,6 +116,9 @@ class OriginFile:
     address: KeptAddress | None = field(default=None, compare=False, repr=False)
     """The remembered redirect target that the file's readers share, if its URL names bytes that
     never change."""
+    target: str = field(default="", compare=False, repr=False)
+    """Where a redirect has led. The version says nothing of the file at any other target. It may
+    hold a secret."""
 
     @property
     def is_pinned(self) -> bool:
@@ -166,7 +173,7 @@ def read_all(
     pause: Pause | None,
     asked: Pause | None = None,
     on_slow: OnSlow | None = None,
-) -> Iterator[bytes]:
+) -> Generator[bytes]:
     """Yield a byte range of a pinned file, and resume after interruptions.
 
     Raises :class:`OriginError` after :data:`ATTEMPTS_MAX` interruptions without progress. The bytes

@@ -8,15 +8,24 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from typing import Final
+from urllib.parse import urlsplit
 
 from urllib3 import BaseHTTPResponse as Reply
 
 from peer.transfer.origin.address import KeptAddress
-from peer.transfer.origin.files import PUSH_INSTEAD, OriginChanged, OriginError, OriginFile
+from peer.transfer.origin.files import (
+    PUSH_INSTEAD,
+    IndexPage,
+    Interrupted,
+    OriginChanged,
+    OriginError,
+    OriginFile,
+)
 from peer.transfer.origin.replies import check_codings, contradiction, extent_of, up_to
 from peer.transfer.origin.session import Session, chunks_of, is_same_server
+from peer.transfer.origin.urls import names_a_folder
 
 CLOCK_STEP_S: Final = 1.0
 """The time resolution of ``Last-Modified``, and of the ETags that servers make of it."""
@@ -43,6 +52,14 @@ class HttpOrigin:
 
     def describe(self) -> Sequence[OriginFile]:
         with self._get(0, 1) as reply:
+            target = reply.url or self._url
+            is_page = reply.headers.get("Content-Type", "").lower().startswith("text/html")
+            if is_page and (names_a_folder(self._url) or names_a_folder(target)):
+                raise IndexPage(
+                    f"{self._url} gives the HTML page of a folder, and HTTP cannot list its files; "
+                    f"nothing was read. Publish the URL of one file, or download the files and "
+                    f"push them"
+                )
             extent, headers = extent_of(self._url, reply.status, reply.headers), reply.headers
             size = extent.size
             self.has_ranges = reply.status in (206, 416) or extent.end < size
@@ -54,7 +71,7 @@ class HttpOrigin:
                     raise contradiction(self._url, "its size depends on the range that is read")
         if headers.get("Last-Modified", "") == headers.get("Date"):
             time.sleep(CLOCK_STEP_S)  # until then, another write may keep the version
-        return [OriginFile("", size, _version_of(headers))]
+        return [OriginFile("", size, _version_of(headers), target=target * (target != self._url))]
 
     def read(self, file: OriginFile, start: int, end: int) -> Iterator[bytes]:
         """Yield a byte range of the file, and check that its size and version are unchanged.
@@ -62,7 +79,7 @@ class HttpOrigin:
         The version is not compared if the file has none, or has a hash: servers behind one address
         often have different ETags for the same bytes.
         """
-        with self._get(start, end, file.address) as reply:
+        with self._get_same(file, start, end) as reply:
             if reply.status == 416:
                 raise OriginChanged(f"{self._url} changed while it was read: it is shorter")
             known = file.size if file.sha256 else None
@@ -90,6 +107,28 @@ class HttpOrigin:
 
     def close(self) -> None:
         self._session.close()
+
+    @contextmanager
+    def _get_same(self, file: OriginFile, start: int, end: int) -> Iterator[Reply]:
+        """Request a range of the file that was described. Two files can have one ETag, so the first
+        target is asked if the redirect now leads to another path."""
+        with self._get(start, end, file.address) as reply:
+            paths = {urlsplit(one).path for one in (file.target, reply.url or self._url)}
+            is_twin = len(paths) > 1 and _version_of(reply.headers) == file.version != ""
+            if file.sha256 or not (file.target and is_twin):
+                yield reply
+                return
+        moved = f"{self._url} now redirects to another path, and the first one cannot be read"
+        with ExitStack() as ends:
+            try:  # these errors name the target
+                credentials = self._credentials if is_same_server(self._url, file.target) else None
+                first = HttpOrigin(file.target, self._session, credentials)
+                reply = ends.enter_context(first._get(start, end))
+            except Interrupted as error:
+                raise Interrupted(moved, retry_after_s=error.retry_after_s) from None
+            except OriginError:
+                raise OriginChanged(f"{moved}. If both give one file, give --sha256") from None
+            yield reply
 
     def _get(
         self, start: int, end: int, address: KeptAddress | None = None

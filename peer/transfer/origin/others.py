@@ -58,6 +58,11 @@ _PACKAGES: Final = {"s3": "s3fs", "s3a": "s3fs", "gs": "gcsfs", "gcs": "gcsfs"} 
     **dict.fromkeys(("az", "abfs", "abfss"), "adlfs"),
     "hf": "huggingface_hub",
 }
+_ANONYMOUS: Final = {
+    "s3fs": "FSSPEC_S3_ANON=true",
+    "gcsfs": "FSSPEC_GS_TOKEN=anon",
+    "adlfs": "FSSPEC_ABFS_ANON=true",
+}
 
 
 class FsspecOrigin:
@@ -270,7 +275,9 @@ def _error_of(url: str, error: Exception) -> OriginError | Interrupted:
         or _DENIED.search(type(error).__name__)
         or str(error).startswith("Forbidden")  # gcsfs
     ):
-        cure = f"Check this machine's credentials. {WITH_ACCESS}"
+        anonymous = _ANONYMOUS.get(_PACKAGES.get(url.partition(":")[0], ""))
+        public = f", or for a public bucket set {anonymous}" if anonymous else ""
+        cure = f"Check this machine's credentials{public}. {WITH_ACCESS}"
         return OriginRefused(f"{text.rstrip('.')}. {cure}", status)
     if status == 416:
         return OriginRefused(text, status)

@@ -8,30 +8,25 @@ from __future__ import annotations
 
 import hashlib
 import itertools
-import shutil
-import tempfile
 from collections.abc import Sequence
-from contextlib import ExitStack, closing, suppress
+from contextlib import suppress
 from pathlib import Path
-from typing import IO, Final
+from typing import Final
 
 from peer.content.manifest import content_id
 from peer.transfer.download.downloader import Cancelled, Download
 from peer.transfer.download.last_resort import LastResort
-from peer.transfer.origin.draft import draft_of
+from peer.transfer.origin.draft import draft_of, listing_id
 from peer.transfer.origin.files import OriginChanged, OriginFile, describe_all
-from peer.transfer.origin.opening import open_origin
+from peer.transfer.origin.spool import Spool
 from peer.transfer.origin.turns import turn
-from peer.transfer.origin.whole import LoneReader
+from peer.transfer.origin.whole import LoneReader, reading_alone
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.meta import origin_note
 
 ANNOUNCED_S: Final = 3.0
 """The time in which the host that has just read the origin becomes known as a peer."""
-SPOOL_FACTOR: Final = 4
-"""Hashed bytes are set aside if the disk has this many times their size free. Otherwise they are
-read a second time."""
 
 
 class Rereading:
@@ -44,12 +39,15 @@ class Rereading:
         self._known = resort.known
 
     def run(self) -> None:
+        self._bring_known()
+        if self._download.stopped or (self._download.store is not None and not self._lacking()):
+            return
         work, peer = b"read " + self._record.content, self._download.own.peer
         with turn(self._known.trackers, peer, work, self._is_needed_after) as has_waited:
             if self._is_needed_after(ANNOUNCED_S if has_waited else 0):
-                with closing(open_origin(self._record.origin, self._known.allowed)) as origin:
-                    reader = LoneReader(origin, self._pause, [self._download.down])
-                    self._read(reader, describe_all(origin, self._pause))
+                terms = self._known.allowed, self._pause, [self._download.down]
+                with reading_alone(self._record.origin, *terms) as reader:
+                    self._read(reader, describe_all(reader.origin, self._pause))
 
     def _pause(self, seconds: float) -> None:
         self._download.pause(seconds)
@@ -62,10 +60,10 @@ class Rereading:
 
     def _read(self, reader: LoneReader, files: Sequence[OriginFile]) -> None:
         download, draft = self._download, draft_of(files)
-        state = content_id(draft.encode()) + self._record.content
+        state = (listing := listing_id(files)) + self._record.content
         if draft.size != self._record.size or state in self._known.changed:
             raise self._changed()
-        note = origin_note(self._record.origin, content_id(draft.encode()))
+        note = origin_note(self._record.origin, listing)
         if note != self._record.origin_note and self._is_superseded():
             raise self._changed()
         try:
@@ -85,43 +83,46 @@ class Rereading:
         return False
 
     def _describe(self, reader: LoneReader, files: Sequence[OriginFile]) -> None:
-        download = self._download
-        if encoded := self._known.manifest_of(download.content):
-            download.describe(bytearray(encoded))
-            return
-        with ExitStack() as ends:
-            spool = self._spool(ends)
-            manifest = reader.manifest(files, lambda _, piece: spool and spool.write(piece))
-            if content_id(encoded := manifest.encode()) != download.content:
-                raise self._changed()
-            self._known.add(self._record, encoded)
-            download.describe(bytearray(encoded))
-            if spool is not None and (store := download.store) is not None and manifest.size:
-                spool.seek(0)
-                for span in manifest.pieces.spans(0, manifest.pieces.count):
-                    self._pause(0)
-                    piece = spool.read(span.length)
-                    if span.piece in store.wanted and not store.has(span.piece):
-                        download.bring(span, memoryview(piece))
+        spool = Spool(self._place, self._record.size)
+        encoded = reader.manifest(files, sink=spool.put).encode()
+        if content_id(encoded) != self._download.content:
+            raise self._changed()
+        self._known.add(self._record, encoded, spool)
+        self._bring_known()
 
-    def _spool(self, ends: ExitStack) -> IO[bytes] | None:
-        with suppress(OSError):
-            needed = SPOOL_FACTOR * self._record.size
-            if self._place is not None and shutil.disk_usage(self._place).free > needed:
-                return ends.enter_context(tempfile.TemporaryFile(dir=self._place))
-        return None
+    def _bring_known(self) -> None:
+        """Give the download what this peer has kept from hashing the origin."""
+        download, spools = self._download, self._known.spools
+        if download.store is None and (encoded := self._known.manifest_of(download.content)):
+            download.describe(bytearray(encoded))
+        if (store := download.store) is None or (spool := spools.get(download.content)) is None:
+            return
+        for first, end in download.unavailable():
+            for span in store.manifest.pieces.spans(first, end - first):
+                self._pause(0)
+                if piece := spool.take(span):
+                    download.bring(span, memoryview(piece))
+        if not spool.offsets:
+            spools.pop(download.content, None)
+
+    def _lacking(self) -> list[tuple[int, int]]:
+        """Return the runs that only the origin has. A reader may ask for more at any time."""
+        while True:
+            self._bring_known()
+            runs, spool = self._download.unavailable(), self._known.spools.get(self._record.content)
+            if spool is None or not any(first in spool.offsets for first, _ in runs):
+                return [*runs]
 
     def _bring(self, reader: LoneReader, files: dict[str, OriginFile]) -> None:
         download = self._download
-        while (store := download.store) is not None and (missing := [*download.unavailable()]):
+        while (store := download.store) is not None and (missing := self._lacking()):
             manifest, (first, end) = store.manifest, missing[0]
             spans = manifest.pieces.spans(first, end - first)
             for number, group in itertools.groupby(spans, lambda one: one.file):
                 run, entry, step = [*group], manifest.files[number], manifest.piece_bytes
                 if (file := files.get(entry.path)) is None or file.size != entry.size:
                     raise self._changed()
-                pieces = reader.pieces(file, run[0].offset, run[-1].offset + run[-1].length, step)
-                for span, piece in zip(run, pieces, strict=True):
+                for span, piece in reader.pieces(file, run):
                     digest = hashlib.sha256(piece).digest()
                     if digest != manifest.hash_of(number, span.offset // step):
                         raise self._changed()

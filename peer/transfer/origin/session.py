@@ -43,7 +43,8 @@ QUICK_S: Final = 0.25
 REDIRECTS_MAX: Final = 10
 DRAIN_BYTES_MAX: Final = 16 * 1024
 """An unread rest of a reply up to this size is read, to keep the connection."""
-_LATER: Final = {408, 425, 429, 500, 502, 503, 504}
+_LATER: Final = {408, 425, 429, *range(500, 600)} - {501, 505, 506, 508, 510, 511}
+"""The statuses that may pass. An unknown 5xx, such as a CDN's 522, counts as 500 (RFC 9110, 15)."""
 _PORTS: Final = {"http": 80, "https": 443}
 _BROKEN: Final = (OSError, http.client.HTTPException, urllib3.exceptions.HTTPError)
 

@@ -6,7 +6,7 @@ import string
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Final
-from urllib.parse import quote, unquote
+from urllib.parse import quote, unquote, urlsplit
 
 from peer.transfer.origin.files import OriginFile, OriginRefused
 
@@ -49,3 +49,7 @@ def in_either_spelling(
         if decoded == url:
             raise
     return describe(url)
+
+
+def names_a_folder(url: str) -> bool:
+    return url.startswith(WEB) and urlsplit(url).path[-1:] in ("", "/")

@@ -9,6 +9,7 @@ import os
 import re
 import subprocess
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -19,6 +20,13 @@ REFRESH: Final = "Refresh "
 """The start of a login that is an identity token, which only a realm takes."""
 HELPER_S: Final = 20.0
 _DOCKER_KEY: Final = "https://index.docker.io/v1/"
+_LEGACY: Final = ".dockercfg"
+_RUNTIME: Final = (
+    "/run/containers/{user}/auth.json",
+    "/run/user/{user}/containers/auth.json",
+    "{tmp}/podman-run-{user}/containers/auth.json",
+)
+"""Where podman and skopeo keep a login that was made without ``XDG_RUNTIME_DIR``."""
 
 _log = logging.getLogger(__name__)
 
@@ -28,7 +36,10 @@ def own_login(repository: Repository) -> str:
     there."""
     for path in _files():
         try:
-            if login := _login_in(json.loads(Path(path).read_bytes()), repository):
+            found = json.loads(Path(path).read_bytes())
+            if login := _login_in(
+                {"auths": found} if path.endswith(_LEGACY) else found, repository
+            ):
                 return login
         except (FileNotFoundError, NotADirectoryError):
             continue
@@ -47,8 +58,21 @@ def _files() -> Iterator[str]:
         yield path
     if directory := variable("XDG_RUNTIME_DIR"):
         yield f"{directory}/containers/auth.json"
+    for path in (
+        one.format(user=os.getuid(), tmp=variable("TMPDIR") or "/tmp") for one in _RUNTIME
+    ):
+        if _is_own(Path(path)):
+            yield path
     yield f"{variable('XDG_CONFIG_HOME') or f'{home}/.config'}/containers/auth.json"
     yield f"{variable('DOCKER_CONFIG') or f'{home}/.docker'}/config.json"
+    yield f"{home}/{_LEGACY}"
+
+
+def _is_own(file: Path) -> bool:
+    """Another user could put a file into a temporary directory, and name a helper in it."""
+    with suppress(OSError):
+        return all(one.lstat().st_uid in (0, os.getuid()) for one in (file, *file.parents[:2]))
+    return False
 
 
 def _login_in(settings: Any, repository: Repository) -> str:

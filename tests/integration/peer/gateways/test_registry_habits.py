@@ -11,6 +11,7 @@ from registries import PASSWORDS, Registry, basic, digest_of
 from peer.gateways.oci import shared_manifests
 from peer.gateways.pull_through import bodies
 from peer.transfer.origin.oci.logins import own_login
+from peer.transfer.origin.oci.manifests import own_platform
 from peer.transfer.origin.oci.names import Repository
 
 LAYER = random.Random(2).randbytes(9_000_000)
@@ -174,3 +175,24 @@ def test_logins_come_from_where_docker_keeps_them(tmp_path, monkeypatch, setting
     monkeypatch.setenv("PATH", str(tmp_path), os.pathsep)
     monkeypatch.setenv("REGISTRY_AUTH_FILE", str(tmp_path / "auth.json"))
     assert own_login(Repository("r.test", "a")) == login
+
+
+def test_podman_gets_no_index_if_the_quota_ends_before_its_manifest(world):
+    registry, host = world.registry, world.host()
+    registry.add_index("team/app", "all", {own_platform(): world.image})
+    habit(registry, lambda one: one.method == "GET" and world.image.digest in one.path, 429, {})
+    assert host.ask(f"/v2/{registry.host}/team/app/manifests/all").status == 503
+    assert host.get("manifests/all").status == 200
+
+
+@pytest.mark.parametrize("path", [".dockercfg", f"podman-run-{os.getuid()}/containers/auth.json"])
+def test_a_login_is_found_where_podman_looks_without_a_session(tmp_path, monkeypatch, path):
+    logins = {"registry.test": {"auth": "YTpi"}}
+    (file := tmp_path / path).parent.mkdir(parents=True, exist_ok=True)
+    file.write_text(json.dumps(logins if path == ".dockercfg" else {"auths": logins}))
+    for name in ("HOME", "TMPDIR"):
+        monkeypatch.setenv(name, str(tmp_path))
+    assert own_login(repository := Repository("registry.test", "a")) == "Basic YTpi"
+    if path != ".dockercfg" and os.geteuid() == 0:
+        os.chown(file.parent, 54321, -1)
+        assert own_login(repository) == ""

@@ -10,7 +10,7 @@ from peer import NoSource
 from peer.pushing.request import PushRequest
 from peer.pushing.urls import UrlPublication
 from peer.transfer.download import last_resort
-from peer.transfer.origin import rereading
+from peer.transfer.origin import rereading, spool
 from tracker_raft import Conflict, LocalError, P2PError
 
 DATA = random.Random(3).randbytes(1_200_000)
@@ -51,9 +51,9 @@ def test_one_entry_publishes_the_version_with_all_its_tags(world, monkeypatch):
 
 
 def test_a_slow_publication_and_its_retry_leave_the_tag_to_a_later_one(world, monkeypatch):
-    def overtaken(reader, files):
+    def overtaken(reader, *files):
         monkeypatch.setattr(rereading.LoneReader, "manifest", read)
-        manifest = read(reader, files)
+        manifest = read(reader, *files)
         (world.top / "a").write_bytes(b"later")
         publish(world, tag="stable")
         (world.top / "a").write_bytes(DATA)
@@ -86,7 +86,7 @@ def test_the_publisher_signs_where_an_agent_is_a_reader(world, monkeypatch):
 
 @pytest.mark.parametrize("room", [1, 10**12], ids=["room", "no-room"])
 def test_a_host_reads_the_origin_when_every_copy_is_gone(world, monkeypatch, room):
-    monkeypatch.setattr(rereading, "SPOOL_FACTOR", room)
+    monkeypatch.setattr(spool, "SPOOL_FACTOR", room)
     publish(world)
     with world.new() as first:
         world.fetch(first, "first")
@@ -99,6 +99,7 @@ def test_other_bytes_at_the_origin_are_refused(world, knows_the_manifest):
     peer = world.new()
     if knows_the_manifest:
         peer.list_files(NAME)
+        peer.sources.origins.spools.clear()
     (world.top / "a").write_bytes(DATA[::-1])
     with pytest.raises(NoSource, match="no longer has the files of"):
         world.fetch(peer)
