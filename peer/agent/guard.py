@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from contextlib import suppress
 from copy import copy
 from pathlib import Path
 from typing import Final
@@ -14,8 +15,12 @@ from peer.store.disk import DISK, Disk
 from peer.store.local.holder import HOLDER_NAME, holders_of
 from peer.trackers import Trackers
 from peer.transfer.announce.other_seeders import PEERS_ASKED
+from tracker_raft.client.features import if_supported
 from tracker_raft.client.staying import Staying, staying_on
-from tracker_raft.errors import LocalError, NotFound, UnknownOperation, Unsupported
+from tracker_raft.errors import (
+    LocalError,
+    NotFound,
+)
 from tracker_raft.protocol.commands import AgentState, FileRecord
 from tracker_raft.protocol.reasons import in_order
 
@@ -68,18 +73,17 @@ class TrackerGuard:
         return [o._replace(reasons=in_order([*own.get(o.content, ()), *o.reasons])) for o in found]
 
     def needed(self) -> Collection[bytes]:
-        try:
+        with if_supported(), suppress(NotFound):
             return self._trackers.held_copies(
                 self._peer,
                 room_for=self._room_for,
                 last_resort=self._is_last_resort,
                 deadline_s=CALL_S,
             ).needed
-        except (NotFound, UnknownOperation):
-            return ()
+        return ()
 
     def release(self, contents: Collection[bytes]) -> Collection[bytes]:
-        try:
+        with if_supported():
             return self._counted_twice().intersection(contents) or self._trackers.release_copies(
                 self._peer,
                 contents,
@@ -87,8 +91,7 @@ class TrackerGuard:
                 last_resort=self._is_last_resort,
                 deadline_s=CALL_S,
             )
-        except (Unsupported, UnknownOperation):
-            return [content for content in contents if self._seems_needed(content)]
+        return [content for content in contents if self._seems_needed(content)]
 
     def _counted_twice(self) -> frozenset[bytes]:
         """Return the contents that the trackers still count under this store's former peer id."""

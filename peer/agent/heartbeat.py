@@ -17,6 +17,7 @@ from typing import Final
 from peer.agent.reports import failures_of, in_turn
 from peer.tasks import Scope, interrupted_by
 from peer.trackers import Trackers
+from tracker_raft.client.features import if_supported, is_too_old
 from tracker_raft.client.transport.outages import NO_ANSWER, Trouble, reporting_outages
 from tracker_raft.errors import (
     Forbidden,
@@ -24,8 +25,6 @@ from tracker_raft.errors import (
     NotFound,
     P2PError,
     Refused,
-    UnknownOperation,
-    Unsupported,
 )
 from tracker_raft.protocol.commands import FAILURES_MAX, REPORTS_MAX, AgentReport
 from tracker_raft.support.lateness import BEAT_S
@@ -226,8 +225,8 @@ class Heartbeat:
         run = 0 if now_s + 2 * CALL_S < self._registered_until_s else self._run
         try:
             self._send(LEASE_S, sent, run, CALL_S)
-        except (Unsupported, UnknownOperation):
-            if not run:
+        except P2PError as error:
+            if not (run and is_too_old(error)):
                 raise
             self._registered_until_s = 0.0  # before cluster version 4
             self._send(LEASE_S, sent, 0, CALL_S)
@@ -251,13 +250,12 @@ class Heartbeat:
             return True
         # If the outcome stays unknown, the next list is sent whatever it has.
         self._listed = dict.fromkeys(self._listed | wanted, "")
-        try:
+        with if_supported(), suppress(NotFound):
             self._trackers.report_failures(self._peer, wanted, deadline_s=CALL_S)
-        except (Unsupported, UnknownOperation, NotFound):
-            self._listed = {}
-            return False
-        self._listed = wanted
-        return True
+            self._listed = wanted
+            return True
+        self._listed = {}
+        return False
 
     def _send(
         self, lease_s: float, reports: Sequence[AgentReport], run: int, deadline_s: float

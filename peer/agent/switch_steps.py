@@ -43,14 +43,13 @@ from peer.store.local.journal import Entry, Journal, Phase
 from peer.tasks import Cancel, Scope
 from peer.tasks.scope import Closing
 from peer.trackers import Trackers
+from tracker_raft.client.features import if_supported, is_too_old
 from tracker_raft.client.results import Turn
 from tracker_raft.errors import (
     LocalError,
     NotFound,
     P2PError,
     Refused,
-    UnknownOperation,
-    Unsupported,
 )
 from tracker_raft.protocol.agents import MESSAGE_BYTES_MAX
 from tracker_raft.protocol.records import FileRecord
@@ -392,7 +391,8 @@ class SwitchSteps:
             deadline_s=deadline_s,
         )
         try:
-            try:
+            turn = None
+            with if_supported():  # from cluster version 6 on
                 turn = report(
                     runs=running.version,
                     down=running.is_down,
@@ -400,10 +400,10 @@ class SwitchSteps:
                     no_command=not self._is_server(reference),
                     lagging=lagging,
                 )
-            except (Unsupported, UnknownOperation):  # the cluster is below version 6
+            if turn is None:
                 turn = report()
         except P2PError as error:
-            self.has_turns = not isinstance(error, (Unsupported, UnknownOperation))
+            self.has_turns = not is_too_old(error)
             _log.info("cannot report the switch of %s to the trackers: %s", reference, error)
             return None
         self.has_turns = True

@@ -14,7 +14,8 @@ from tracker_raft.cli.rollout import headline
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import DIGEST, RATE, time_option
 from tracker_raft.client import OriginState, TrackerClient
-from tracker_raft.errors import BadRequest, NotFound, UnknownOperation
+from tracker_raft.client.features import if_supported
+from tracker_raft.errors import BadRequest, NotFound
 from tracker_raft.protocol.commands import (
     Level,
     check_new_name,
@@ -182,10 +183,9 @@ def publish(
 def bound_names(client: TrackerClient, prefix: str, level: Level) -> list[OriginState]:
     """Return the names below ``prefix`` that are bound to an origin. Trackers too old to support
     origins give an empty list."""
-    try:
+    with if_supported():
         return [*client.origins(prefix, level=level)]
-    except UnknownOperation:
-        return []
+    return []
 
 
 def origin_row(state: OriginState) -> tuple[str, str, str, str, str]:

@@ -7,8 +7,9 @@ from typing import Final
 from peer.following.options import LOG, FollowingPeer, FollowOptions
 from peer.following.plan import Proof
 from peer.tasks import Cancel
+from tracker_raft.client.features import is_too_old
 from tracker_raft.client.transport.outages import NO_ANSWER, Outage, Trouble
-from tracker_raft.errors import P2PError, Refused, UnknownOperation
+from tracker_raft.errors import P2PError, Refused
 from tracker_raft.protocol.commands import FileRecord, ReadProof
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.cancel import interrupted_by
@@ -42,7 +43,7 @@ class Proofs:
             if self.last.binds:
                 self._apart.began(f"keeps its version, and keeps trying: {error}", error.code)
                 return False
-            if isinstance(error, UnknownOperation) and obstacle:
+            if is_too_old(error) and obstacle:
                 self._apart.began(f"this follower takes no turns, because {obstacle}. {TOO_OLD}")
             found = {}  # otherwise the next look-up meets the same refusal
         except P2PError as error:

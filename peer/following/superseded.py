@@ -15,9 +15,14 @@ from peer.tasks import Cancel, interrupted_by
 from peer.transfer.download.downloader import Cancelled
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.calls.watch import changes_from
+from tracker_raft.client.features import if_supported
 from tracker_raft.client.history import latest_releases
 from tracker_raft.client.transport.deadline import Deadline
-from tracker_raft.errors import Compacted, NotFound, P2PError, UnknownOperation, Unsupported
+from tracker_raft.errors import (
+    Compacted,
+    NotFound,
+    P2PError,
+)
 from tracker_raft.protocol.changes import Change, Place
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.releases import ReleaseState
@@ -158,7 +163,7 @@ class CancelWhenSuperseded(Cancel):
 
     def _has_halted(self, record: FileRecord, deadline: Deadline) -> bool:
         """Whether the followed name is placed, and a switch to ``record`` has halted there."""
-        with suppress(UnknownOperation, Unsupported):  # the cluster keeps no releases yet
+        with if_supported():  # the cluster keeps no releases yet
             histories = self._client.releases(record.name, deadline_s=deadline.rest())
             release = latest_releases(histories, record.version).get(self._name)
             return release is not None and release.state is ReleaseState.HALTED

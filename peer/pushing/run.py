@@ -64,6 +64,7 @@ from peer.transfer.download.downloader import Cancelled
 from tracker_raft.client import AgentRecord, Rollout, Undone
 from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.calls.waiting import OUTAGE_S, Waiter, is_unreachable, note_outage
+from tracker_raft.client.features import Feature, if_supported, supports
 from tracker_raft.client.rollout_wait import RolloutFailed, WaitFailure
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.outages import Trouble
@@ -74,7 +75,6 @@ from tracker_raft.errors import (
     P2PError,
     TooFewHosts,
     Unavailable,
-    UnknownOperation,
     Unsupported,
 )
 from tracker_raft.protocol.commands import VERSIONS_KEPT_MAX, FileRecord, NewFile, Tag
@@ -558,13 +558,11 @@ class Push:
             yield late
 
     def _check_cluster(self) -> None:
-        try:
-            next(self._client.missing_copies(self._request.bare_name), None)
-        except (UnknownOperation, Unsupported):
+        if not supports(self._client, Feature.COPIES):
             raise Unsupported(
                 "push needs release 0.3.0 on all trackers; nothing was published. Until then use "
                 "'share' and 'place'"
-            ) from None
+            )
 
     def _release(self, version: FileRecord | None) -> Release:
         request = self._request
@@ -584,13 +582,11 @@ class Push:
             raise NotPushed(f"the time limit has passed; nothing was published. {MORE_TIME}")
 
     def _can_stage(self) -> bool:
-        try:
-            self._client.check_push(self._request.bare_name, or_fewer=True)
-        except (UnknownOperation, Unsupported):
-            return False
-        except TooFewHosts:
-            pass  # they may be starting
-        return True
+        with if_supported():
+            with suppress(TooFewHosts):  # they may be starting
+                self._client.check_push(self._request.bare_name, or_fewer=True)
+            return True
+        return False
 
     def _list_agents(self) -> list[AgentRecord]:
         self._agents = [*self._client.agents()]

@@ -12,14 +12,13 @@ from peer.pushing.request import COPIES, PushRequest
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.calls.staging import Staged
+from tracker_raft.client.features import if_supported
 from tracker_raft.errors import (
     NotFound,
     OutcomeUnknown,
     P2PError,
     TooFewHosts,
     Unavailable,
-    UnknownOperation,
-    Unsupported,
 )
 from tracker_raft.protocol.commands import FileRecord, NewFile
 from tracker_raft.protocol.staging import CheckPush, bases_unsupported, unexpected
@@ -34,7 +33,7 @@ _log = logging.getLogger(__name__)
 def push_rules(client: TrackerClient, name: str) -> int:
     """Return the cluster version, or 0 if it is below that of ``--base``. Older trackers ignore the
     fields that they do not know, so a push must ask. Raises the refusals of ``check_push``."""
-    with suppress(UnknownOperation, Unsupported):
+    with if_supported():
         found = client.call(
             CheckPush(name, or_fewer=True, base=bytes(32), without_copies=True)
         ).body
@@ -46,7 +45,7 @@ def place_in_order(client: TrackerClient, request: PushRequest) -> int:
     """Return the place among the pushes of its name of one that begins now, or 0 if the trackers
     are too old to say. Raises the refusals of ``check_push`` that do not concern hosts."""
     question = CheckPush(request.name, tags=request.tags, or_fewer=True, without_copies=True)
-    with suppress(UnknownOperation, Unsupported, TooFewHosts):
+    with if_supported(), suppress(TooFewHosts):
         return int(client.call(question).body["began"])
     return 0
 

@@ -11,8 +11,9 @@ from tracker_raft.cli.common import APP
 from tracker_raft.cli.host_keys import ID_CHARS
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import TrackerClient
+from tracker_raft.client.features import if_supported, is_too_old
 from tracker_raft.client.trust.listing import is_key
-from tracker_raft.errors import NotFound, UnknownOperation, Unsupported
+from tracker_raft.errors import BadRequest, NotFound
 from tracker_raft.protocol.commands import NamespaceRole, PublisherList
 from tracker_raft.support.output.printing import echo
 
@@ -92,10 +93,9 @@ def sign_and_show(client: TrackerClient, name: str, **change: Any) -> None:
 def newest_list(client: TrackerClient, name: str) -> PublisherList | None:
     """Return the newest list of publishers of a namespace, unverified, as the trackers have it.
     Never take a key from it that is to be signed."""
-    try:
+    with if_supported():
         return next(reversed(client.publisher_lists(name)), None)
-    except UnknownOperation:  # trackers of an earlier release
-        return None
+    return None
 
 
 def states_of(listed: PublisherList | None) -> dict[str, str]:
@@ -140,7 +140,9 @@ def after_grant(
     change = {"owners" if role == NamespaceRole.OWNER else "publishers": [user]}
     try:
         sign_and_show(client, name, signed_by=signed_by, **change)
-    except (Unsupported, UnknownOperation) as error:
+    except BadRequest as error:
+        if not is_too_old(error):
+            raise
         _warn(f"the role is given, but hosts do not learn of it: {error}")
 
 
@@ -153,9 +155,10 @@ def _may_begin(client: TrackerClient, name: str, keys: set[str]) -> bool:
             f"hosts do not learn of this key until an owner runs '{APP} namespace sign {name} KEY'"
         )
         return False
-    try:
+    others = None
+    with if_supported():
         others = {key: why for key, why in client.unlisted_keys(name).items() if key not in keys}
-    except UnknownOperation:
+    if others is None:
         return False
     if others:
         shown = "; ".join(f"{key[:ID_CHARS]} {why}" for key, why in others.items())

@@ -25,6 +25,7 @@ The other modules judge replies and arguments for those methods and for commands
   failures predate that wait. :mod:`.undo` decides to which version a rollout can go back.
   :mod:`.staying` says why versions stay on a host.
 * :mod:`.verdict` gives the state of a rollout, and its cure.
+* :mod:`.features` says whether the trackers are new enough for a call.
 * :mod:`.stragglers` names the hosts that hold up a wait.
 * :mod:`.history` says what the releases of a name mean for one version.
 * :mod:`.shortfalls` finds versions that have too few copies.

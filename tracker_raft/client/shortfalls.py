@@ -7,8 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import Final
 
+from tracker_raft.client.features import if_supported
 from tracker_raft.client.tracker_client import TrackerClient
-from tracker_raft.errors import NotFound, UnknownOperation, Unsupported
+from tracker_raft.errors import NotFound
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.placements import has_files
 from tracker_raft.support.structs import dataclass
@@ -36,7 +37,7 @@ def shortfalls(client: TrackerClient, prefix: str = "") -> list[Shortfall]:
     once. Trackers of earlier releases report what they know. Errors of the trackers pass
     through."""
     found: list[Shortfall] = []
-    with suppress(UnknownOperation, Unsupported):
+    with if_supported():
         found += _of_placements(client, prefix)
         found += [
             Shortfall(one.name, one.version, one.wanted, one.held)

@@ -34,7 +34,8 @@ from peer.transfer.swarm.budget import DIALS_BURST, DIALS_PER_S, TokenBucket
 from peer.transfer.swarm.reach import Dials, not_to_be_dialled
 from peer.transfer.upload.seeder import Seeder
 from tracker_raft.client.calls.invitations import Invitation, InvitationStream
-from tracker_raft.errors import P2PError, UnknownOperation
+from tracker_raft.client.features import is_too_old
+from tracker_raft.errors import P2PError
 from tracker_raft.support.backoff import backoff_s
 
 CONNECTING_MAX, CONNECTING_HOST_MAX = 32, 4
@@ -89,9 +90,9 @@ class InvitationListener:
                 invitations = feed.wait()
             for invitation in invitations:
                 self._follow(invitation)
-        except UnknownOperation:
-            return UNKNOWN_S
         except P2PError as error:
+            if is_too_old(error):
+                return UNKNOWN_S
             _log.debug("cannot ask for invitations: %s", error)
         except Exception as error:  # noqa: BLE001  # the next one is still followed
             BOUNDARY.met("following an invitation", error)

@@ -12,14 +12,16 @@ import logging
 import math
 import threading
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 from itertools import islice
 from typing import Final
 
 from peer.tasks import Loop, Scope, interrupted_by
 from peer.trackers import Trackers, adapted
+from tracker_raft.client.features import if_supported
 from tracker_raft.client.transport.outages import NO_ANSWER, Trouble, reporting_outages
-from tracker_raft.errors import NotFound, P2PError, UnknownOperation, Unsupported
+from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.protocol.swarm import JOINED_MAX
 
 LEASE_S: Final = 60.0
@@ -210,15 +212,14 @@ class PeerLease:
             zone=self._zone,
             lease_s=self._lease_s,
         )
-        try:
-            return join(continues=len(self._contents) > len(self._unlisted))
-        except NotFound:
+        with if_supported():
+            with suppress(NotFound):
+                return join(continues=len(self._contents) > len(self._unlisted))
             with self._lock:
                 self._lose_all()
             return join()
-        except (Unsupported, UnknownOperation):
-            self._joins_singly_until_s = self._scope.now_s() + OLD_TRACKERS_S
-            return None
+        self._joins_singly_until_s = self._scope.now_s() + OLD_TRACKERS_S
+        return None
 
     def _join_one(self, content: bytes, address: str, complete: bool) -> float:
         """Join one swarm before cluster version 8, and return the granted time.

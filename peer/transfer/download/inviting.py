@@ -19,7 +19,8 @@ from peer.transfer.download.interfaces import Announcer, PieceServer
 from peer.transfer.download.pool import PeerPool
 from peer.transfer.protocol.channel import Channel
 from peer.transfer.swarm.known_peers import INVITE_S
-from tracker_raft.errors import P2PError, UnknownOperation
+from tracker_raft.client.features import is_too_old
+from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import TOKEN_BYTES
 
 _log = logging.getLogger(__name__)
@@ -63,9 +64,8 @@ class Inviter:
             self._scope.cancel.wait(self._pool.repeat_in_s(INVITE_S))
             with interrupted_by(self._scope.cancel):
                 self._lease.invite(peers, self._token)
-        except UnknownOperation:
-            self._in_vain = True
         except P2PError as error:  # they are invited again later
+            self._in_vain |= is_too_old(error)
             _log.debug("%d peers were not invited: %s", len(peers), error)
         except Exception as error:  # noqa: BLE001  # a download does not depend on it
             BOUNDARY.met("inviting peers", error)

@@ -25,6 +25,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, BinaryIO
 
+from tracker_raft.client.features import if_supported
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
@@ -36,8 +37,6 @@ from tracker_raft.errors import (
     NotFound,
     P2PError,
     Unavailable,
-    UnknownOperation,
-    Unsupported,
 )
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.backup_format import HASH_BYTES, MAGIC, BackupHead
@@ -114,9 +113,8 @@ def take_backup(
 def _note(client: TrackerClient, head: BackupHead) -> None:
     """Record the backup in the cluster. It is good all the same if that fails."""
     try:
-        client.call(commands.NoteBackup(int(head.made_s), head.index), deadline_s=NOTE_S)
-    except (Unsupported, UnknownOperation):
-        log.debug("a cluster of this version does not record its backups")
+        with if_supported():
+            client.call(commands.NoteBackup(int(head.made_s), head.index), deadline_s=NOTE_S)
     except P2PError as error:
         log.warning("the backup is complete, but the cluster may not have recorded it: %s", error)
 

@@ -9,9 +9,10 @@ from typing import Final
 
 from tracker_raft.admin.doctor.diagnosis import Diagnosis, ok, warning
 from tracker_raft.client import TrackerClient
+from tracker_raft.client.features import is_too_old
 from tracker_raft.client.results import Rollout
 from tracker_raft.client.verdict import Standing, Status, Tally, judge
-from tracker_raft.errors import NotFound, P2PError, UnknownOperation, Unsupported
+from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.protocol.placed_repos import repo_url
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.severity import Severity
@@ -34,9 +35,9 @@ def check_rollouts(client: TrackerClient) -> list[Diagnosis]:
         for name in names:
             with suppress(NotFound):  # its placement has ended meanwhile
                 rollouts.append(client.rollout(name))
-    except (UnknownOperation, Unsupported):
-        return []
     except P2PError as error:
+        if is_too_old(error):
+            return []
         return [warning("rollouts", f"not checked: {error}", "an answer", "Run doctor again")]
     found = [*diagnose_rollouts(rollouts)]
     if unread:

@@ -12,6 +12,7 @@ from tracker_raft.client.calls.decode import count_of, lease_of, milliseconds, r
 from tracker_raft.client.calls.omitted import OMITTED, narrowing
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.calls.turns import failure_of, release_of, turn_of
+from tracker_raft.client.features import Feature, is_too_old, supports
 from tracker_raft.client.references import Reference, placed_reference, reference_of
 from tracker_raft.client.results import (
     AgentRecord,
@@ -25,7 +26,12 @@ from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.requester import Requester
 from tracker_raft.config import ClientConfig
-from tracker_raft.errors import BadRequest, Conflict, NotFound, UnknownOperation, Unsupported
+from tracker_raft.errors import (
+    BadRequest,
+    Conflict,
+    NotFound,
+    Unsupported,
+)
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.agents import check_labels, join_labels, parse_labels
 from tracker_raft.protocol.commands import AgentReport, AgentState, FileRecord, RolloutState
@@ -140,8 +146,8 @@ class PlacementCalls:
         try:
             with explaining_older_trackers(operation):
                 reply = self.call(operation, deadline_s=deadline_s)
-        except UnknownOperation:
-            if not fetch_only:
+        except BadRequest as error:
+            if not (fetch_only and is_too_old(error)) or isinstance(error, Unsupported):
                 raise
             raise Unsupported(
                 f"a tracker runs an older release, and fetch_only needs release "
@@ -157,11 +163,7 @@ class PlacementCalls:
         if not is_image(name):
             self.call(commands.BindOrigin(name, BOUND_TO), deadline_s=deadline.rest())
             return
-        try:  # the trackers keep metadata from the same cluster version on
-            told = self.call(commands.NextVersions(()), deadline_s=deadline.rest()).body
-        except UnknownOperation:
-            told = {}
-        if told.get("meta") is not True:
+        if not supports(self, Feature.IMAGES, deadline.rest()):
             raise Unsupported(
                 f"placing an image needs release {SOFTWARE_SINCE[IMAGES_SINCE]} or later on all "
                 f"trackers, and cluster version {IMAGES_SINCE}; nothing was done"
@@ -175,10 +177,8 @@ class PlacementCalls:
     def _require_turns(self, deadline_s: Duration | None) -> None:
         """Raise an error unless the tracker supports turns. An older one would ignore ``at_once``,
         and all hosts would switch together."""
-        try:
-            self.call(commands.ReadSwitches(limit=1), deadline_s=deadline_s)
-        except UnknownOperation:
-            raise turns_too_early("a tracker runs an older release") from None
+        if not supports(self, Feature.TURNS, deadline_s):
+            raise turns_too_early("a tracker runs an older release")
 
     def unplace(
         self, name: Reference, on: Selector = OMITTED, *, deadline_s: Duration | None = None

@@ -9,6 +9,7 @@ from itertools import islice
 from typing import Any, Final
 
 from tracker_raft.client.calls.decode import read_reply
+from tracker_raft.client.features import if_supported
 from tracker_raft.client.results import NamespaceMember, Page
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
@@ -23,7 +24,6 @@ from tracker_raft.errors import (
     Forbidden,
     NotFound,
     P2PError,
-    UnknownOperation,
     Unsupported,
 )
 from tracker_raft.identity.credentials import Credentials
@@ -226,7 +226,7 @@ class PublisherCalls:
             with suppress(NotFound):
                 records.append(self.lookup(f"{name}@{tag}", deadline_s=end.rest()))
         chain: Sequence[PublisherList] = ()
-        with suppress(UnknownOperation, Unsupported):  # trackers of an earlier release
+        with if_supported():  # trackers of an earlier release
             chain = self.publisher_lists(namespace_of(name), deadline_s=end.rest())
         return listing.signer_refusal(
             name,

@@ -6,10 +6,10 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from tracker_raft.client.calls.decode import flag_of, read_reply
+from tracker_raft.client.features import Feature, supports
 from tracker_raft.client.results import Published
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
-from tracker_raft.errors import UnknownOperation
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import (
     FileRecord,
@@ -43,11 +43,7 @@ class PublishingCalls:
         """
         if not checked_meta(meta) or self._keeps_meta:
             return
-        try:
-            reply = self.call(commands.NextVersions(()), deadline_s=deadline_s)
-        except UnknownOperation:
-            raise meta_unsupported() from None
-        if reply.body.get("meta") is not True:
+        if not supports(self, Feature.META, deadline_s):
             raise meta_unsupported()
         self._keeps_meta = True
 

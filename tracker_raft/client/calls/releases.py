@@ -8,11 +8,11 @@ from typing import Any
 from tracker_raft.client.calls.decode import LevelOrWord
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.calls.turns import release_of
+from tracker_raft.client.features import if_supported
 from tracker_raft.client.references import Reference, placed_reference
 from tracker_raft.client.results import Release
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
-from tracker_raft.errors import UnknownOperation
 from tracker_raft.protocol.commands import Level, Operation, split_reference
 from tracker_raft.protocol.releases import ReadReleases
 from tracker_raft.support.arguments import Duration
@@ -80,10 +80,9 @@ class ReleaseCalls:
             return ReadReleases(**which, after=after)
 
         listing = pages(call, page_after, "references", _history_of, lambda row: row[:1])
-        try:
+        with if_supported():
             return {name: releases for _, page in listing for name, releases in page if releases}
-        except UnknownOperation:  # trackers before release 0.6.0
-            return {}
+        return {}
 
 
 def _history_of(row: dict[str, Any]) -> tuple[str, tuple[Release, ...]]:

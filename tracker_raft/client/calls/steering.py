@@ -9,11 +9,17 @@ from typing import Any, Final
 
 from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.calls.decode import count_of, read_reply
+from tracker_raft.client.features import if_supported
 from tracker_raft.client.references import Reference, placed_reference
 from tracker_raft.client.results import PeerPage, Published, Rollout, Tagged, Undone
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.undo import check_meant, check_movable, is_good, no_way_back
-from tracker_raft.errors import Conflict, Forbidden, P2PError, UnknownOperation, Unsupported
+from tracker_raft.errors import (
+    Conflict,
+    Forbidden,
+    P2PError,
+    Unsupported,
+)
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import FileRecord, split_reference
 from tracker_raft.protocol.fields import VERSION_MAX, check_int
@@ -71,14 +77,13 @@ class SteeringCalls:
         """
         name = placed_reference(name)
         operation = commands.SkipHost(name, host)
-        try:
+        with if_supported():
             reply = self.call(operation, deadline_s=deadline_s)
-        except (UnknownOperation, Unsupported):
-            raise Unsupported(
-                f"a host can be skipped only from cluster version {ROLLOUTS_SINCE} on. Upgrade all "
-                f"trackers to release {SOFTWARE_SINCE[ROLLOUTS_SINCE]} or later. Nothing was done"
-            ) from None
-        return read_reply(operation, reply, lambda body: count_of(body, "skipped"))
+            return read_reply(operation, reply, lambda body: count_of(body, "skipped"))
+        raise Unsupported(
+            f"a host can be skipped only from cluster version {ROLLOUTS_SINCE} on. Upgrade all "
+            f"trackers to release {SOFTWARE_SINCE[ROLLOUTS_SINCE]} or later. Nothing was done"
+        )
 
     def undo_rollout(
         self,

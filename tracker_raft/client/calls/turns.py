@@ -8,10 +8,10 @@ from typing import Any
 
 from tracker_raft.client.calls.decode import count_of, read_reply
 from tracker_raft.client.calls.pages import pages
+from tracker_raft.client.features import if_supported
 from tracker_raft.client.references import Reference, placed_reference
 from tracker_raft.client.results import Release, Switches, SwitchFailure, Turn
 from tracker_raft.client.transport.call import Reply
-from tracker_raft.errors import UnknownOperation
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.agents import MESSAGE_BYTES_MAX
 from tracker_raft.protocol.records import PUBLISHED_MS_MAX
@@ -112,11 +112,10 @@ class TurnCalls:
         """
         name = placed_reference(name)
         operation = commands.RetryRollout(name)
-        try:
+        with if_supported():
             reply = self.call(operation, deadline_s=deadline_s)
-        except UnknownOperation:
-            raise turns_too_early("a tracker runs an older release") from None
-        return read_reply(operation, reply, lambda body: count_of(body, "cleared"))
+            return read_reply(operation, reply, lambda body: count_of(body, "cleared"))
+        raise turns_too_early("a tracker runs an older release")
 
     def switches(self, *, deadline_s: Duration | None = None) -> Iterator[Switches]:
         """Iterate over the placed names that have hosts which are queued, switching or failed.
