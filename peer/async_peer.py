@@ -79,7 +79,7 @@ class AsyncPeer(Wrapper[Peer]):
 
     Await its calls, from any number of tasks. Cancelling a task stops its work, and a cancelled
     fetch resumes later. Callbacks such as ``progress`` run in other threads, never in the event
-    loop. ``docs/asyncio.md`` is the guide.
+    loop. ``docs/library.md`` is the guide.
 
     Example:
         >>> async with peer.AsyncPeer(["127.0.0.1:7000"]) as one:

@@ -144,10 +144,13 @@ def is_due_in_each_run(item: pytest.Item) -> bool:
 
 @cache
 def promised_tests() -> tuple[str, ...]:
-    """The chaos tests, and those that ``safety.md`` names. Of ``tests/compat``, only the tests of
-    stored data count."""
+    """The chaos tests, the tests of stored data, and the files and stories that ``safety.md``
+    names."""
     page = Path(__file__).parents[1].joinpath("docs/safety.md").read_text(encoding="utf-8")
-    named = {*re.findall(r"`(tests/[\w/.]+)`", page)} - {"tests/compat/"}
+    named = re.findall(r"`(tests/[\w/.]+)`", page)
+    for test, file in re.findall(r"\[`(\S+)`\]\(\.\./(tests/\S+\.py)\)", page):
+        # The mutants that share a file with a story may be extended.
+        named.append(f"{file}::{test}" if "[" in test else file)
     return "tests/chaos/", "tests/compat/test_data_of_", *named
 
 

@@ -1,4 +1,4 @@
-"""The pages under docs/: what they name exists, and docs/cli.md is the command line as it is."""
+"""The pages under docs/: what they name exists, and each promise has a test."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ import re
 from functools import cache
 from pathlib import Path
 
-import cli_page
 import pytest
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -79,6 +78,15 @@ def test_every_page_is_in_the_list() -> None:
     assert {page for page in PAGES if page != "docs/README.md"} <= listed
 
 
-def test_the_page_of_the_command_line_is_current() -> None:
-    """Broken: the page lists an option that ``--help`` does not have, or the other way round."""
-    assert text("docs/cli.md") == cli_page.page(), f"docs/cli.md is stale: run {cli_page.COMMAND}"
+def test_each_promise_has_a_name_and_a_test_that_exists() -> None:
+    """Broken: a promise rests on a test that was renamed or removed, or on none."""
+    page = text("docs/safety.md").partition("\n## Not promised")[0]
+    page = re.sub(r"### Which reads.*?\n## ", "", page, flags=re.DOTALL)
+    stories = "".join(path.read_text() for path in ROOT.glob("tests/sim/fleet/*stories.py"))
+    promises = re.findall(r"^- (.+)", page, re.MULTILINE)
+    assert len(promises) > 50, "the search misses promises"
+    for promise in promises:
+        assert re.fullmatch(r"\*\*[\w ]+\.\*\* .+tests/\S+\)", promise)
+        for test, story, file in re.findall(r"`(test_\w+)\[?(\w*)\]?`\]\(\.\./(.+?)\)", promise):
+            assert f"def {test}(" in text(file)
+            assert not story or f"def {story}(" in stories

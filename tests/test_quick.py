@@ -33,7 +33,7 @@ SOURCES = {
         ("tests/unit/peer/agent/test_plan.py", {"test_plan"}),
         ("tests/unit/peer/agent/test_deleted.py", set()),
         ("tests/conftest.py", {"test_room", "test_plan", "test_node"}),
-        ("docs/store.md", {"test_docs"}),
+        ("docs/agent.md", {"test_docs"}),
         ("LICENSE", set()),
     ],
 )

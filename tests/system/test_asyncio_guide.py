@@ -1,4 +1,4 @@
-"""docs/asyncio.md: its examples run in order, and its table has every call."""
+"""docs/library.md, "asyncio": its examples run in order, and its table has every call."""
 
 import inspect
 import re
@@ -10,7 +10,8 @@ from processes import python
 from peer.async_peer import AsyncPeer
 from tracker_raft import AsyncTrackerClient
 
-TEXT = (Path(__file__).parents[2] / "docs/asyncio.md").read_text(encoding="utf-8")
+PAGE = (Path(__file__).parents[2] / "docs/library.md").read_text(encoding="utf-8")
+TEXT = PAGE.partition("\n## asyncio\n")[2]
 
 
 @pytest.mark.full

@@ -11,7 +11,7 @@ import tracker_raft
 from tracker_raft import OutcomeUnknown, TrackerClient
 
 DOCS = Path(__file__).parents[2] / "docs"
-TEXT = (DOCS / "library.md").read_text(encoding="utf-8")
+TEXT = (DOCS / "library.md").read_text(encoding="utf-8").partition("\n## asyncio\n")[0]
 EXAMPLES = re.findall(r"^```python\n(.*?)^```$", TEXT, re.MULTILINE | re.DOTALL)
 
 

@@ -1,4 +1,4 @@
-"""docs/python.md: what it names is there, and it names every method and error."""
+"""docs/python.md: what it names is there, and it names every error."""
 
 from __future__ import annotations
 
@@ -24,10 +24,3 @@ def test_every_public_name_stands_there_and_is_importable() -> None:
         and issubclass(value, tracker_raft.P2PError)
     }
     assert errors - {"P2PError"} <= set(capitalized)
-    for name in dir(tracker_raft.TrackerClient):
-        if not name.startswith("_") and name not in OWN:
-            assert f"`{name}`" in TEXT, name
-
-
-OWN = {"call", "close", "config", "configured", "endpoint", "endpoints", "seen", "backup"}
-"""What stands in their docstrings alone."""

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from agent_world import socket_directory
 from processes import python
-from waiting import LIMIT_S
+from waiting import LIMIT_S, wait_until
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 README = (ROOT / "README.md").read_text(encoding="utf-8")
@@ -24,12 +24,13 @@ def blocks(language: str) -> list[str]:
     return re.findall(rf"^```{language}\n(.*?)^```$", README, re.MULTILINE | re.DOTALL)
 
 
-def test_two_lines_do_all_the_set_up() -> None:
+def test_each_set_up_is_one_line() -> None:
     """Broken: someone who copies a set-up line gets half of it, or CI runs another one."""
     lines = [block for block in blocks("sh") if block.startswith("python3 -m venv")]
-    assert [line.count("\n") for line in lines] == [1, 1], "two blocks of one line each"
-    assert lines[0].rstrip().endswith("p2p-cluster demo")
-    assert lines[1].rstrip().endswith("-m pytest -n auto")
+    assert [line.count("\n") for line in lines] == [1, 1, 1], "three blocks of one line each"
+    assert lines[0].rstrip().endswith("pip install -q .")
+    assert lines[1].rstrip().endswith("p2p-cluster demo")
+    assert lines[2].rstrip().endswith("-m pytest -n auto")
 
 
 @pytest.mark.cold
@@ -60,7 +61,7 @@ VARYING = (
     r"\b(n\d|leader|follower)\b",  # who was elected
     r"(?<=^agent )\S+|^\S+(?= has )",  # the host's name
     r"(?<=^reserve ).*",  # the size of the disk
-    r"(?<=MB in )[^,]+",  # a duration
+    r"(?<=MB in ).+?(?=, from)",  # a duration and a rate
 )
 
 
@@ -97,16 +98,35 @@ def test_the_console_lines_run_as_written(own_machine: Path, agent_socket: Path)
             timeout=LIMIT_S,
         )
 
+    jobs: list[subprocess.Popen[bytes]] = []
+
+    def start(line: str, last_shown: str) -> str:
+        log = own_machine / "job.log"
+        with log.open("wb") as out:
+            words = shlex.split(line)
+            job = subprocess.Popen(words, cwd=own_machine, env=environment, stdout=out, stderr=out)
+        jobs.append(job)
+        wait_until(lambda: last_shown in log.read_text() or job.poll() is not None, last_shown)
+        return log.read_text()
+
     try:
         for line, *shown in steps:
-            done = run(line)
-            printed = done.stdout + done.stderr
-            assert done.returncode == 0, f"{line}: {printed}"
+            if line.endswith("&"):
+                printed = start(line.removesuffix("&"), shown[-1])
+            else:
+                done = run(line)
+                printed = done.stdout + done.stderr
+                assert done.returncode == 0, f"{line}: {printed}"
             assert not re.search(r"^(warning|note):", printed, re.MULTILINE), f"{line}: {printed}"
             assert comparable(shown) <= comparable(printed.splitlines()), f"{line}: {printed}"
             if line.startswith("p2p-cluster get"):
                 assert run("p2p-cluster status").returncode == 3, "a tracker is down"
+                assert [job.wait(LIMIT_S) for job in jobs] == [0], "the share ends by itself"
     finally:
+        for job in jobs:
+            job.kill()
+            job.wait()
         run("p2p-cluster agent --stop")
         run("p2p-cluster down")
     assert (own_machine / "copy.bin").read_bytes() == content
+    assert (own_machine / "stable.bin").read_bytes() == content

@@ -21,7 +21,7 @@ class AsyncTrackerClient(Wrapper[TrackerClient]):
 
     Await its calls. ``files``, ``placements``, ``agents`` and ``watch`` work with ``async for``.
     Cancelling a task ends its call, but a cancelled write may still have happened. The calls for
-    operators are on :attr:`blocking`. ``docs/asyncio.md`` is the guide.
+    operators are on :attr:`blocking`. ``docs/library.md`` is the guide.
 
     Example:
         >>> async with AsyncTrackerClient(["127.0.0.1:7000"]) as client:

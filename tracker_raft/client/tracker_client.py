@@ -171,8 +171,8 @@ class TrackerClient(
         status()                     read the state of a tracker
 
     A reference is ``NAME``, ``NAME@TAG``, ``NAME@vN``, a :class:`FileRecord`, or a result that has
-    a ``record``. ``docs/library.md`` is the guide. ``docs/python.md`` also lists the methods for
-    operators, agents and peers.
+    a ``record``. ``docs/library.md`` is the guide. The other methods are for operators, agents and
+    peers.
 
     A pickled client holds the addresses and the directory of its credentials, and no key.
 
@@ -664,7 +664,7 @@ class TrackerClient(
 
     def stats(self, *, deadline_s: Duration | None = None) -> dict[str, Any]:
         """Return statistics on all trackers, the busiest files and who lacks them, as one tracker
-        sees them. ``docs/metrics.md`` lists the fields. Raises
+        sees them. ``docs/internals/stats.md`` lists the fields. Raises
         :class:`~tracker_raft.errors.UnknownOperation` if that tracker is older than 0.2.0."""
         operation = commands.ReadStats()
         reply = self.call(operation, deadline_s=deadline_s)

@@ -26,7 +26,8 @@ class Status(Operation):
 @control("stats", role=READER, phrase=None)
 class ReadStats(Operation):
     """The cluster as this tracker sees it. Reply: ``{"json": text}`` with the document that
-    ``docs/metrics.md`` describes. Readers and publishers get only what ``rollout`` and ``agents``
+    ``docs/internals/stats.md`` describes.
+    Readers and publishers get only what ``rollout`` and ``agents``
     show them."""
 
 

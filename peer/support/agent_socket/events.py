@@ -1,7 +1,7 @@
 """Encodes and decodes the JSON events with which an agent reports on a fetch, or orders a
 worker to load a version. Pure.
 
-The former are those of ``get --json`` (``docs/fetching.md``), and ``failed`` with the keys of an
+The former are those of ``get --json`` (``docs/settings.md``), and ``failed`` with the keys of an
 error. Readers ignore what they do not know, so that releases can be mixed.
 """
 

@@ -1,4 +1,4 @@
-"""What jobs may do to the tags of a data set, written from docs/datasets.md.
+"""What jobs may do to the tags of a data set, written from docs/reading.md.
 
 Files are a dict from path to bytes, and ``tags`` a dict from tag to version number.
 """

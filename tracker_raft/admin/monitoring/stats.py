@@ -1,6 +1,6 @@
 """``/stats``: one JSON document with all that the live page and ``top`` show.
 
-``docs/metrics.md`` lists its fields.
+``docs/internals/stats.md`` lists its fields.
 """
 
 from __future__ import annotations
