@@ -44,8 +44,16 @@ HEADLINES = (
 )
 
 
+def _worst(cases: Mapping[str, Measured]) -> list[Headline]:
+    rows = [(row, name, at) for name, one in cases.items() for at, row in enumerate(one.rows)]
+    return [
+        Headline(name, at, f"**our worst ratio, {row.ratio:.1f}:** {row.case}")
+        for row, name, at in sorted(rows, key=lambda one: one[0].ratio)[-1:]
+    ]
+
+
 def section(cases: Mapping[str, Measured]) -> str:
     """The table, between the markers of :mod:`page`."""
     head = "| case | tracker-raft | compared with |", "|---|--:|---|"
-    table = "\n".join((*head, *(one.line(cases) for one in HEADLINES)))
+    table = "\n".join((*head, *(one.line(cases) for one in (*HEADLINES, *_worst(cases)))))
     return "\n\n".join((page.BEGIN, table, page.END))
