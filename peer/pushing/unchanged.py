@@ -7,10 +7,13 @@ that listing. Otherwise the version's signed hash of it shows whether objects we
 
 from __future__ import annotations
 
+import glob
 import hashlib
+import heapq
 from collections.abc import Sequence
 from contextlib import suppress
 
+from peer.content.file_filter import PATTERNS_MAX
 from peer.content.manifest import FileEntry, Kind, Manifest, decode
 from peer.transfer.delta import pushed_files
 from peer.transfer.origin.draft import draft_of, listing_id
@@ -31,8 +34,17 @@ def unchanged(
     if origin_note(url, listing_id(common)) == note:
         listing = draft
     same = {*draft.files} & {*(() if listing is None else listing.files)}
-    paths = {one.path for one in same} & {one.path for one in common if one.is_pinned}
+    certain = {one.path for one in common if one.is_pinned and not one.has_only_a_time}
+    paths = {one.path for one in same} & certain
     return [one for one in old.files if one.path in paths]
+
+
+def patterns_for(found: Sequence[FileEntry], old: Manifest) -> tuple[list[str], list[str]]:
+    """Return what a fetch of ``old`` includes and excludes, to get ``found`` and little else."""
+    if len(found) <= PATTERNS_MAX:
+        return [f"/{glob.escape(one.path)}" for one in found], []
+    largest = heapq.nlargest(PATTERNS_MAX, {*old.files} - {*found}, key=lambda one: one.size)
+    return [], [f"/{glob.escape(one.path)}" for one in largest]
 
 
 def remember_listing(url: str, content: bytes, draft: Manifest) -> None:

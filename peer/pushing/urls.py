@@ -29,7 +29,7 @@ from peer.pushing.restarts import takers
 from peer.pushing.run import Push
 from peer.pushing.served import is_served
 from peer.pushing.staged import place_in_order
-from peer.pushing.unchanged import known_listing, remember_listing, unchanged
+from peer.pushing.unchanged import known_listing, patterns_for, remember_listing, unchanged
 from peer.support.scratch import scratch_directory
 from peer.support.throttle import Throttle
 from peer.transfer.origin.draft import Draft, draft_of, listing_id
@@ -118,7 +118,7 @@ class UrlPublication:
                 self.url = origin.pinned_url if isinstance(origin, ArtifactOrigin) else self.url
                 pushed = self._publish(reader, files, is_new=not before)
         except OriginError as error:
-            if is_listed or not may_bind or isinstance(error, IndexPage):
+            if is_listed or not may_bind:
                 raise
             bound = self._bind()
             _log.warning(
@@ -151,11 +151,12 @@ class UrlPublication:
     def _publish(self, reader: LoneReader, files: Sequence[OriginFile], *, is_new: bool) -> Pushed:
         if not files:  # a volume that is not mounted looks like this
             raise NotPushed(f"{self.url} has no files; nothing was published. Check the URL")
+        _refuse_index_page(self.url, files)
         draft, newest = draft_of(files), self._newest()
         if self.sha256 and draft.kind is not Kind.FILE:
             raise BadRequest(f"{self.url} is a directory; leave --sha256 out, which is for a file")
         note = origin_note(self.url, listing_id(files))
-        is_pinned = all(one.is_pinned for one in files)
+        is_pinned = all(one.is_pinned for one in files) and not self.request.anew
         if newest and newest.origin_note == note and is_pinned and self._is_served(newest):
             return self._tagged(newest)
         meta, origin = self._meta(note), reader.origin
@@ -212,6 +213,8 @@ class UrlPublication:
     def _unchanged(self, files: Sequence[OriginFile], place: Path | None) -> list[FileEntry]:
         """Return the files that peers have already, and fetch them to ``place``."""
         peer, limit = self.peer, self.limit
+        if self.request.anew:
+            return []
         with suppress(P2PError, OSError):  # then the origin gives them
             last = peer.resolve(self.request.name, fresh=True).record if files[0].path else None
             if last is None or last.origin != self.url or not self._is_served(last):
@@ -220,9 +223,11 @@ class UrlPublication:
             listing = known_listing(self.url, last.content)
             found = unchanged(self.url, files, old, last.origin_note, listing)
             if found and place is not None:
-                peer.fetch(last.content, place, deadline_s=limit.rest() if limit else None)
+                include, exclude = patterns_for(found, old)
+                left_s = limit.rest() if limit else None
+                peer.fetch(last.content, place, include=include, exclude=exclude, deadline_s=left_s)
                 for entry in {*old.files} - {*found}:
-                    (place / entry.path).unlink()
+                    (place / entry.path).unlink(missing_ok=True)
             return found
         for rest in place.parent.iterdir() if place else ():
             shutil.rmtree(rest, ignore_errors=True)
@@ -288,8 +293,8 @@ class UrlPublication:
         if names_a_registry(url):
             with closing(ArtifactOrigin(url, self.peer.settings.origins)) as origin:
                 url = _pinned(origin)
-        elif names_a_folder(url):
-            _refuse_index_page(url, self.peer.settings.origins)
+        elif names_a_folder(url) and not self.sha256:
+            _refuse_index_page(url, _listed_if_possible(url, self.peer.settings.origins))
         bind = partial(
             client.bind_origin,
             name,
@@ -332,14 +337,20 @@ def _in_temporary_directory() -> Iterator[None]:
         ) from None
 
 
-def _refuse_index_page(url: str, allowed: Sequence[str]) -> None:
-    try:
-        with closing(open_origin(url, allowed)) as origin:
-            origin.describe()
-    except IndexPage:
-        raise
-    except (OriginError, Interrupted):
-        pass  # a binding needs no access from this machine
+def _refuse_index_page(url: str, files: Sequence[OriginFile]) -> None:
+    if any(one.is_index_page and not one.sha256 for one in files):
+        raise IndexPage(
+            f"{url} gives the HTML page of a folder, and HTTP cannot list its files; nothing was "
+            f"published. Publish the URL of one file, or download the files and push them. If it "
+            f"is the file that you mean, give --sha256"
+        )
+
+
+def _listed_if_possible(url: str, allowed: Sequence[str]) -> Sequence[OriginFile]:
+    """A binding needs no access from this machine."""
+    with suppress(OriginError, Interrupted), closing(open_origin(url, allowed)) as origin:
+        return origin.describe()
+    return ()
 
 
 def _pinned(origin: ArtifactOrigin) -> str:

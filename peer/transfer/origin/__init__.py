@@ -21,6 +21,7 @@ reading it.
   :mod:`credentials`: passwords and tokens of this user.
 * :mod:`whole`: reads without the swarm; :mod:`rereading`: reads a version whose copies are gone;
   :mod:`spool`: keeps the pieces that were hashed for that.
+* :mod:`redirects`: tells apart the files to which a redirect leads. Pure.
 * :mod:`patience`: time limits for the calls of other packages.
 * :mod:`replies`: compares the status, headers and body of a reply with each other.
 * :mod:`publishing`: serves and publishes a name once its files are read.

@@ -142,7 +142,10 @@ class BoundFetch:
                 if self._given is not None or self._stopped():
                     raise
                 if attempt == ATTEMPTS_MAX:
-                    cure = "Fetch again once the origin's files are intact and stay unchanged"
+                    cure = (
+                        "Fetch again once the origin's files are intact and stay unchanged. A URL "
+                        "that leads to several mirrors must be published with --sha256"
+                    )
                     raise OriginChanged(f"{error.message}. {cure}") from error
         raise AssertionError("the last attempt returns or raises")
 

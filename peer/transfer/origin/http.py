@@ -17,12 +17,13 @@ from urllib3 import BaseHTTPResponse as Reply
 from peer.transfer.origin.address import KeptAddress
 from peer.transfer.origin.files import (
     PUSH_INSTEAD,
-    IndexPage,
     Interrupted,
     OriginChanged,
     OriginError,
     OriginFile,
+    OriginRefused,
 )
+from peer.transfer.origin.redirects import telling_path, unsigned
 from peer.transfer.origin.replies import check_codings, contradiction, extent_of, up_to
 from peer.transfer.origin.session import Session, chunks_of, is_same_server
 from peer.transfer.origin.urls import names_a_folder
@@ -53,13 +54,6 @@ class HttpOrigin:
     def describe(self) -> Sequence[OriginFile]:
         with self._get(0, 1) as reply:
             target = reply.url or self._url
-            is_page = reply.headers.get("Content-Type", "").lower().startswith("text/html")
-            if is_page and (names_a_folder(self._url) or names_a_folder(target)):
-                raise IndexPage(
-                    f"{self._url} gives the HTML page of a folder, and HTTP cannot list its files; "
-                    f"nothing was read. Publish the URL of one file, or download the files and "
-                    f"push them"
-                )
             extent, headers = extent_of(self._url, reply.status, reply.headers), reply.headers
             size = extent.size
             self.has_ranges = reply.status in (206, 416) or extent.end < size
@@ -71,7 +65,15 @@ class HttpOrigin:
                     raise contradiction(self._url, "its size depends on the range that is read")
         if headers.get("Last-Modified", "") == headers.get("Date"):
             time.sleep(CLOCK_STEP_S)  # until then, another write may keep the version
-        return [OriginFile("", size, _version_of(headers), target=target * (target != self._url))]
+        is_page = headers.get("Content-Type", "").lower().startswith("text/html")
+        is_shown = is_page and "Content-Disposition" not in headers
+        file = OriginFile(
+            *("", size, _version_of(headers)),
+            target=target * (target != self._url),
+            target_path=telling_path(self._url, target, _version_of(headers)),
+            is_index_page=is_shown and (names_a_folder(self._url) or names_a_folder(target)),
+        )
+        return [file]
 
     def read(self, file: OriginFile, start: int, end: int) -> Iterator[bytes]:
         """Yield a byte range of the file, and check that its size and version are unchanged.
@@ -111,14 +113,17 @@ class HttpOrigin:
     @contextmanager
     def _get_same(self, file: OriginFile, start: int, end: int) -> Iterator[Reply]:
         """Request a range of the file that was described. Two files can have one ETag, so the first
-        target is asked if the redirect now leads to another path."""
+        target is asked if the redirect now leads elsewhere."""
         with self._get(start, end, file.address) as reply:
-            paths = {urlsplit(one).path for one in (file.target, reply.url or self._url)}
-            is_twin = len(paths) > 1 and _version_of(reply.headers) == file.version != ""
-            if file.sha256 or not (file.target and is_twin):
+            now = reply.url or self._url
+            is_twin = not file.sha256 and _version_of(reply.headers) == file.version != ""
+            if is_twin and not file.target and telling_path(self._url, now, file.version):
+                raise OriginChanged(f"{self._url} changed while it was read: it now redirects")
+            is_elsewhere = file.target and unsigned(now) != unsigned(file.target)
+            if not (is_twin and is_elsewhere):
                 yield reply
                 return
-        moved = f"{self._url} now redirects to another path, and the first one cannot be read"
+        moved = f"{self._url} now redirects to another address, and the first one cannot be read"
         with ExitStack() as ends:
             try:  # these errors name the target
                 credentials = self._credentials if is_same_server(self._url, file.target) else None
@@ -126,8 +131,12 @@ class HttpOrigin:
                 reply = ends.enter_context(first._get(start, end))
             except Interrupted as error:
                 raise Interrupted(moved, retry_after_s=error.retry_after_s) from None
-            except OriginError:
-                raise OriginChanged(f"{moved}. If both give one file, give --sha256") from None
+            except OriginError as error:
+                has_expired = isinstance(error, OriginRefused) and error.status in (401, 403, 410)
+                if has_expired:
+                    reply = ends.enter_context(self._get(start, end))
+                if not has_expired or urlsplit(reply.url or "").path != urlsplit(file.target).path:
+                    raise OriginChanged(f"{moved}. If both give one file, give --sha256") from None
             yield reply
 
     def _get(

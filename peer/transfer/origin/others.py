@@ -42,8 +42,9 @@ STEP_S: Final = 5.0
 """Requests are sized to take this long at most."""
 SHRINK: Final = 8
 """The factor by which a request that timed out is made smaller, down to ``PROGRESS_BYTES``."""
+_TAGS: Final = "ETag", "etag", "generation", "md5Hash", "checksum", "xet_hash", "sha", "hex"
 _VERSIONS: Final = (
-    *("ETag", "etag", "generation", "md5Hash", "checksum", "xet_hash", "sha", "hex"),
+    *_TAGS,
     *("LastModified", "last_modified", "mtime", "updated", "modify", "modificationTime"),
 )
 """The keys under which file systems report the version of a file, the best first."""
@@ -221,7 +222,8 @@ class FsspecOrigin:
         if not version:
             with suppress(NotImplementedError):
                 version = str(self._ask("modified", place) or "")
-        return OriginFile(path, int(info["size"]), version.strip('"'), place=place)
+        size, has_tag = int(info["size"]), any(map(info.get, _TAGS))
+        return OriginFile(path, size, version.strip('"'), place=place, has_only_a_time=not has_tag)
 
 
 def file_system(url: str) -> Any:

@@ -64,7 +64,8 @@ class Rereading:
         if draft.size != self._record.size or state in self._known.changed:
             raise self._changed()
         note = origin_note(self._record.origin, listing)
-        if note != self._record.origin_note and self._is_superseded():
+        is_direct = not any(one.target for one in files)  # a target may differ for equal bytes
+        if is_direct and note != self._record.origin_note and self._is_superseded():
             raise self._changed()
         try:
             if download.store is None:

@@ -24,7 +24,7 @@ from peer.support.throttle import Throttle
 from peer.tasks import Cancel, Scope, interrupted_by, wait_for
 from peer.transfer.origin.checking import new_hashes
 from peer.transfer.origin.draft import Draft, draft_of
-from peer.transfer.origin.files import Origin, OriginError, OriginFile, Pause, read_all
+from peer.transfer.origin.files import Interrupted, Origin, OriginError, OriginFile, Pause, read_all
 from peer.transfer.origin.opening import open_origin
 from tracker_raft.protocol.origins import READERS
 
@@ -123,7 +123,9 @@ class LoneReader:
                 yield span, bytes(piece)
 
     def _for_each(self, count: int, read: Callable[[LoneReader, int], None]) -> None:
-        """Call ``read`` for each number. The first failure stops all readers."""
+        """Call ``read`` for each number. The first lasting failure stops all readers. An origin
+        may limit its connections, so a reader that it turns away leaves its file for later."""
+        later = list[int]()
         numbers, stop, errors = iter(range(count)), Cancel(), list[Exception]()
         if (another := self.another) is None or min(count, self.readers) < 2:
             for number in numbers:
@@ -139,7 +141,13 @@ class LoneReader:
                 with interrupted_by(stop), closing(another()) as origin:
                     for number in numbers:
                         pause(0)
-                        read(replace(self, origin=origin, pause=pause), number)
+                        try:
+                            read(replace(self, origin=origin, pause=pause), number)
+                        except OriginError as error:
+                            if not isinstance(error.__cause__, Interrupted):
+                                raise
+                            later.append(number)
+                            return
             except Exception as error:  # noqa: BLE001 the caller's thread raises it
                 errors.append(error)
                 stop.set()
@@ -155,6 +163,8 @@ class LoneReader:
                 stop.set()
         if errors:
             raise errors[0]
+        for number in (*later, *numbers):
+            read(self, number)
 
 
 @contextmanager

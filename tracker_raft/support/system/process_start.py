@@ -33,7 +33,7 @@ def _start_time_without_proc(pid: int) -> str | None:
 
     try:
         process = psutil.Process(pid)
-        if process.status() == psutil.STATUS_ZOMBIE:
+        if process.status() == psutil.STATUS_ZOMBIE and process.num_threads() <= 1:
             return None
         return f"{process.create_time():.2f}"
     except psutil.NoSuchProcess:

@@ -1,158 +1,173 @@
-"""``publish`` reads objects side by side, only changed ones, and never takes old bytes for new."""
+"""A URL is published again, and the version that the call reports can be fetched."""
 
-import itertools
-import shutil
-import threading
-from dataclasses import replace
+from contextlib import ExitStack, contextmanager
 
 import pytest
 from agent_world import running_agent, socket_directory
 from origin_world import NAME, quick_world
-from waiting import LIMIT_S, wait_until
+from registries import Registry
+from waiting import wait_until
 
-from peer.pushing.request import PushRequest
+from bench.harness.hub import FakeHub
+from peer.pushing import run, served
+from peer.pushing.request import NotPushed, PushRequest
+from peer.pushing.restarts import takers
 from peer.pushing.urls import UrlPublication
 from peer.transfer.download import last_resort
-from peer.transfer.origin.files import IndexPage, OriginChanged, OriginError
-from peer.transfer.origin.local import LocalOrigin
 
-pytestmark = pytest.mark.full
-ONE, TWO = b"1" * 100_000, b"2" * 100_000
+DATA, STABLE = b"weights", f"{NAME}@stable"
+each_scheme = pytest.mark.parametrize("world", ["http", "hf", "oci"], indirect=True)
 
 
 @pytest.fixture
-def world(tmp_path, monkeypatch):
-    def read(origin, file, start, end):
-        world.on_read(file.path)
-        return real(origin, file, start, end)
-
-    real = LocalOrigin.read
-    monkeypatch.setattr(LocalOrigin, "read", read)
-    monkeypatch.setenv("P2P_STATE_DIR", str(tmp_path / "state"))
-    monkeypatch.setattr(last_resort, "QUIET_S", LIMIT_S)
-    with (
-        quick_world(tmp_path, ONE, monkeypatch) as world,
-        socket_directory() as sockets,
-        running_agent(tmp_path / "store", world.client, sockets / "s"),
-    ):
-        wait_until(lambda: [*world.client.agents()], "the agent is there")
-        world.top, world.read, world.copies = tmp_path / "origin", [], itertools.count()
-        world.on_read = world.read.append
-        (world.top / "d").mkdir(parents=True)
-        for path in ("a", "b", "d/c"):
-            (world.top / path).write_text(path)
+def world(request, tmp_path, monkeypatch):
+    """Its ``url`` and its ``local`` path have equal files. ``allowed`` gives access to the URL."""
+    monkeypatch.setattr(last_resort, "QUIET_S", 0)
+    scheme = getattr(request, "param", "http")
+    with ExitStack() as ends, quick_world(tmp_path, DATA, monkeypatch) as world:
+        world.local = tmp_path / "local"
+        world.local.mkdir()
+        (world.local / "w").write_bytes(DATA)
+        if scheme == "hf":
+            hub = ends.enter_context(FakeHub())
+            hub.push("org/m", {"w": DATA})
+            monkeypatch.setenv("HF_ENDPOINT", hub.url)
+            world.url, world.allowed = "hf://org/m", "hf://org/"
+        elif scheme == "oci":
+            monkeypatch.setenv("REGISTRY_AUTH_FILE", str(tmp_path / "auth.json"))
+            world.registry = registry = ends.enter_context(Registry())
+            registry.add_artifact("m", "v1", {"w": DATA})
+            world.url, world.allowed = f"oci://{registry.host}/m:v1", f"oci+http://{registry.host}/"
+        else:
+            world.url = world.allowed = world.server.url
+            world.local /= "w"
         yield world
 
 
-def publish(world, url="", tag="stable"):
-    url = url or world.top.as_uri()
-    world.read.clear()
-    with world.peer(url) as peer:
-        return UrlPublication(peer, PushRequest("", NAME, tag=tag), url).run()
+def publish(world, tag="stable", **terms):
+    with world.peer(world.allowed) as peer:
+        return UrlPublication(peer, PushRequest("", NAME, tag, **terms), world.url).run()
 
 
-def fetched(world):
-    return world.fetch(world.peer(), str(next(world.copies)), seed=False).path
+def fetched(world, *, has_access):
+    peer = world.peer(world.allowed if has_access else world.directory.as_uri())
+    path = peer.fetch(STABLE, world.directory / "copy").path
+    return (path / "w" if path.is_dir() else path).read_bytes()
 
 
-def files_in(top):
-    return {one.relative_to(top): one.read_bytes() for one in top.rglob("*") if one.is_file()}
+def share_and_leave(world):
+    with world.peer() as peer:
+        peer.share(world.local, NAME)
 
 
-def test_objects_are_read_side_by_side(world):
-    together = threading.Barrier(3, timeout=LIMIT_S)
-    world.on_read = lambda _: together.wait()
+@contextmanager
+def agent(world, store="store", **options):
+    """It has no access to the origin."""
+    count = len(takers(world.client.agents(), None))
+    with (
+        socket_directory() as place,
+        running_agent(world.directory / store, world.client, place / "a", **options),
+    ):
+        wait_until(lambda: len(takers(world.client.agents(), None)) > count, "it is registered")
+        yield
+
+
+@each_scheme
+def test_a_lost_version_without_an_origin_is_followed_by_one_with_the_url(world):
+    share_and_leave(world)
+    done = publish(world)
+    assert (done.created, done.pushed.record.origin) == (True, done.url)
+    assert fetched(world, has_access=True) == DATA
+
+
+@each_scheme
+@pytest.mark.parametrize(("first", "version"), [(share_and_leave, 2), (publish, 1)])
+def test_agents_get_the_files_of_a_version_without_a_copy(world, first, version):
+    first(world)
+    with agent(world):
+        done = publish(world).pushed
+        assert (done.version, len(done.holders)) == (version, 1)
+        assert fetched(world, has_access=False) == DATA
+
+
+def test_a_wait_ends_although_the_hosts_cannot_read_the_origin(world):
+    publish(world, meta={"day": 1})
+    world.client.place(STABLE)
+    with agent(world):
+        done = publish(world, wait=True).pushed
+        assert (done.version, done.record.meta) == (1, {"day": "1"})
+        assert [one.is_complete for one in done.rollouts] == [True]
+
+
+@pytest.mark.parametrize("world", ["oci"], indirect=True)
+def test_a_lost_version_of_a_deleted_artifact_does_not_stand_for_an_equal_one(world):
     publish(world)
-    assert files_in(fetched(world)) == files_in(world.top)
+    world.registry.manifests.clear()
+    world.registry.add_artifact("other", "v1", {"w": DATA})
+    world.url = world.url.replace("/m:", "/other:")
+    assert publish(world).created
+    assert fetched(world, has_access=True) == DATA
 
 
-def test_one_object_that_fails_publishes_nothing(world):
-    world.on_read = lambda path: path == "b" and (world.top / "b").write_text("changed")
-    with pytest.raises(OriginError, match="changed"):
+def test_a_seeder_that_only_the_trackers_list_is_no_copy(world, monkeypatch):
+    monkeypatch.setattr(served, "ANSWER_S", 0.1)
+    share_and_leave(world)
+    (other := world.peer()).listen()
+    address = str(other.sources.service.local_address)
+    world.client.join("dead", address, world.client.lookup(NAME).content, complete=True)
+    assert publish(world).created
+
+
+def test_an_unchanged_listing_proves_nothing_without_a_copy(world):
+    world.server.version = lambda: {"ETag": '"always"'}
+    publish(world)
+    again = publish(world)
+    assert not again.created
+    assert "only the origin has" in again.pushed.warning
+    world.server.data = DATA.upper()
+    assert publish(world).created
+    assert fetched(world, has_access=True) == DATA.upper()
+
+
+def test_a_served_version_with_an_unchanged_listing_is_not_read(world):
+    publish(world)
+    world.peer().share(world.local, f"{NAME}@v1")
+    world.server.requests.clear()
+    done = publish(world, "next")
+    assert (done.created, done.pushed.warning, len(world.server.requests)) == (False, "", 1)
+    assert world.client.lookup(f"{NAME}@next").version == 1
+
+
+def test_a_change_of_equal_size_is_found_at_a_url_without_a_validator(world):
+    world.server.version = dict
+    publish(world)
+    world.peer().share(world.local, f"{NAME}@v1")
+    assert not publish(world).created
+    world.server.data = DATA.upper()
+    assert publish(world).created
+    assert fetched(world, has_access=True) == DATA.upper()
+
+
+def test_a_pushed_version_keeps_its_number_and_its_number_of_copies(world):
+    with agent(world, "a"), agent(world, "b"):
+        world.peer().push(world.local, NAME, copies=1)
+        done = publish(world).pushed
+        assert (done.version, len(done.holders)) == (1, 1)
+        assert world.client.copies(STABLE).wanted == 1
+
+
+def test_no_tag_moves_if_agents_refuse_the_files_of_a_lost_version_without_an_origin(world):
+    share_and_leave(world)
+    with agent(world, limit_bytes=1), pytest.raises(NotPushed):
         publish(world)
-    assert not [*world.client.files()]
+    assert not world.client.lookup(NAME).tags
 
 
-@pytest.mark.parametrize(
-    ("path", "text", "is_same_machine", "read"),
-    [
-        ("new", "n", False, ["new"]),
-        ("a", "A", True, ["a"]),
-        ("a", None, True, []),
-        ("a", "A", False, ["a", "b", "d/c"]),
-    ],
-)
-def test_only_objects_that_may_have_changed_are_read(world, path, text, is_same_machine, read):
-    publish(world)
-    (world.top / path).write_text(text) if text else (world.top / path).unlink()
-    if not is_same_machine:
-        shutil.rmtree(world.directory / "state/pushed")
-    assert publish(world).created and sorted(world.read) == read
-    assert files_in(fetched(world)) == files_in(world.top)
-
-
-def test_an_object_without_a_version_is_read_each_time(world, monkeypatch):
-    real = LocalOrigin.describe
-    monkeypatch.setattr(
-        LocalOrigin, "describe", lambda o: [replace(f, version="") for f in real(o)]
-    )
-    monkeypatch.setattr(LocalOrigin, "read", lambda _, f, *__: [(world.top / f.path).read_bytes()])
-    publish(world)
-    (world.top / "a").write_text("A")
-    publish(world)
-    assert files_in(fetched(world)) == files_in(world.top)
-
-
-def redirect(server, target_for, twins):
-    def first(handler, number):
-        if handler.path == "/file.bin":
-            handler.reply(302, {"Location": target_for(number), "Content-Length": "0"})
-        elif handler.path not in twins:
-            handler.reply(404, {"Content-Length": "0"})
-        server.data = twins.get(handler.path)
-        return server.data is None
-
-    server.version, server.answer_first = lambda: {"ETag": '"same"'}, first
-
-
-@pytest.mark.parametrize("paths", [("/1", "/2"), ("/get?id=1", "/get?id=2")])
-def test_a_redirect_that_has_moved_to_a_twin_makes_a_version(world, paths):
-    for path, data in zip(paths, (ONE, TWO), strict=True):
-        redirect(world.server, lambda _, path=path: path, {path: data})
-        assert [publish(world, world.server.url).created for _ in range(2)] == [True, False]
-        assert fetched(world).read_bytes() == data
-    assert world.server.sent == len(ONE + TWO)
-
-
-@pytest.mark.parametrize("stays", [True, False])
-def test_a_redirect_that_moves_during_a_read_mixes_no_twins(world, stays):
-    def target_for(number):
-        if number > 3 and not stays:
-            twins.pop("/1?secret", None)
-        return "/2" if number > 3 else "/1?secret"
-
-    twins, world.server.cut_after = {"/1?secret": ONE, "/2": TWO}, 60_000
-    redirect(world.server, target_for, twins)
-    if stays:
-        publish(world, world.server.url)
-        assert fetched(world).read_bytes() == ONE
-    else:
-        with pytest.raises(OriginChanged, match="--sha256") as refusal:
-            publish(world, world.server.url)
-        assert "secret" not in str(refusal.value)
-
-
-@pytest.mark.parametrize("status", [507, 522, 530])
-def test_a_passing_error_is_retried(world, status):
-    world.server.answer_first = lambda one, number: number == 2 and not one.reply(status, {})
-    publish(world, world.server.url)
-    assert fetched(world).read_bytes() == ONE
-
-
-@pytest.mark.parametrize(("end", "tag"), [("/", None), ("/", "stable"), ("", "stable")])
-def test_the_page_of_a_folder_is_refused_and_a_page_by_its_name_is_not(world, end, tag):
-    redirect(world.server, lambda _: "/file.bin/", {"/file.bin/": ONE, "/file.bin/a.html": TWO})
-    world.server.version = lambda: {"Content-Type": "text/html; charset=utf-8"}
-    with pytest.raises(IndexPage):
-        publish(world, world.server.url + end, tag)
-    assert publish(world, f"{world.server.url}/a.html", tag).created
+def test_no_tag_moves_without_agents_if_the_url_does_not_fit_the_metadata(world, monkeypatch):
+    monkeypatch.setattr(run, "STARTING_S", 0)
+    meta = {"note": "x" * 1_000}
+    with world.peer() as peer:
+        peer.share(world.local, NAME, meta=meta)
+    with pytest.raises(NotPushed, match="agent"):
+        publish(world, meta=meta)
+    assert not world.client.lookup(NAME).tags
