@@ -8,6 +8,8 @@ Rules
 * A switch succeeds when there is a worker, and all workers have loaded its version and lived on for
   a moment. It fails as soon as one raises an error or dies. A worker that closes has no say, and
   neither has the end of a forked child whose parent is a worker, unless that child serves.
+* A parent gets a new version only when one of its serving children has loaded it, or has left. So
+  a version that kills or hangs them spares the process that replaces them.
 * A worker without a version begins with the one that its host runs. Once its program has loaded
   the version of a switch, it begins with that instead, and the switch does not wait for it.
 * A server without workers is *away*. A switch waits for it for a while, and then fails. Only a
@@ -125,6 +127,8 @@ class Server:
         self._deaths, self._is_return = dict[tuple[str, bool], Deaths](), False
         self._settled_s: float | None = None
         self._newcomers = 0
+        self._spared: dict[str, Worker] = {}
+        """The parents that wait for a child to try the version of the switch, by id."""
 
     # -- what happens -----------------------------------------------------------------------------
 
@@ -138,7 +142,8 @@ class Server:
 
     def _is_proved(self, worker: Worker) -> bool:
         """Whether the program of ``worker`` has loaded the version of the running switch."""
-        verdicts = (one.verdict for one in self.workers.values() if one.program == worker.program)
+        asked = (one for one in self.workers.values() if one.id not in self._spared)
+        verdicts = (one.verdict for one in asked if one.program == worker.program)
         return self._switch is not None and "" in verdicts
 
     def _order(self, worker: Worker, now_s: float, *, is_awaited: bool = True) -> None:
@@ -170,8 +175,19 @@ class Server:
                     self._settled_s = now_s + SETTLE_S
             self._failure = self._failure or failure
             self.missing.pop(worker.program, None)
+            self._order_parent(worker, now_s)
+
+    def _order_parent(self, child: Worker, now_s: float) -> None:
+        for one in [*self._spared.values()]:
+            if child.serves and one.process == child.parent and not self._failure:
+                self._order(self._spared.pop(one.id), now_s)
 
     def lose(self, worker: Worker, now_s: float, *, has_closed: bool) -> None:
+        self._spared.pop(worker.id, None)
+        self._remove(worker, now_s, has_closed=has_closed)
+        self._order_parent(worker, now_s)
+
+    def _remove(self, worker: Worker, now_s: float, *, has_closed: bool) -> None:
         self._note_service(now_s)
         if self.workers.pop(worker.id, None) is None:
             return
@@ -211,8 +227,12 @@ class Server:
         self._switch, self._began_s, self._failure = record, now_s, ""
         self.running = record if is_return else self.running
         self._is_return, self._settled_s, self._newcomers = is_return, None, 0
+        parents = {one.parent for one in self.workers.values() if one.serves and not is_return}
         for worker in self.workers.values():
-            self._order(worker, now_s)
+            if worker.process in parents and worker.verdict == "" and not worker.serves:
+                self._spared[worker.id] = worker
+            else:
+                self._order(worker, now_s)
 
     def outcome(self, now_s: float) -> str | float:
         """Return the time until which the switch waits, or else how it has ended: with empty text,
@@ -238,6 +258,7 @@ class Server:
 
     def end(self, *, has_succeeded: bool) -> None:
         self.running, self._switch = self._switch if has_succeeded else self.running, None
+        self._spared.clear()
 
     def _crashing(self, version: FileRecord | None, now_s: float) -> str:
         workers = self.workers.values()
@@ -256,8 +277,8 @@ class Server:
             if one.loads is not None and now_s >= one.loads[1]:
                 return (
                     f"process {one.process} is still in load(), and lacks v{one.loads[0]} after "
-                    f"{self._limit_s:g} s; no retry helps until that process ends. If its load is "
-                    f"only slow, raise --switch-timeout"
+                    f"{self._limit_s:g} s; no retry helps until you restart the server. If its "
+                    f"load is only slow, raise --switch-timeout"
                 )
         return ""
 

@@ -11,6 +11,8 @@ def load(fetched):
     text = (fetched.path / "weights").read_text()
     if text == "broken":
         raise ValueError("cannot use broken")
+    if text == "crash":
+        os._exit(1)
     model = text
 
 

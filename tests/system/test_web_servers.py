@@ -143,6 +143,15 @@ def test_a_version_that_kills_only_preloaded_workers_fails(site, tmp_path):
         wait_until(lambda: "for v2 failed" in (tmp_path / "agent.log").read_text(), "it has failed")
 
 
+def test_a_load_that_kills_its_process_spares_the_preloading_master(site):
+    server, ask = site.serve(SERVERS["preloaded"][:-1])
+    assert ask()[0] == "one"
+    site.publisher.release("two")
+    with pytest.raises(peer.NotRolledOut, match="died in load"):
+        site.publisher.release("crash")
+    assert server.poll() is None and ask()[0] == "two"
+
+
 def test_a_server_outside_the_group_says_so_and_loads_only_proved_versions(site, tmp_path):
     inside, _ = site.serve(GUNICORN)
     wait_until(lambda: site.client.rollout("m@stable").release.proven, "the server has v1")

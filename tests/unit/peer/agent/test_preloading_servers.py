@@ -37,3 +37,15 @@ def test_a_server_whose_children_die_before_they_connect_is_down_until_one_answe
     assert server.evidence(VERSION, 2 + AWAY_S) is Evidence.DOWN
     started(server, "next", 3 + AWAY_S, "master")
     assert server.evidence(VERSION, 3 + AWAY_S) is Evidence.SERVES
+
+
+@pytest.mark.parametrize("end", ["loads", "closes", "refuses", "dies", "hangs"])
+def test_a_parent_loads_no_version_on_which_its_child_has_failed(server, end):
+    child, master = started(server, "child", 1.0, "master"), server.workers["master"]
+    server.begin(new := SimpleNamespace(version=2, content=b"2"), 2.0, is_return=False)
+    if end in ("loads", "refuses"):
+        server.report(child, child.order.number, "no" * (end == "refuses"), 3.0)
+    elif end != "hangs":
+        server.lose(child, 3.0, has_closed=end == "closes")
+    assert master.order.record is (new if end in ("loads", "closes") else VERSION)
+    assert server.outcome(10.0) != ""
