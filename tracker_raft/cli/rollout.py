@@ -278,8 +278,12 @@ def _live(is_live: bool) -> Iterator[Callable[[Rollout], None] | None]:
 def naming_stragglers() -> Callable[[Rollout], None]:
     """Return a callback that prints a line for each host that holds up a rollout."""
     watched = defaultdict[str, Stragglers](Stragglers)
+    last: dict[str, Rollout] = {}
 
     def show(found: Rollout) -> None:
+        if last.get(found.name) is found:  # the trackers are away, and no host can report
+            watched.pop(found.name, None)
+        last[found.name] = found
         for line in watched[found.name].news(found, time.monotonic()):
             echo(line, err=True)
 
@@ -304,6 +308,15 @@ def warn_of_uncounted(found: Rollout) -> None:
     for why in (Standing.GONE, Standing.SKIPPED):
         if names := hosts.names(why):
             echo(f"warning: {repo_url(found.name)}: {why}, and not counted: {names}", err=True)
+    version = found.file.version if found.file else 0
+    gone = (one for one in found.hosts if one.state is RolloutState.GONE and one.peer not in twins)
+    stale = [one for one in gone if one.server and one.runs not in (0, version)]
+    if servers := [f"v{one.runs} on {one.host}" for one in stale]:
+        echo(
+            f"warning: {repo_url(found.name)}: a server whose agent is gone may still answer with "
+            f"{first_few(servers)}. Restart the agent there, or stop the server",
+            err=True,
+        )
 
 
 def _gone_namesakes(found: Rollout) -> dict[str, str]:

@@ -55,7 +55,7 @@ def _progress(host: RolloutHost) -> tuple[object, ...]:
 
 def _line(found: Rollout, host: RolloutHost, still_s: float) -> str:
     name = repo_url(found.name)
-    what = f"has been {host.switch}" if host.switch else f"has reported {host.percent} %"
+    what = f"has been {host.switch}" if host.switch else f"has stayed at {host.percent} %"
     cure = "If that lasts, see its agent's log"
     if found.at_once:
         cure += f", or go past it with {quoted_command('rollout', name, '--skip', host.host)}"

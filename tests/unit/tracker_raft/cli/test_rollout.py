@@ -3,10 +3,17 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
-from tracker_raft.cli.rollout import frame, rollout_json, summary, warn_of_uncounted
+from tracker_raft.cli.rollout import (
+    frame,
+    naming_stragglers,
+    rollout_json,
+    summary,
+    warn_of_uncounted,
+)
 from tracker_raft.client import Rollout, RolloutHost, SwitchFailure
 from tracker_raft.client.old_failures import FREED_S, RETRIED_S
 from tracker_raft.client.rollout_wait import Wait
@@ -173,3 +180,20 @@ def test_a_live_host_is_not_called_gone(capsys: pytest.CaptureFixture[str]) -> N
     namesake, gone = capsys.readouterr().err.splitlines()
     assert "g3: the live agent counts" in namesake and "is gone (g3-old)" in namesake
     assert gone == "warning: d/4: gone, and not counted: g4"
+
+
+def test_a_server_without_its_agent_is_named_with_the_version_that_it_may_run(capsys) -> None:
+    runs = {"a": FILE.version + 1, "b": FILE.version}
+    hosts = [RolloutHost(one, one, GONE, runs=runs[one], server=True) for one in runs]
+    warn_of_uncounted(Rollout("m", FILE, tuple(hosts)))
+    assert f"may still answer with v{runs['a']} on a. Restart" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("trackers_answer", [True, False])
+def test_no_host_is_blamed_for_an_outage_of_the_trackers(capsys, monkeypatch, trackers_answer):
+    found = Rollout("m", FILE, (RolloutHost("a", "a", HAS), RolloutHost("b", "b", FETCHING)))
+    clock = SimpleNamespace(monotonic=iter([0, 60]).__next__)
+    monkeypatch.setattr("tracker_raft.cli.rollout.time", clock)
+    (show := naming_stragglers())(found)
+    show(replace(found) if trackers_answer else found)
+    assert ("waiting for b" in capsys.readouterr().err) is trackers_answer
