@@ -60,6 +60,9 @@ less overhead and holds up no one else, unless their requests take longer than :
 SHARED_ROUND_S = 0.0005
 """The time in each round for waiting connections while several sources use the tracker. Halving the
 time costs a flood of requests up to 45 % more CPU per request."""
+MANY_WAITING = 16
+"""While this many sources wait, they get as much time as the rest of the loop took, up to a round.
+Otherwise handshakes would starve them, and each client that gives up brings another handshake."""
 SHARED_FOR_S = 0.05
 """The tracker counts as shared if it has handled requests of two sources within this time."""
 FREE_SHARE = 0.25
@@ -169,6 +172,8 @@ class RoundBudget:
         """The number of sources that send more requests than fit their time slices."""
         self._left_over = 0
         """The number of sources whose requests did not fit into the last round."""
+        self._served_s = 0.0
+        """The CPU time at which waiting connections were last served."""
         self._first_new = 0
         """The sequence number that divides :attr:`_waiting`: sources left over from the last round
         have lower numbers."""
@@ -343,6 +348,8 @@ class RoundBudget:
             self._ask()
             begun_s = time.thread_time()
             self._serve_waiting(begun_s)
+            if len(self._waiting) >= MANY_WAITING:
+                self._served_s = time.thread_time()
             self._over, self._left = False, 0
             self._ends_s = begun_s + ROUND_S
         self._left_over, self._first_new = len(self._waiting), next(_numbers)
@@ -352,6 +359,8 @@ class RoundBudget:
         crowd = 2 * (self._left_over - self._flooding) > len(self._shares)
         shared = self._loop.time() < self._changed_s + SHARED_FOR_S
         short_s = SHARED_ROUND_S if shared else SHORT_ROUND_S
+        if self._left_over >= MANY_WAITING:
+            short_s = max(short_s, min(begun_s - self._served_s, ROUND_S))
         self._ends_s = begun_s + (ROUND_S if crowd else short_s)
         short_ends_s = begun_s + short_s
         self._not_before_s = 0.0

@@ -369,6 +369,11 @@ class ConnectionPool:
             self._in_use.add(connection := idle.pop())
             return connection
 
+    def awaits_reply(self, address: Address) -> bool:
+        """Return whether a connection to ``address`` rests until a late reply has come."""
+        with self._lock:
+            return any(one.is_doubted for one in self._idle.get(address, ()))
+
     def doubt(self, address: Address) -> None:
         """Let the idle connections to an endpoint that failed rest until it answers on them."""
         for connection in [*iter(partial(self._pop, address), None)]:

@@ -11,6 +11,8 @@ Rules
 * The only tracker gets several times as long. The client still gives up at last, because the
   connection may be dead.
 * After a tracker has answered a ping late, the next calls accept a longer silence too.
+* A tracker that accepts a connection and misses its handshake is *overloaded*. For a while, an
+  attempt waits for a connection that is late, instead of dialling beside it.
 * A short election time-out shortens the default silence, so that the client has reached another
   tracker when the election ends. A slow request undoes that for the next calls, whether the cause
   was the network, a disk or load. Handshakes and repeated attempts keep their usual times.
@@ -37,12 +39,19 @@ tracker."""
 LAGS: Final = 4.0
 """A silence may last this many times as long as the slowest recent reply to a ping."""
 LAG_KEPT_S: Final = 10.0
+OVERLOAD_S: Final = 8.0
+STARVED_S: Final = 0.1
 ELECTION_SHARE: Final = 0.4
 """The share of a short election time-out after which a silent tracker is pinged. Two such waits and
 a handshake take about as long as the trackers need to replace a leader."""
 REQUESTS: Final = 2.0
 """The least silence before a ping under a short election time-out, as a multiple of the slowest
 recent request."""
+
+
+def starved_pause_s(late_s: float) -> float:
+    """Return how much longer to pause before a retry, if the pause has ended this late."""
+    return min(LAGS * late_s, OVERLOAD_S) if late_s >= STARVED_S else 0.0
 
 
 class Limits(NamedTuple):
@@ -69,6 +78,14 @@ class Patience:
         self._config = config
         self._lag = _Lag(0.0, -math.inf)
         self._slowest = _Lag(0.0, -math.inf)
+        self._overloaded: dict[Address, float] = {}
+
+    def note_missed_handshake(self, address: Address, now_s: float) -> None:
+        recent = {one: end_s for one, end_s in self._overloaded.items() if now_s < end_s}
+        self._overloaded = {**recent, address: now_s + OVERLOAD_S}
+
+    def is_overloaded(self, address: Address, now_s: float) -> bool:
+        return now_s < self._overloaded.get(address, -math.inf)
 
     def note_request(self, call: Call, took_s: float, now_s: float) -> None:
         """Record how long a request waited, with or without a reply. Long polls do not count.

@@ -56,10 +56,10 @@ from tracker_raft.client.transport.breaker import JitteredBackoff
 from tracker_raft.client.transport.call import Call, Reply
 from tracker_raft.client.transport.connection import ConnectionPool, TrackerConnection
 from tracker_raft.client.transport.deadline import Clock, Deadline
-from tracker_raft.client.transport.dial import ConnectionLost, TlsClient
+from tracker_raft.client.transport.dial import HANDSHAKE_SILENCES, ConnectionLost, TlsClient
 from tracker_raft.client.transport.known_trackers import KnownTrackers
 from tracker_raft.client.transport.outages import are_reported
-from tracker_raft.client.transport.patience import Limits, Patience
+from tracker_raft.client.transport.patience import Limits, Patience, starved_pause_s
 from tracker_raft.client.transport.request_session import RequestSession
 from tracker_raft.client.transport.rotation import Choice, Rotation
 from tracker_raft.client.transport.spans import traced
@@ -300,7 +300,7 @@ class Requester:
                     left_s, story = call.deadline.left_s(), call.story(self.rotation.addresses)
                     log.warning("waiting up to %.0f s more for the trackers: %s", left_s, story)
                 wait_s = max(backoff.next_s(), self.rotation.wake_in_s(self._clock()))
-                interruption.sleep(min(wait_s, call.deadline.left_s()), self._closed)
+                self._back_off(wait_s, call.deadline)
                 if call.is_over(LAST_ATTEMPT_S) or self._ended():
                     if not self._ended():
                         self._unanswered_at_s = self._clock()
@@ -308,6 +308,12 @@ class Requester:
         except P2PError as error:
             error.request = call.request
             raise
+
+    def _back_off(self, wait_s: float, deadline: Deadline) -> None:
+        due_s = self._clock() + wait_s
+        interruption.sleep(min(wait_s, deadline.left_s()), self._closed)
+        if more_s := starved_pause_s(self._clock() - due_s):
+            interruption.sleep(min(more_s, deadline.left_s() / 2), self._closed)
 
     def _ended(self) -> str:
         """Return why the call must stop if the client was closed or the call cancelled, else an
@@ -348,7 +354,8 @@ class Requester:
             else:
                 call.note_lost(choice.address, str(lost), sent=lost.sent)
             self.rotation.failed(choice, self._clock())
-            self._pool.doubt(choice.address)
+            if lost.sent:  # after a failed dial, an idle connection has answered meanwhile
+                self._pool.doubt(choice.address)
             return None
         except BaseException:  # release the breaker's probe in any case
             self.rotation.abandoned(choice)
@@ -402,7 +409,7 @@ class Requester:
         open, else a new one."""
         call.attempts += 1
         limits = self._patience.limits(call, address, self._clock(), is_only=is_only)
-        connection = self._pool.take(address)
+        connection = self._pooled(address, call, limits)
         if connection is not None:
             try:
                 return self._request(connection, call, limits)
@@ -416,12 +423,26 @@ class Requester:
         try:
             connection = self._pool.connect(address, dialling, limits.silence_s, accept_s)
         except ConnectionLost as lost:
+            if lost.silent:
+                self._patience.note_missed_handshake(address, self._clock())
             self.has_reached |= lost.silent
             call.silences += lost.silent
             call.slow_dials += lost.silent and dialling.left_s() <= 0
             raise
         self.has_reached = True
         return self._request(connection, call, limits)
+
+    def _pooled(self, address: Address, call: Call, limits: Limits) -> TrackerConnection | None:
+        """Take an idle connection. At an overloaded tracker, wait for one as long as for a dial."""
+        waiting = call.deadline.within(min(limits.dial_s, HANDSHAKE_SILENCES * limits.silence_s))
+        while (connection := self._pool.take(address)) is None:
+            is_overloaded = self._patience.is_overloaded(address, self._clock())
+            if not (is_overloaded and self._pool.awaits_reply(address)):
+                break
+            if waiting.over or self._ended():
+                raise ConnectionLost("was silent, and still owes a reply", silent=True)
+            interruption.sleep(min(limits.silence_s / 4, waiting.left_s()), self._closed)
+        return connection
 
     def _request(self, connection: TrackerConnection, call: Call, limits: Limits) -> wire.Message:
         waiting = call.deadline.within(limits.reply_s)

@@ -18,6 +18,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import select
 import socket
 import ssl
 from collections.abc import Callable
@@ -245,9 +246,13 @@ class Acceptor:
         if self._tls() is not None:
             after_s = HANDSHAKE_EVERY_S
             count = _due(late_s, HANDSHAKE_EVERY_S, HANDSHAKES_AT_ONCE)
-        for _ in range(count):
-            if (pending := self._ready_to_open.pop()) is not None:
+        while count and (pending := self._ready_to_open.pop()) is not None:
+            if pending.begins_tls and _is_abandoned(pending.socket):
+                self.admission.leave(pending.place)
+                self._close(pending.socket)
+            else:
                 self._open(pending)
+                count -= 1
         self._opening_due_s = self._loop.time() + after_s
         self._next_opening = self._loop.call_at(self._opening_due_s, self._open_some)
 
@@ -401,3 +406,11 @@ def _due(late_s: float, every_s: float, most: int) -> int:
     """How many connections to take now, so that long turns of the event loop take more than short
     ones."""
     return min(1 + int(late_s / every_s), most)
+
+
+def _is_abandoned(connection: socket.socket) -> bool:
+    """Whether the other side has closed, so that no handshake can succeed. Only Linux shows that
+    behind unread data."""
+    poll = select.poll()
+    poll.register(connection, getattr(select, "POLLRDHUP", select.POLLHUP))
+    return bool(poll.poll(0))

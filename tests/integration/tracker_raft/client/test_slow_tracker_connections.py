@@ -1,7 +1,9 @@
 """A late reply costs a busy tracker no new handshake."""
 
+import random
 import socket
 from contextlib import closing
+from unittest.mock import Mock
 
 import pytest
 from waiting import LIMIT_S
@@ -12,8 +14,9 @@ from tracker_raft.client.transport.connection import (
     TrackerConnection,
 )
 from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.client.transport.requester import Requester
 from tracker_raft.config import Address, ClientConfig
-from tracker_raft.protocol import wire
+from tracker_raft.protocol import commands, wire
 
 TRACKER = Address("127.0.0.1", 1)
 
@@ -57,3 +60,21 @@ def test_idle_connections_to_a_silent_tracker_rest_until_it_answers(ends):
     assert pool.take(TRACKER) is None
     answer(1)
     assert pool.take(TRACKER) is connection
+
+
+def test_after_a_missed_handshake_a_call_waits_for_the_late_connection(ends, monkeypatch):
+    def sleep(seconds, _):
+        now_s[0] += seconds
+        if now_s[0] > 5:
+            answer(1)
+
+    pool, connection, answer = ends
+    pool.give_back(connection)
+    pool.doubt(TRACKER)
+    pool.connect = Mock(side_effect=ConnectionLost("missed the handshake", silent=True))
+    connection.request, now_s = Mock(return_value={"ok": {}}), [0.0]
+    monkeypatch.setattr("tracker_raft.client.transport.interruption.sleep", sleep)
+    requester = Requester([TRACKER], ClientConfig(), random.Random(1), lambda: now_s[0])
+    requester._pool = pool
+    requester.call(commands.Status(), Deadline(10, lambda: now_s[0]))
+    assert (pool.connect.call_count, connection.request.call_count) == (1, 1)

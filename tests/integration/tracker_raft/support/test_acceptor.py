@@ -8,6 +8,7 @@ import logging
 import os
 import select
 import socket
+import ssl
 import subprocess
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -415,3 +416,19 @@ def test_without_sock_diag_the_tables_name_the_user_or_it_counts_as_a_stranger(t
         assert users.user_of(accepted) == os.geteuid()
         with patch.object(local_users, "TABLES", tmp_path):
             assert not local_users.is_own_user(users.source_of(accepted, "127.0.0.1"))
+
+
+def test_no_handshake_begins_with_a_client_that_has_given_up() -> None:
+    async def story() -> None:
+        async with listening() as port:
+            port.acceptor._tls = lambda: ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            with socket.create_connection(port.acceptor.sockets[0].getsockname()) as gone:
+                gone.sendall(acceptor_module.TLS_FIRST_BYTE)
+            reader, writer = await dial(port)
+            writer.write(b"\0")
+            await reader.readexactly(1)
+            await until(lambda: port.acceptor.admission.pending == 0)
+            writer.close()
+            assert len(port.made) == 1
+
+    run(story)

@@ -369,3 +369,16 @@ def test_all_that_answered_in_a_round_are_flushed_by_one_call(
         assert len(clock.called) == 1 and {one.flushed for one in some} < {0, 1}
         clock.next_round()
     assert [one.flushed for one in some] == [2] * 5
+
+
+def test_many_waiting_clients_get_as_much_time_as_the_handshakes(monkeypatch):
+    """Broken: each turn serves one request, so clients give up and bring more handshakes."""
+    clock = Clock(monkeypatch)
+    for number in range(200):
+        one = Handled(clock.rounds.share_of(str(number)), clock, cost_s=0.001)
+        one.asked = 1
+        clock.rounds.handle_later(one)
+    for _ in range(10):
+        clock.pass_on(0.008, 0.008)
+        clock.next_round()
+    assert 70 <= len(clock.served) <= 90
