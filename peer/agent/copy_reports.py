@@ -94,8 +94,8 @@ class CopyReports:
 
     def seen(self, revision: int) -> None:
         """Record the revision of the copies that came with the assignments."""
-        self._seen = revision
-        if revision != self._revision:
+        before, self._seen = self._seen, revision
+        if revision != self._revision or not before:  # the loop rests while there is no lease
             self._wakeups.copies.set()
 
     def offer(
