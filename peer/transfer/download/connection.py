@@ -293,6 +293,10 @@ class DownloadConnection:
         return self._queued
 
     @property
+    def is_retired(self) -> bool:
+        return self._retired
+
+    @property
     def is_same_zone(self) -> bool:
         """Whether the peer is in the zone of this one."""
         return bool(self._record.zone) and self._record.zone == self._task.own.zone

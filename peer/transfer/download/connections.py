@@ -88,12 +88,13 @@ class DownloadConnections:
                 for connection in sorted(connections, key=lambda one: not one.greeted)[wanted:]:
                     connection.retire()
         waiting = [one for one in candidates if not one.connected]
-        if waiting and not chosen:
-            for entry in peers.busy(len(waiting), now_s):
-                for connection in entry.connections:
-                    connection.retire()
+        busy = peers.busy(len(waiting), now_s) if waiting and not chosen else []
+        for entry in busy or peers.surplus():
+            for connection in entry.connections:
+                connection.retire()
         if now_s >= self._rechoose_at_s:
-            self._rechoose_at_s = now_s + self._limits.rechoose_s
+            grace_s = self._task.pool.budget.grace_s(now_s)
+            self._rechoose_at_s = now_s + self._limits.rechoose_s + grace_s
             if waiting and peers.has_all_places and (released := peers.release(waiting, now_s)):
                 for connection in released.connections:
                     connection.abort()

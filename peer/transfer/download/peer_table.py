@@ -28,6 +28,9 @@ DIALS_PER_SILENT = 3
 
 Entry = KnownPeer[DownloadConnection]
 
+FEW_PEERS = 5
+"""The places of a download that is short of CPU time. Each further peer only costs it more."""
+
 
 class Outlook(Enum):
     """What a download can expect of its peers."""
@@ -69,7 +72,7 @@ class PeerTable(KnownPeers[DownloadConnection]):
         self.lacks_peers = True
         """Whether :meth:`choose` last had more places than promising peers."""
         self.has_all_places = False
-        """Whether :meth:`choose` last found as many peers connected as any download may have."""
+        """Whether :meth:`choose` last found as many peers connected as this download may have."""
 
     # -- learning ---------------------------------------------------------------------------------
 
@@ -110,9 +113,13 @@ class PeerTable(KnownPeers[DownloadConnection]):
 
         An overdue peer holds no place. Peers that have nothing do not keep out a complete one.
         While there is no source, each silent peer allows more dials, so hundreds of dead peers hide
-        a live one for a few periods of patience.
+        a live one for a few periods of patience. A host that is short of CPU time dials few.
         """
         held = dialled = silent = 0
+        wanted, dials_max = min(wanted, most := self._places()), DIALLED_MAX
+        if self._swarm.is_short_of_cpu:
+            dials_max = self._pool.budget.handshakes_max(now_s)
+            wanted = min(wanted, dials_max) if most < self._places_max else wanted
         for entry in self:
             if any(connection.greeted for connection in entry.connections):
                 held += 1
@@ -126,8 +133,8 @@ class PeerTable(KnownPeers[DownloadConnection]):
         if held < self._places_max and not any(self._swarm.sources(now_s)):
             if places <= 0 and not silent:
                 candidates = [one for one in candidates if one.complete or one.connected]
-            places = max(places, min(1 + DIALS_PER_SILENT * silent, DIALLED_MAX) - dialled)
-        self.has_all_places = held >= self._places_max
+            places = max(places, min(1 + DIALS_PER_SILENT * silent, dials_max) - dialled)
+        self.has_all_places = held >= most
         untried = sum(not one.connected and not one.silent for one in candidates)
         self.lacks_peers = untried < places
         if places <= 0:
@@ -140,6 +147,23 @@ class PeerTable(KnownPeers[DownloadConnection]):
             for one in candidates
         ]
         return [self[peer] for peer in self._selection.choose(candidates, places)]
+
+    def _places(self) -> int:
+        """Return how many peers to keep. Without a complete one, any may have a missing piece."""
+        complete = (one for one in self if one.record.complete and not one.silent)
+        if self._swarm.is_short_of_cpu and not all(map(self.useless, complete)):
+            return min(FEW_PEERS, self._places_max)
+        return self._places_max
+
+    def surplus(self) -> list[Entry]:
+        """Return the connected peers for which there is no place any more. One more may stay,
+        because it was dialled when the others had nothing."""
+        held = [one for one in self if any(c.greeted and not c.is_retired for c in one.connections)]
+        if len(held) <= (places := self._places()) + 1:
+            return []
+        offered = [replace(self.candidate(one), connected=False) for one in held]
+        kept = self._selection.choose(offered, places)
+        return [one for one in held if one.peer not in kept]
 
     def outlook(self, now_s: float) -> Outlook:
         """Return what the download can expect of the peers that it knows."""

@@ -264,6 +264,8 @@ class PeerConnection:
 def _broken(error: OSError) -> Lost:
     if refusal := blocking_tls.refusal(error):  # of this certificate: it comes with the first read
         return Lost(refusal)
+    if isinstance(error, ssl.SSLEOFError | ssl.SSLZeroReturnError | ssl.SSLSyscallError):
+        return Lost("closed the connection")
     if isinstance(error, ssl.SSLError):
         return Lost(f"connection broke: somebody changed data on the way ({error.reason})")
     return Lost(f"connection broke: {error.strerror or error}")

@@ -107,10 +107,13 @@ DELIVERING_PIECES = 1.0
 delivering. It applies if it is longer than :data:`DELIVERING_S`."""
 FAST_BLOCK_S, SLOW_BLOCK_S = 0.5, 6.0
 """Links are fast if a block usually takes up to the first time. A peer that needs more than the
-second gets short runs in any case."""
+second gets short runs."""
+STARVED_BLOCK_S = 24.0
+"""That second time on a host that is short of CPU time, which short runs would slow further."""
 LAG_S, LAG_WEIGHT = 0.01, 0.1
 """A download is short of CPU time if the moving average of its timers' delays reaches the first
-value. One delay counts for at most four times that, so it takes three to get there."""
+value. One delay counts for at most four times that, so it takes three to get there. That state ends
+at half the value."""
 MUCH_FASTER = 4
 """A peer that is over this many times as fast as a delivering peer need not wait for that one."""
 
@@ -130,7 +133,7 @@ class Swarm:
         self._random = random_source
         self._sequential = sequential
         self._pieces: PieceMap | None = None
-        self._block, self._lag_s = 1, 0.0
+        self._block, self._lag_s, self.is_short_of_cpu = 1, 0.0, False
         self._manifest_asked: dict[str, float] = {}
         self._wanted = Ranges()
         self._free = Ranges()
@@ -447,12 +450,13 @@ class Swarm:
         if self._block == 1 or self._preferred or self._sequential or not self.in_crowd:
             return False
         usual_s = self._piece_time.usual_s
-        return self._lag_s >= LAG_S or 0 < self._block * usual_s <= FAST_BLOCK_S
+        return self.is_short_of_cpu or 0 < self._block * usual_s <= FAST_BLOCK_S
 
     def lagged(self, seconds: float) -> None:
         """Record how late a timer of the download has fired."""
         if seconds >= 0:  # an event may end the wait early
             self._lag_s += LAG_WEIGHT * (min(seconds, 4 * LAG_S) - self._lag_s)
+            self.is_short_of_cpu = self._lag_s >= (LAG_S / 2 if self.is_short_of_cpu else LAG_S)
 
     @property
     def piece_s(self) -> float:
@@ -533,7 +537,8 @@ class Swarm:
         block_bytes = min(self._block * pieces.piece_bytes, long_bytes_max)
         if rate is None:
             block_bytes = min(block_bytes, BLOCK_BYTES)
-        is_slow = rate is not None and block_bytes > rate * SLOW_BLOCK_S
+        slow_s = STARVED_BLOCK_S if self.is_short_of_cpu else SLOW_BLOCK_S
+        is_slow = rate is not None and block_bytes > rate * slow_s
         if takes_block := bool(block_bytes) and not is_slow and self.trades_blocks:
             bytes_max = block_bytes
         pieces_max = self.tuning.run_pieces_max

@@ -6,10 +6,10 @@ import pytest
 
 from peer.content.ranges import Ranges
 from peer.limits import PeerLimits
-from peer.transfer.download.peer_table import Outlook, PeerTable
+from peer.transfer.download.peer_table import FEW_PEERS, Outlook, PeerTable
 from peer.transfer.download.pool import PeerPool, Target
 from peer.transfer.swarm.brain import Swarm
-from peer.transfer.swarm.budget import ANSWER_S, CONNECT_S
+from peer.transfer.swarm.budget import ANSWER_S, CONNECT_S, HANDSHAKES_MIN
 from peer.transfer.swarm.lending import Loan, LoanState
 from peer.transfer.swarm.peer_selection import UcbSelection, layered
 from tracker_raft.protocol.commands import PeerRecord
@@ -18,7 +18,7 @@ from tracker_raft.protocol.commands import PeerRecord
 class Dialled:
     """A connection that was dialled at time 0."""
 
-    was_invited = greeted = False
+    was_invited = greeted = is_retired = False
 
     def __init__(self, state=LoanState.DIALLING, **facts):
         self.loan = Loan("download", "target", state, **facts)
@@ -94,3 +94,35 @@ def test_waiting_for_the_pool_is_not_held_against_the_peer(table):
     assert table.chosen(1, 3600.0) == table.unreached(3600.0) == []
     table["seeder0"].answered, table["seeder0"].failures = True, 1  # as after an answer "busy"
     assert table.outlook(3600.0) is Outlook.BUSY
+
+
+def lag(table, seconds):
+    for _ in range(30):
+        table.swarm.lagged(seconds)
+
+
+def test_a_host_keeps_few_peers_and_a_complete_one_while_it_is_short_of_cpu_time(table):
+    table.greet("seeder0")
+    for number in range(11):
+        table.greet(f"other{number}", Ranges())
+    lag(table, 1.0)
+    assert [one.peer[:5] for one in table.surplus()] == ["other"] * (12 - FEW_PEERS)
+    assert table.chosen(16) == [] and table.has_all_places
+    lag(table, 0.0)
+    assert table.surplus() == [] and len(table.chosen(16)) == 4
+
+
+def test_all_peers_stay_if_no_complete_one_is_left(table):
+    for number in range(11):
+        table.greet(f"other{number}", Ranges())
+        table.swarm.refused(f"seeder{number % 3}", "has nothing")
+    lag(table, 1.0)
+    assert table.surplus() == []
+
+
+def test_silent_peers_do_not_multiply_the_dials_of_a_starved_host(table):
+    for number in range(4):
+        table[f"other{number}"].connections.add(Dialled(is_accepted=True))
+    lag(table, 2.0)
+    table.pool.budget.delayed(2.0, 60.0)
+    assert len(table.chosen(16, 60.0)) == HANDSHAKES_MIN

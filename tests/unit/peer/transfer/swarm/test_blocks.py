@@ -43,6 +43,7 @@ def test_blocks_in_a_crowd():
 def test_slow_links_get_blocks_only_while_the_host_is_short_of_cpu_time():
     assert usual_run(SLOW) == PIECE
     assert usual_run(SLOW, lag_s=4 * LAG_S) == 4 * MIB
+    assert usual_run(SLOW // 4, lag_s=4 * LAG_S) == 4 * MIB
     assert usual_run(CRAWLING, lag_s=4 * LAG_S) == PIECE
 
 
