@@ -8,8 +8,8 @@ Rules
 * A switch succeeds when there is a worker, and all workers have loaded its version and lived on for
   a moment. It fails as soon as one raises an error or dies. A worker that closes has no say, and
   neither has the end of a forked child whose parent is a worker, unless that child serves.
-* A parent gets a new version only when one of its serving children has loaded it, or has left. So
-  a version that kills or hangs them spares the process that replaces them.
+* A parent gets a new version only when one of its serving children has loaded it, or all have
+  left. So a version that kills or hangs them spares the process that replaces them.
 * A worker without a version begins with the one that its host runs. Once its program has loaded
   the version of a switch, it begins with that instead, and the switch does not wait for it.
 * A server without workers is *away*. A switch waits for it for a while, and then fails. Only a
@@ -183,9 +183,12 @@ class Server:
                 self._order(self._spared.pop(one.id), now_s)
 
     def lose(self, worker: Worker, now_s: float, *, has_closed: bool) -> None:
-        self._spared.pop(worker.id, None)
+        if self._spared.pop(worker.id, None) and not has_closed:
+            self._failure = self._failure or f"process {worker.process} has died{ON_PURPOSE}"
         self._remove(worker, now_s, has_closed=has_closed)
-        self._order_parent(worker, now_s)
+        siblings = (o for o in self.workers.values() if o.serves and o.parent == worker.parent)
+        if all(one.joined_s > self._began_s for one in siblings):
+            self._order_parent(worker, now_s)
 
     def _remove(self, worker: Worker, now_s: float, *, has_closed: bool) -> None:
         self._note_service(now_s)

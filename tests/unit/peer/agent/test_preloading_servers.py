@@ -49,3 +49,14 @@ def test_a_parent_loads_no_version_on_which_its_child_has_failed(server, end):
         server.lose(child, 3.0, has_closed=end == "closes")
     assert master.order.record is (new if end in ("loads", "closes") else VERSION)
     assert server.outcome(10.0) != ""
+
+
+def test_a_parent_waits_for_the_sibling_of_a_recycled_child_and_its_own_death_counts(server):
+    first, second = (started(server, one, 1.0, "master") for one in "ab")
+    server.begin(SimpleNamespace(version=2, content=b"2"), 2.0, is_return=False)
+    server.lose(first, 3.0, has_closed=True)
+    master = server.workers["master"]
+    assert master.order.record is VERSION
+    server.lose(master, 4.0, has_closed=False)
+    server.report(second, second.order.number, "", 5.0)
+    assert "master has died" in server.outcome(10.0)
