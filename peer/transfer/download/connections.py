@@ -89,7 +89,7 @@ class DownloadConnections:
                     connection.retire()
         waiting = [one for one in candidates if not one.connected]
         busy = peers.busy(len(waiting), now_s) if waiting and not chosen else []
-        for entry in busy or peers.surplus():
+        for entry in busy or peers.surplus(now_s):
             for connection in entry.connections:
                 connection.retire()
         if now_s >= self._rechoose_at_s:

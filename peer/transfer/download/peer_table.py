@@ -116,10 +116,11 @@ class PeerTable(KnownPeers[DownloadConnection]):
         a live one for a few periods of patience. A host that is short of CPU time dials few.
         """
         held = dialled = silent = 0
-        wanted, dials_max = min(wanted, most := self._places()), DIALLED_MAX
+        most, dials_max = self._places(now_s), DIALLED_MAX
         if self._swarm.is_short_of_cpu:
             dials_max = self._pool.budget.handshakes_max(now_s)
-            wanted = min(wanted, dials_max) if most < self._places_max else wanted
+            most = min(most, dials_max) if most < self._places_max else most
+        wanted = min(wanted, most)
         for entry in self:
             if any(connection.greeted for connection in entry.connections):
                 held += 1
@@ -148,22 +149,32 @@ class PeerTable(KnownPeers[DownloadConnection]):
         ]
         return [self[peer] for peer in self._selection.choose(candidates, places)]
 
-    def _places(self) -> int:
+    def _places(self, now_s: float) -> int:
         """Return how many peers to keep. Without a complete one, any may have a missing piece."""
-        complete = (one for one in self if one.record.complete and not one.silent)
-        if self._swarm.is_short_of_cpu and not all(map(self.useless, complete)):
-            return min(FEW_PEERS, self._places_max)
+        if self._swarm.is_short_of_cpu:
+            complete = (one for one in self if one.record.complete and not one.silent)
+            failures = [one.failures for one in complete if not self.useless(one)]
+            if failures and (0 in failures or any(self._swarm.sources(now_s))):
+                return min(FEW_PEERS, self._places_max)
         return self._places_max
 
-    def surplus(self) -> list[Entry]:
-        """Return the connected peers for which there is no place any more. One more may stay,
-        because it was dialled when the others had nothing."""
-        held = [one for one in self if any(c.greeted and not c.is_retired for c in one.connections)]
-        if len(held) <= (places := self._places()) + 1:
+    def surplus(self, now_s: float) -> list[Entry]:
+        """Return the connected peers for which there is no place any more. The fastest ones stay,
+        and so do invited ones. One more may have been dialled when the others had nothing."""
+        held = [
+            entry
+            for entry in self
+            if any(c.greeted and not (c.is_retired or c.was_invited) for c in entry.connections)
+        ]
+        if len(held) <= (places := self._places(now_s)) + 1:
             return []
-        offered = [replace(self.candidate(one), connected=False) for one in held]
-        kept = self._selection.choose(offered, places)
-        return [one for one in held if one.peer not in kept]
+        for entry in held:
+            self.measure(entry, now_s)
+        rest = sorted(held, key=lambda one: -(one.rate_bytes_s or 0.0))
+        fast = sum(bool(one.rate_bytes_s) for one in rest[: places // 2])
+        offered = [replace(self.candidate(one), connected=False) for one in rest[fast:]]
+        kept = self._selection.choose(offered, places - fast)
+        return [one for one in rest[fast:] if one.peer not in kept]
 
     def outlook(self, now_s: float) -> Outlook:
         """Return what the download can expect of the peers that it knows."""

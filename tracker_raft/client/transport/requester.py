@@ -440,6 +440,7 @@ class Requester:
             if not (is_overloaded and self._pool.awaits_reply(address)):
                 break
             if waiting.over or self._ended():
+                call.silences += 1
                 raise ConnectionLost("was silent, and still owes a reply", silent=True)
             interruption.sleep(min(limits.silence_s / 4, waiting.left_s()), self._closed)
         return connection

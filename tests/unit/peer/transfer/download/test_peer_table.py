@@ -106,18 +106,28 @@ def test_a_host_keeps_few_peers_and_a_complete_one_while_it_is_short_of_cpu_time
     for number in range(11):
         table.greet(f"other{number}", Ranges())
     lag(table, 1.0)
-    assert [one.peer[:5] for one in table.surplus()] == ["other"] * (12 - FEW_PEERS)
+    assert [one.peer[:5] for one in table.surplus(0.0)] == ["other"] * (12 - FEW_PEERS)
     assert table.chosen(16) == [] and table.has_all_places
     lag(table, 0.0)
-    assert table.surplus() == [] and len(table.chosen(16)) == 4
+    assert table.surplus(0.0) == [] and len(table.chosen(16)) == 4
+
+
+def test_the_fastest_peers_and_invited_ones_stay(table):
+    for number in range(16):
+        table.greet(f"other{number}", Ranges())
+        table[f"other{number}"].rate_bytes_s = number
+    next(iter(table["other0"].connections)).was_invited = True
+    lag(table, 1.0)
+    dropped = {one.peer for one in table.surplus(0.0)}
+    assert len(dropped) == 15 - FEW_PEERS and dropped.isdisjoint({"other0", "other14", "other15"})
 
 
 def test_all_peers_stay_if_no_complete_one_is_left(table):
     for number in range(11):
         table.greet(f"other{number}", Ranges())
-        table.swarm.refused(f"seeder{number % 3}", "has nothing")
+        table[f"seeder{number % 3}"].failures = table[f"seeder{number % 3}"].answered = 1
     lag(table, 1.0)
-    assert table.surplus() == []
+    assert table.surplus(0.0) == []
 
 
 def test_silent_peers_do_not_multiply_the_dials_of_a_starved_host(table):
