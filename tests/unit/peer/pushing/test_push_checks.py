@@ -84,14 +84,12 @@ def test_a_late_tracker_delays_the_serving(tmp_path, monkeypatch):
 def test_a_wrong_address_or_the_time_limit_ends_a_push(tmp_path, has_reached, deadline_s):
     calls = []
 
-    def ask(name):
-        calls.append(name)
+    def ask(operation, deadline_s):
+        calls.append(operation)
         raise NoTracker("no tracker answers")
 
-    client = SimpleNamespace(
-        missing_copies=ask, _requester=SimpleNamespace(has_reached=has_reached)
-    )
+    client = SimpleNamespace(call=ask, _requester=SimpleNamespace(has_reached=has_reached))
     push = Push(SimpleNamespace(client=client), PushRequest(tmp_path, "m"), None, deadline_s)
     with pytest.raises(NoTracker, match="no tracker answers"):
         push.run()
-    assert calls == ["m"]
+    assert len(calls) == 1

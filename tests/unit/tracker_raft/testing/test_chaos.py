@@ -57,6 +57,7 @@ def test_a_fault_that_does_not_heal_fails_the_test() -> None:
     assert failed.value.__notes__[0].startswith("chaos seed 5: kill-leader for ")
     with pytest.raises(LookupError), Chaos(CLUSTER, nemeses=["kill-leader"]) as chaos:
         chaos.wait_for(1)
+    assert "kill-leader ends" not in str(chaos.timeline)
 
 
 def test_a_failed_test_says_its_seed(monkeypatch: pytest.MonkeyPatch) -> None:
