@@ -112,7 +112,7 @@ LEAVING_S = 0.5
     "--copies",
     type=click.IntRange(1, 200),
     metavar="K",
-    help="Exit once K other peers have a complete copy.",
+    help="Exit once K other peers serve a complete copy, as agents and 'get --seed' do.",
 )
 @click.option(
     "--each",

@@ -428,6 +428,7 @@ def test_the_collector_closes_a_file_under_a_lock_of_its_download(
 
 
 @pytest.mark.parametrize("cache", ["simplecache", "filecache", "blockcache"])
+@pytest.mark.filterwarnings("ignore:unclosed file .*/cache/:ResourceWarning")  # of blockcache
 def test_the_caches_of_fsspec_read_a_file_twice(trackers, giver, tmp_path, cache):
     (tmp_path / "a").write_bytes(DATA)
     giver.share(tmp_path / "a", "a")
@@ -441,8 +442,11 @@ def test_the_caches_of_fsspec_read_a_file_twice(trackers, giver, tmp_path, cache
 
 
 @pytest.mark.parametrize("cache", ["filecache", "blockcache"])
+@pytest.mark.filterwarnings("ignore:unclosed file .*/cache/:ResourceWarning")  # of blockcache
 def test_a_cache_that_checks_its_files_notices_a_new_version(fs, giver, tmp_path, cache):
-    cached = fsspec.filesystem(cache, fs=fs, cache_storage=str(tmp_path / "c"), check_files=True)
+    cached = fsspec.filesystem(
+        cache, fs=fs, cache_storage=str(tmp_path / "cache"), check_files=True
+    )
     for text in ("one", "two"):
         (tmp_path / text).write_text(text)
         giver.share(tmp_path / text, "a", replace=True)
