@@ -50,5 +50,11 @@ def if_supported() -> AbstractContextManager[None, bool]:
     return suppress(*_TOO_OLD)
 
 
+def if_known() -> AbstractContextManager[None, bool]:
+    """Like :func:`if_supported`, but let :class:`Unsupported` through. That may also mean that the
+    trackers refuse this client's protocol, which must not count as an empty reply."""
+    return suppress(UnknownOperation)
+
+
 def is_too_old(error: BaseException) -> bool:
     return isinstance(error, _TOO_OLD)
