@@ -56,14 +56,14 @@ def draft_of(files: Sequence[OriginFile]) -> Manifest:
 
 def listing_id(files: Sequence[OriginFile]) -> bytes:
     """Return a hash that stays the same only while pinned ``files`` do. Without a redirect, it is
-    the id of their draft. Hosts may be led to different targets, so a draft has at most a path."""
+    the id of their draft. Hosts may be led to different targets, so a draft has at most a part."""
     targets = "".join(unsigned(one.target) for one in files if not one.sha256).encode()
     draft = content_id(draft_of(files).encode())
     return hashlib.sha256(draft + targets).digest() if targets else draft
 
 
 def _stand_ins(file: OriginFile, piece_bytes: int) -> bytes:
-    text = f"draft\0{file.path}\0{file.size}\0{file.version}{file.target_path}"
+    text = f"draft\0{file.path}\0{file.size}\0{file.version}{file.target_part}"
     if file.sha256:
         one = _SHA256 + file.sha256
     elif file.git_blob:

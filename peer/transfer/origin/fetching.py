@@ -144,7 +144,7 @@ class BoundFetch:
                 if attempt == ATTEMPTS_MAX:
                     cure = (
                         "Fetch again once the origin's files are intact and stay unchanged. A URL "
-                        "that leads to several mirrors must be published with --sha256"
+                        "that redirects to changing addresses must be published with --sha256"
                     )
                     raise OriginChanged(f"{error.message}. {cure}") from error
         raise AssertionError("the last attempt returns or raises")

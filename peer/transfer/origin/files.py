@@ -119,7 +119,7 @@ class OriginFile:
     target: str = field(default="", compare=False, repr=False)
     """Where a redirect has led. The version says nothing of the file at any other target. It may
     hold a secret."""
-    target_path: str = field(default="", compare=False, repr=False)
+    target_part: str = field(default="", compare=False, repr=False)
     """The part of ``target`` on which all hosts must agree."""
     is_index_page: bool = field(default=False, compare=False, repr=False)
     has_only_a_time: bool = field(default=False, compare=False, repr=False)

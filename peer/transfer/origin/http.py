@@ -23,7 +23,7 @@ from peer.transfer.origin.files import (
     OriginFile,
     OriginRefused,
 )
-from peer.transfer.origin.redirects import telling_path, unsigned
+from peer.transfer.origin.redirects import telling_part, unsigned
 from peer.transfer.origin.replies import check_codings, contradiction, extent_of, up_to
 from peer.transfer.origin.session import Session, chunks_of, is_same_server
 from peer.transfer.origin.urls import names_a_folder
@@ -70,7 +70,7 @@ class HttpOrigin:
         file = OriginFile(
             *("", size, _version_of(headers)),
             target=target * (target != self._url),
-            target_path=telling_path(self._url, target, _version_of(headers)),
+            target_part=telling_part(self._url, target, _version_of(headers)),
             is_index_page=is_shown and (names_a_folder(self._url) or names_a_folder(target)),
         )
         return [file]
@@ -117,7 +117,7 @@ class HttpOrigin:
         with self._get(start, end, file.address) as reply:
             now = reply.url or self._url
             is_twin = not file.sha256 and _version_of(reply.headers) == file.version != ""
-            if is_twin and not file.target and telling_path(self._url, now, file.version):
+            if is_twin and not file.target and telling_part(self._url, now, file.version):
                 raise OriginChanged(f"{self._url} changed while it was read: it now redirects")
             is_elsewhere = file.target and unsigned(now) != unsigned(file.target)
             if not (is_twin and is_elsewhere):
@@ -135,9 +135,13 @@ class HttpOrigin:
                 has_expired = isinstance(error, OriginRefused) and error.status in (401, 403, 410)
                 if has_expired:
                     reply = ends.enter_context(self._get(start, end))
-                if not has_expired or urlsplit(reply.url or "").path != urlsplit(file.target).path:
+                if not has_expired or not self._is_signed_anew(file, reply.url or self._url):
                     raise OriginChanged(f"{moved}. If both give one file, give --sha256") from None
             yield reply
+
+    def _is_signed_anew(self, file: OriginFile, target: str) -> bool:
+        is_same_path = urlsplit(target).path == urlsplit(file.target).path
+        return is_same_path and telling_part(self._url, target, file.version) == file.target_part
 
     def _get(
         self, start: int, end: int, address: KeptAddress | None = None

@@ -115,12 +115,12 @@ def test_an_object_without_a_version_is_read_each_time(world, monkeypatch):
     assert files_in(fetched(world)) == files_in(world.top)
 
 
-def redirect(server, target_for, twins):
+def redirect(server, target_for, twins, gone=404):
     def first(handler, number):
         if handler.path == "/file.bin":
             handler.reply(302, {"Location": target_for(number), "Content-Length": "0"})
         elif handler.path not in twins:
-            handler.reply(404, {"Content-Length": "0"})
+            handler.reply(gone, {"Content-Length": "0"})
         server.data = twins.get(handler.path)
         return server.data is None
 
@@ -137,22 +137,44 @@ def test_a_redirect_that_has_moved_to_a_twin_makes_a_version(world, paths):
 
 
 @pytest.mark.parametrize("other", ["/2", "/1?other"])
-@pytest.mark.parametrize("stays", [True, False])
-def test_a_redirect_that_moves_during_a_read_mixes_no_twins(world, stays, other):
+@pytest.mark.parametrize("gone", [None, 401, 403, 404, 410])
+def test_a_redirect_that_moves_during_a_read_mixes_no_twins(world, gone, other):
     def target_for(number):
-        if number > 3 and not stays:
+        if number > 3 and gone:
             twins.pop("/1?secret", None)
         return other if number > 3 else "/1?secret"
 
     twins, world.server.cut_after = {"/1?secret": ONE, other: TWO}, 60_000
-    redirect(world.server, target_for, twins)
-    if stays:
+    redirect(world.server, target_for, twins, gone)
+    if not gone:
         publish(world, world.server.url)
         assert fetched(world).read_bytes() == ONE
     else:
         with pytest.raises(OriginChanged, match="--sha256") as refusal:
             publish(world, world.server.url)
         assert "secret" not in str(refusal.value)
+
+
+def test_a_read_outlasts_a_token_that_expires(world):
+    def target_for(number):
+        twins.clear()
+        twins[target := f"/s/file.bin?token={number}"] = ONE
+        return target
+
+    twins, world.server.cut_after = {}, 60_000
+    redirect(world.server, target_for, twins, 403)
+    publish(world, world.server.url)
+    assert fetched(world).read_bytes() == ONE
+
+
+@pytest.mark.parametrize("target", ["/2", "/file.bin?v=2"])
+def test_a_url_that_begins_to_redirect_to_a_twin_has_changed(world, target):
+    world.server.version = lambda: {"ETag": '"same"'}
+    with closing(open_origin(world.server.url, [world.server.url])) as origin:
+        (file,) = origin.describe()
+        redirect(world.server, lambda _: target, {target: TWO})
+        with pytest.raises(OriginChanged, match="now redirects"):
+            next(origin.read(file, 0, 10))
 
 
 @pytest.mark.parametrize("status", [507, 522, 530])
@@ -187,7 +209,14 @@ def test_a_file_that_is_sent_as_html_can_be_published(world, tag, headers, sha25
     ("paths", "etag", "count"),
     [
         (("/1", "/2"), '"65a1b2c3-186a0"', 2),
-        (("/1?a", "/1?b"), '"65a1b2c3-186a0"', 1),
+        (("/1?a", "/1?b"), '"65a1b2c3-186a0"', 2),
+        (("/1?token=a", "/1?token=b"), '"65a1b2c3-186a0"', 2),
+        (("/file.bin?v=1", "/file.bin?v=2"), '"65a1b2c3-186a0"', 2),
+        (("/1?id=1&sig=a", "/1?id=2&sig=b"), '"65a1b2c3-186a0"', 2),
+        (("/1?id=1&sig=a", "/1?id=1&sig=b"), '"65a1b2c3-186a0"', 1),
+        (("/s/file.bin?md5=a&expires=1", "/s/file.bin?md5=b&expires=2"), '"65a1b2c3-186a0"', 1),
+        (("/1", "/2"), '"17979cfe362a0000-186a0"', 2),
+        (("/1?a", "/1?b"), '"0x8D4BCC2E4835CD0"', 1),
         (("/1", "/2"), f'"{"ab" * 16}"', 1),
     ],
 )
