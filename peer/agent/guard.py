@@ -15,7 +15,7 @@ from peer.store.disk import DISK, Disk
 from peer.store.local.holder import HOLDER_NAME, holders_of
 from peer.trackers import Trackers
 from peer.transfer.announce.other_seeders import PEERS_ASKED
-from tracker_raft.client.features import if_known, if_supported
+from tracker_raft.client.features import if_supported
 from tracker_raft.client.staying import Staying, staying_on
 from tracker_raft.errors import (
     LocalError,
@@ -73,7 +73,7 @@ class TrackerGuard:
         return [o._replace(reasons=in_order([*own.get(o.content, ()), *o.reasons])) for o in found]
 
     def needed(self) -> Collection[bytes]:
-        with if_known(), suppress(NotFound):
+        with if_supported(), suppress(NotFound):
             return self._trackers.held_copies(
                 self._peer,
                 room_for=self._room_for,

@@ -14,7 +14,7 @@ from tracker_raft.cli.rollout import headline
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import DIGEST, RATE, time_option
 from tracker_raft.client import OriginState, TrackerClient
-from tracker_raft.client.features import if_known
+from tracker_raft.client.features import if_supported
 from tracker_raft.errors import BadRequest, NotFound
 from tracker_raft.protocol.commands import (
     Level,
@@ -183,7 +183,7 @@ def publish(
 def bound_names(client: TrackerClient, prefix: str, level: Level) -> list[OriginState]:
     """Return the names below ``prefix`` that are bound to an origin. Trackers too old to support
     origins give an empty list."""
-    with if_known():
+    with if_supported():
         return [*client.origins(prefix, level=level)]
     return []
 

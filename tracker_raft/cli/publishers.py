@@ -11,7 +11,7 @@ from tracker_raft.cli.common import APP
 from tracker_raft.cli.host_keys import ID_CHARS
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import TrackerClient
-from tracker_raft.client.features import if_known, is_too_old
+from tracker_raft.client.features import if_supported, is_too_old
 from tracker_raft.client.trust.listing import is_key
 from tracker_raft.errors import BadRequest, NotFound
 from tracker_raft.protocol.commands import NamespaceRole, PublisherList
@@ -93,7 +93,7 @@ def sign_and_show(client: TrackerClient, name: str, **change: Any) -> None:
 def newest_list(client: TrackerClient, name: str) -> PublisherList | None:
     """Return the newest list of publishers of a namespace, unverified, as the trackers have it.
     Never take a key from it that is to be signed."""
-    with if_known():
+    with if_supported():
         return next(reversed(client.publisher_lists(name)), None)
     return None
 
@@ -156,7 +156,7 @@ def _may_begin(client: TrackerClient, name: str, keys: set[str]) -> bool:
         )
         return False
     others = None
-    with if_known():
+    with if_supported():
         others = {key: why for key, why in client.unlisted_keys(name).items() if key not in keys}
     if others is None:
         return False

@@ -9,10 +9,11 @@ the next call may reach another release. So the refusal of a call decides.
 
 from __future__ import annotations
 
-from contextlib import AbstractContextManager, suppress
+from contextlib import AbstractContextManager
 from enum import Enum
 from typing import TYPE_CHECKING, Final, Protocol
 
+from tracker_raft.client.transport.call import ProtocolRefused
 from tracker_raft.errors import UnknownOperation, Unsupported
 from tracker_raft.protocol import commands
 
@@ -47,14 +48,13 @@ def supports(client: _Client, feature: Feature, deadline_s: Duration | None = No
 
 def if_supported() -> AbstractContextManager[None, bool]:
     """Skip the rest of the block if the trackers are too old for one of its calls."""
-    return suppress(*_TOO_OLD)
+    return _Skipping()
 
 
-def if_known() -> AbstractContextManager[None, bool]:
-    """Like :func:`if_supported`, but let :class:`Unsupported` through. That may also mean that the
-    trackers refuse this client's protocol, which must not count as an empty reply."""
-    return suppress(UnknownOperation)
+def is_too_old(error: BaseException | None) -> bool:
+    return isinstance(error, _TOO_OLD) and not isinstance(error, ProtocolRefused)
 
 
-def is_too_old(error: BaseException) -> bool:
-    return isinstance(error, _TOO_OLD)
+class _Skipping(AbstractContextManager[None, bool]):
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> bool:
+        return is_too_old(error)

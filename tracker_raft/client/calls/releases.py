@@ -8,7 +8,7 @@ from typing import Any
 from tracker_raft.client.calls.decode import LevelOrWord
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.calls.turns import release_of
-from tracker_raft.client.features import if_known
+from tracker_raft.client.features import if_supported
 from tracker_raft.client.references import Reference, placed_reference
 from tracker_raft.client.results import Release
 from tracker_raft.client.transport.call import Reply
@@ -80,7 +80,7 @@ class ReleaseCalls:
             return ReadReleases(**which, after=after)
 
         listing = pages(call, page_after, "references", _history_of, lambda row: row[:1])
-        with if_known():
+        with if_supported():
             return {name: releases for _, page in listing for name, releases in page if releases}
         return {}
 

@@ -8,7 +8,7 @@ from typing import Any
 
 from tracker_raft.client.calls.decode import count_of, read_reply
 from tracker_raft.client.calls.pages import pages
-from tracker_raft.client.features import if_known
+from tracker_raft.client.features import if_supported
 from tracker_raft.client.references import Reference, placed_reference
 from tracker_raft.client.results import Release, Switches, SwitchFailure, Turn
 from tracker_raft.client.transport.call import Reply
@@ -112,7 +112,7 @@ class TurnCalls:
         """
         name = placed_reference(name)
         operation = commands.RetryRollout(name)
-        with if_known():
+        with if_supported():
             reply = self.call(operation, deadline_s=deadline_s)
             return read_reply(operation, reply, lambda body: count_of(body, "cleared"))
         raise turns_too_early("a tracker runs an older release")

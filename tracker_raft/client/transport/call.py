@@ -38,6 +38,10 @@ NUMBER_MIN = 1 << 31
 """The lowest random id of a request. Connections use lower ids for pings and for writes."""
 
 
+class ProtocolRefused(Unsupported):
+    """A tracker refuses this client's hello, which says nothing about any one operation."""
+
+
 @dataclass(frozen=True, slots=True)
 class Reply:
     """The reply of a tracker. It reflects the log up to ``index`` and ``position``."""

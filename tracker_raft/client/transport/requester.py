@@ -53,7 +53,7 @@ from weakref import WeakSet
 
 from tracker_raft.client.transport import interruption
 from tracker_raft.client.transport.breaker import JitteredBackoff
-from tracker_raft.client.transport.call import Call, Reply
+from tracker_raft.client.transport.call import Call, ProtocolRefused, Reply
 from tracker_raft.client.transport.connection import ConnectionPool, TrackerConnection
 from tracker_raft.client.transport.deadline import Clock, Deadline
 from tracker_raft.client.transport.dial import HANDSHAKE_SILENCES, ConnectionLost, TlsClient
@@ -392,7 +392,7 @@ class Requester:
             self.rotation.declined(choice, self._clock() + rest_s)
             return None
         if isinstance(error, Unsupported) and answer.get("id") == 0:
-            call.note_declined(choice.address, error)
+            call.note_declined(choice.address, ProtocolRefused(error.message))
             self.rotation.failed(choice, self._clock())
             return None
         self.rotation.answered(choice)

@@ -19,6 +19,7 @@ from simulated_time import SimulatedTime
 from waiting import LIMIT_S
 
 from tracker_raft.client import TrackerClient
+from tracker_raft.client.features import Feature, supports
 from tracker_raft.client.transport import connection, requester
 from tracker_raft.client.transport.dial import ConnectionLost
 from tracker_raft.client.transport.requester import CLOSE_SESSION_S, REST_JITTER
@@ -218,6 +219,15 @@ def test_another_protocol_version_everywhere_is_said_at_once() -> None:
         pytest.raises(Unsupported, match="as scripted"),
     ):
         tracker.lookup("a")
+
+
+def test_a_refused_protocol_is_no_missing_feature():
+    with (
+        FakeTracker(hello=fake.refuse_hello("unsupported")) as one,
+        client(one) as tracker,
+        pytest.raises(Unsupported, match="as scripted"),
+    ):
+        supports(tracker, Feature.COPIES)
 
 
 def test_learned_trackers_are_used_after_the_given_one_died() -> None:
