@@ -49,6 +49,7 @@ from peer.transfer.origin.urls import names_a_folder
 from peer.transfer.origin.whole import LoneReader, reading_alone
 from tracker_raft.client import VersionCopies
 from tracker_raft.client.calls.waiting import Waiter
+from tracker_raft.client.features import if_supported
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import (
     BadRequest,
@@ -57,7 +58,6 @@ from tracker_raft.errors import (
     NotFound,
     NotTrusted,
     P2PError,
-    Unsupported,
 )
 from tracker_raft.protocol.commands import FileRecord, NewFile
 from tracker_raft.protocol.image_names import names_a_registry
@@ -256,11 +256,10 @@ class UrlPublication:
 
     def _meta(self, note: str) -> Meta:
         meta = with_origin(own := self.request.meta or {}, note)
-        try:
+        with if_supported():
             self.peer.client.require_meta(meta)
-        except Unsupported:
-            return own
-        return meta
+            return meta
+        return own
 
     def _push(self, path: Path, meta: Meta, kept: VersionCopies | None = None) -> Pushed:
         request = replace(self.request, path=path, selection=None, meta=meta)

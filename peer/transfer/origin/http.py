@@ -10,7 +10,6 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from typing import Final
-from urllib.parse import urlsplit
 
 from urllib3 import BaseHTTPResponse as Reply
 
@@ -23,7 +22,7 @@ from peer.transfer.origin.files import (
     OriginFile,
     OriginRefused,
 )
-from peer.transfer.origin.redirects import telling_part, unsigned
+from peer.transfer.origin.redirects import selector, telling_part, unsigned
 from peer.transfer.origin.replies import check_codings, contradiction, extent_of, up_to
 from peer.transfer.origin.session import Session, chunks_of, is_same_server
 from peer.transfer.origin.urls import names_a_folder
@@ -135,13 +134,9 @@ class HttpOrigin:
                 has_expired = isinstance(error, OriginRefused) and error.status in (401, 403, 410)
                 if has_expired:
                     reply = ends.enter_context(self._get(start, end))
-                if not has_expired or not self._is_signed_anew(file, reply.url or self._url):
+                if not has_expired or selector(reply.url or "") != selector(file.target):
                     raise OriginChanged(f"{moved}. If both give one file, give --sha256") from None
             yield reply
-
-    def _is_signed_anew(self, file: OriginFile, target: str) -> bool:
-        is_same_path = urlsplit(target).path == urlsplit(file.target).path
-        return is_same_path and telling_part(self._url, target, file.version) == file.target_part
 
     def _get(
         self, start: int, end: int, address: KeptAddress | None = None

@@ -6,7 +6,6 @@ Web servers make an ETag of a file's size and time, so two files of one build ca
 from __future__ import annotations
 
 import re
-from posixpath import basename
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -15,9 +14,15 @@ _SIGNING: Final = re.compile(
     r"(x-amz-.*?|x-goog-.*?|sig|signature|expires|policy|key-pair-id|\w*accesskeyid|jwt|sk?[te])=",
     re.IGNORECASE,
 )
-_TOKEN: Final = re.compile(r"(token|md5|expires)=", re.IGNORECASE)
-_DISTINCT: Final = re.compile(r"[0-9a-fA-F]{32}|0x[0-9A-F]{15}")
-"""The ETags of object stores: a hash, or Azure's stamp. A time in nanoseconds has 16 digits."""
+_TOKEN: Final = re.compile(
+    r"(\w*token_*|hdnts|verify|auth_key|sign|hmac|md5|st|e|exp|expires)=", re.IGNORECASE
+)
+_FILE: Final = re.compile(
+    r"\.(?!(php|aspx?|ashx|jsp|cgi|do|action|pl|py)$)\d?[a-z]\w*$", re.IGNORECASE
+)
+"""The extension of a file that is no server's script."""
+_DISTINCT: Final = re.compile(r'[0-9a-f]{32}|^"?(0x)?[0-9a-f]{15,}"?$', re.IGNORECASE)
+"""The ETag of an object store is a hash or one long stamp. A time and a size are two numbers."""
 
 
 def unsigned(url: str) -> str:
@@ -33,14 +38,12 @@ def telling_part(url: str, target: str, version: str) -> str:
     ``version`` suffices. The server and the signature may differ."""
     if not version or _DISTINCT.search(version):
         return ""
-    name = basename(urlsplit(url).path)
-    part = _selector(target, name)
-    return "" if part == _selector(url, name) else part
+    return "" if selector(target) == selector(url) else selector(target)
 
 
-def _selector(url: str, name: str) -> str:
-    """Return what may select the file at ``url``. A token may, unless the path ends in ``name``."""
+def selector(url: str) -> str:
+    """Return what may select the file at ``url``. A token may, unless the path names a file."""
     _, _, path, query, _ = urlsplit(unsigned(url))
-    if "." in name and basename(path) == name:
+    if _FILE.search(path):
         query = "&".join(one for one in query.split("&") if not _TOKEN.match(one))
     return f"{path}?{query}" if query else path
