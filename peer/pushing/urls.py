@@ -13,13 +13,12 @@ from __future__ import annotations
 import logging
 import os
 import shutil
-import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 from peer.content.manifest import FileEntry, Kind, Manifest, content_id
 from peer.pushing import rollouts
@@ -32,6 +31,9 @@ from peer.pushing.staged import place_in_order
 from peer.pushing.unchanged import known_listing, patterns_for, remember_listing, unchanged
 from peer.support.scratch import scratch_directory
 from peer.support.throttle import Throttle
+from peer.tasks import Cancel, Scope, interrupted_by
+from peer.tasks.foreign import call_aside, cancelled_after
+from peer.transfer.download.downloader import Cancelled
 from peer.transfer.origin.draft import Draft, draft_of, listing_id
 from peer.transfer.origin.files import (
     IndexPage,
@@ -65,7 +67,9 @@ from tracker_raft.protocol.meta import ORIGIN_KEY, Meta, origin_note, with_origi
 from tracker_raft.protocol.origins import READERS, check_new_url
 from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.output.units import size
+from tracker_raft.support.system.cancel import interrupting
 
+T = TypeVar("T")
 ROOM_FACTOR: Final = 1.25
 """The files are downloaded if the temporary directory has this many times their size free."""
 
@@ -114,7 +118,8 @@ class UrlPublication:
             terms = self.peer.settings.origins, self._pause, limits, self.readers
             with reading_alone(self.url, *terms) as reader:
                 origin = reader.origin
-                files, is_listed = describe_all(origin, self._pause, sha256=self.sha256), True
+                listing = partial(describe_all, origin, self._pause, sha256=self.sha256)
+                files, is_listed = self._in_time(listing), True
                 self.url = origin.pinned_url if isinstance(origin, ArtifactOrigin) else self.url
                 pushed = self._publish(reader, files, is_new=not before)
         except OriginError as error:
@@ -144,7 +149,24 @@ class UrlPublication:
                 f"{self.url} was not read within {self.limit.seconds:g} s; nothing was published. "
                 f"Check that it answers, or raise --timeout (deadline_s)"
             )
-        time.sleep(seconds)
+        if (interrupting() or Cancel()).wait(seconds):
+            raise Cancelled(f"the read of {self.url} was cancelled; nothing was published")
+
+    @contextmanager
+    def _until_late(self) -> Iterator[Cancel]:
+        """Let the time limit end the block's waits for the origin."""
+        left_s = None if self.limit is None else self.limit.left_s()
+        try:
+            with cancelled_after(left_s, interrupting() or Cancel()) as late, interrupted_by(late):
+                yield late
+        except P2PError:
+            self._pause(0)
+            raise
+
+    def _in_time(self, ask: Callable[[], T]) -> T:
+        """Ask the origin in another thread, because nothing wakes a handshake."""
+        with self._until_late() as late, Scope(cancel=late) as scope:
+            return call_aside(scope, "origin-list", ask)
 
     # -- a version --------------------------------------------------------------------------------
 
@@ -168,8 +190,9 @@ class UrlPublication:
             has_agents = bool(takers([*self.peer.client.agents()], None))
             hands_over = (has_room and has_agents) or ORIGIN_KEY not in meta
             _log.warning("this machine reads %s, to sign it as a version", self.url)
-            manifest = self._read(reader, files, top if hands_over else None)
-            if isinstance(origin, ArtifactOrigin) and origin.has_moved():
+            with self._until_late():
+                manifest = self._read(reader, files, top if hands_over else None)
+            if isinstance(origin, ArtifactOrigin) and self._in_time(origin.has_moved):
                 raise Conflict(  # an older artifact must not follow one that another job published
                     f"{origin.image.url} moved during the download; nothing was published. Run "
                     f"'publish' again to take the new artifact"
@@ -291,9 +314,10 @@ class UrlPublication:
         client, name, url = self.peer.client, self.request.name, self.url
         if names_a_registry(url):
             with closing(ArtifactOrigin(url, self.peer.settings.origins)) as origin:
-                url = _pinned(origin)
+                url = self._in_time(partial(_pinned, origin))
         elif names_a_folder(url) and not self.sha256:
-            _refuse_index_page(url, _listed_if_possible(url, self.peer.settings.origins))
+            listing = partial(_listed_if_possible, url, self.peer.settings.origins)
+            _refuse_index_page(url, self._in_time(listing))
         bind = partial(
             client.bind_origin,
             name,

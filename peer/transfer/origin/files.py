@@ -28,7 +28,7 @@ ATTEMPTS_MAX = 8
 """The number of interruptions after which a reader gives up, if they brought less than
 ``PROGRESS_BYTES`` in all."""
 TELL_AFTER = 3
-"""The number of failed attempts to list an origin after which a warning is logged."""
+"""The number of failed attempts to list or read an origin after which a warning is logged."""
 TELL_WAIT_S = 5.0
 """The shortest pause that is logged when an origin asks for it."""
 PAUSE_MIN_S, PAUSE_MAX_S = 0.25, 30.0
@@ -203,6 +203,8 @@ def read_all(
                 )
             failures += 1
             if pause is not None:
+                if failures == TELL_AFTER:
+                    _log.warning("%s; trying again", trouble)
                 back_off(failures, trouble, pause, asked, on_slow)
             elif start < before + PROGRESS_BYTES:
                 raise trouble

@@ -46,12 +46,27 @@ def in_loop(
     limit_s: float, files: Any, call: Callable[..., Any], /, *given: Any, **more: Any
 ) -> Any:
     """Run a coroutine function in the loop of an fsspec file system, and return its result. After
-    ``limit_s`` it is cancelled, which closes its connection, and this raises :class:`Overdue`."""
+    ``limit_s`` it is cancelled, which closes its connection, and this raises :class:`Overdue`.
+    Raises :class:`Interrupted` if the caller is cancelled."""
+    import asyncio
+
     from fsspec.asyn import sync
     from fsspec.exceptions import FSTimeoutError
 
+    cancel = interrupting() or Cancel()
+
+    async def run() -> Any:
+        task = asyncio.ensure_future(call(*given, **more))
+        with cancel.waking(partial(files.loop.call_soon_threadsafe, task.cancel)):
+            try:
+                return await task
+            except asyncio.CancelledError:
+                if cancel.is_set():
+                    raise Interrupted("this peer stops reading") from None
+                raise
+
     try:
-        return sync(files.loop, partial(call, *given, **more), timeout=limit_s)
+        return sync(files.loop, run, timeout=limit_s)
     except FSTimeoutError:
         raise Overdue.after(limit_s) from None
 

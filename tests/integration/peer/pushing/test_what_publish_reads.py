@@ -1,22 +1,27 @@
 """``publish`` reads objects side by side, only changed ones, and never takes old bytes for new."""
 
+import asyncio
 import hashlib
 import itertools
 import os
 import shutil
 import threading
+import time
 from contextlib import closing
 from dataclasses import replace
 
 import pytest
 from agent_world import running_agent, socket_directory
+from fsspec.asyn import AsyncFileSystem
 from origin_world import NAME, quick_world
 from waiting import LIMIT_S, wait_until
 
 from peer import Peer
-from peer.pushing.request import PushRequest
+from peer.pushing.request import NotPushed, PushRequest
 from peer.pushing.urls import UrlPublication
+from peer.tasks import Cancel, interrupted_by
 from peer.transfer.download import last_resort
+from peer.transfer.origin import session
 from peer.transfer.origin.draft import draft_of
 from peer.transfer.origin.files import (
     ATTEMPTS_MAX,
@@ -27,6 +32,8 @@ from peer.transfer.origin.files import (
 )
 from peer.transfer.origin.local import LocalOrigin
 from peer.transfer.origin.opening import open_origin
+from peer.transfer.origin.patience import in_loop
+from tracker_raft.client.transport.deadline import Deadline
 
 pytestmark = pytest.mark.full
 ONE, TWO = b"1" * 100_000, b"2" * 100_000
@@ -271,3 +278,32 @@ def test_a_replaced_file_is_not_fetched_from_the_peers(world, monkeypatch, more)
         publish(world)
     assert (sizes, world.read) == ([len("abd/c") + more], ["c"])
     assert files_in(fetched(world)) == files_in(world.top)
+
+
+@pytest.mark.parametrize("answers", [0, 1])
+def test_the_time_limit_ends_the_wait_for_a_silent_origin(world, monkeypatch, answers):
+    over, url = threading.Event(), world.server.url
+    monkeypatch.setattr(session, "TIMEOUT_S", 3600)
+    world.server.answer_first = lambda _, number: number > answers and over.wait()
+    try:
+        with world.peer(url) as peer, pytest.raises(NotPushed, match="not read within"):
+            request, limit = PushRequest("", NAME, tag="stable"), Deadline(0.5, time.monotonic)
+            UrlPublication(peer, request, url, limit=limit).run()
+    finally:
+        over.set()
+    assert not [*world.client.files()]
+
+
+def test_a_cancelled_reader_ends_its_call_to_an_object_store():
+    async def hang():
+        cancel.set()
+        await asyncio.Event().wait()
+
+    with interrupted_by(cancel := Cancel()), pytest.raises(Interrupted):
+        in_loop(LIMIT_S, AsyncFileSystem(), hang)
+
+
+def test_an_outage_during_the_read_is_reported_once(world, caplog):
+    world.server.answer_first = lambda one, number: 2 <= number <= 5 and not one.reply(503, {})
+    publish(world, world.server.url)
+    assert caplog.text.count("trying again") == 1
