@@ -156,10 +156,12 @@ def empty_hosts_come_after_many_full_ones(fleet):
 
 @story
 def a_failing_host_is_replaced(fleet):
-    (broken,) = join(fleet, "x1")
-    broken.disk.fail(errno.EROFS)
+    """Two hosts fail, because a spare would make up for one."""
+    for broken in join(fleet, "x1", "x2"):
+        broken.disk.fail(errno.EROFS)
     fleet.push("m", 1)
-    join(fleet, "x2")
+    fleet.run(SOON_S)
+    join(fleet, "x3")
     fleet.settle(60)
 
 
