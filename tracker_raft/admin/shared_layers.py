@@ -7,9 +7,11 @@ stands for all keys that joined with it, so agents that join later need no furth
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from contextlib import suppress
 from typing import Final
 
 from tracker_raft.client import KeyState, TrackerClient
+from tracker_raft.client.features import if_supported
 from tracker_raft.errors import BadRequest, NotFound, Unsupported
 from tracker_raft.protocol.commands import AgentState, NamespaceRole
 from tracker_raft.protocol.hashed_files import MIRROR_NAMESPACE
@@ -95,10 +97,9 @@ def drop_if_unused(client: TrackerClient, ended: str) -> None:
 
 
 def _is_admitted(client: TrackerClient, line: str) -> bool:
-    try:
+    with suppress(NotFound), if_supported():
         return any(one.key == line for one in client.namespace_members(MIRROR_NAMESPACE))
-    except (NotFound, Unsupported):
-        return False
+    return False
 
 
 def _line(start: str, known: Collection[str]) -> str:

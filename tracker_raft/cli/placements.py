@@ -18,6 +18,7 @@ from tracker_raft.client import AgentRecord, Placement, TrackerClient
 from tracker_raft.client.calls.omitted import OMITTED
 from tracker_raft.client.calls.waiting import is_unreachable
 from tracker_raft.client.colon_names import image_meant, reference_meant
+from tracker_raft.client.features import is_too_old
 from tracker_raft.errors import BadRequest, NotFound, Unsupported
 from tracker_raft.protocol.agents import HOST_LABEL, LABELS_MAX, AgentState, join_labels
 from tracker_raft.protocol.commands import split_reference
@@ -242,6 +243,8 @@ def _place_now_or_ahead(settings: Settings, ask: Callable[..., Placement], **how
         try:
             done = replace(ask(ahead=True, **how), is_pending=True)
         except Unsupported as early:
+            if not is_too_old(early):
+                raise
             raise NotFound(f"{missing.message}; {early.message}") from None
         echo(f"warning: {_not_yet(settings, done, missing)}", err=True)
         return done
@@ -252,7 +255,9 @@ def _preheat(ask: Callable[..., Placement], name: str, at_once: int | str | None
     ordinary placement instead."""
     try:
         done = ask(fetch_only=True)
-    except Unsupported:
+    except Unsupported as error:
+        if not is_too_old(error):
+            raise
         done = ask(at_once=at_once)
         if not is_repo(name):
             echo(

@@ -8,8 +8,9 @@ from typing import Final
 
 from tracker_raft.admin.doctor.diagnosis import Diagnosis, warning
 from tracker_raft.client import TrackerClient
+from tracker_raft.client.features import is_too_old
 from tracker_raft.client.results import KeyState
-from tracker_raft.errors import Forbidden, NotFound, P2PError, Unsupported
+from tracker_raft.errors import Forbidden, NotFound, P2PError
 from tracker_raft.machine.access.keys import RENEWABLE_MS
 from tracker_raft.protocol.access import AccessRole
 from tracker_raft.protocol.commands import NamespaceRole
@@ -30,9 +31,9 @@ def check_owners(client: TrackerClient) -> list[Diagnosis]:
                 for member in client.namespace_members(namespace.name):
                     if member.role is NamespaceRole.OWNER:
                         owned.setdefault(member.key, []).append(namespace.name)
-    except (Forbidden, Unsupported):
-        return []
     except P2PError as error:
+        if isinstance(error, Forbidden) or is_too_old(error):
+            return []
         why = f"the owners' keys were not checked: {error}"
         return [warning("certificates", why, "an answer", "Run doctor again")]
     return [*judge_owners(keys, owned)]
