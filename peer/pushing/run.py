@@ -54,8 +54,8 @@ from peer.support.agent_socket.connection import AgentFailed, OptionalAgent
 from peer.support.agent_socket.location import sockets_of
 from peer.support.own_changes import moment, note_push
 from peer.support.scratch import scratch_directory
-from peer.tasks import Cancel, interrupted_by
-from peer.tasks.foreign import cancelled_after
+from peer.tasks import Cancel
+from peer.tasks.foreign import interrupted_after
 from peer.trackers import is_outage
 from peer.transfer.announce.publishing import check_holds, version_meant
 from peer.transfer.delta import pushed_files
@@ -84,7 +84,6 @@ from tracker_raft.support.output.escape import shown
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.last_resort import always_heard
 from tracker_raft.support.system import real_time as time
-from tracker_raft.support.system.cancel import interrupting
 from tracker_raft.versions import REASONS_SINCE, WIDE_TAGS_SINCE
 
 RETRY_S: Final = 1.0
@@ -554,7 +553,7 @@ class Push:
         """Calls to the trackers in this block raise :class:`LocalError` at the time limit."""
         limit = self._limit
         left_s = None if limit is None else max(limit.left_s(), time_limits.TRACKERS_MIN_S)
-        with cancelled_after(left_s, *filter(None, [interrupting()])) as late, interrupted_by(late):
+        with interrupted_after(left_s) as late:
             yield late
 
     def _check_cluster(self) -> None:

@@ -31,8 +31,8 @@ from peer.pushing.staged import place_in_order
 from peer.pushing.unchanged import known_listing, patterns_for, remember_listing, unchanged
 from peer.support.scratch import scratch_directory
 from peer.support.throttle import Throttle
-from peer.tasks import Cancel, Scope, interrupted_by
-from peer.tasks.foreign import call_aside, cancelled_after
+from peer.tasks import Cancel, Scope
+from peer.tasks.foreign import call_aside, interrupted_after
 from peer.transfer.download.downloader import Cancelled
 from peer.transfer.origin.draft import Draft, draft_of, listing_id
 from peer.transfer.origin.files import (
@@ -73,6 +73,7 @@ T = TypeVar("T")
 ROOM_FACTOR: Final = 1.25
 """The files are downloaded if the temporary directory has this many times their size free."""
 
+_NEVER: Final = Cancel()
 _log = logging.getLogger(__name__)
 
 
@@ -149,7 +150,7 @@ class UrlPublication:
                 f"{self.url} was not read within {self.limit.seconds:g} s; nothing was published. "
                 f"Check that it answers, or raise --timeout (deadline_s)"
             )
-        if (interrupting() or Cancel()).wait(seconds):
+        if (interrupting() or _NEVER).wait(seconds):
             raise Cancelled(f"the read of {self.url} was cancelled; nothing was published")
 
     @contextmanager
@@ -157,7 +158,7 @@ class UrlPublication:
         """Let the time limit end the block's waits for the origin."""
         left_s = None if self.limit is None else self.limit.left_s()
         try:
-            with cancelled_after(left_s, interrupting() or Cancel()) as late, interrupted_by(late):
+            with interrupted_after(left_s) as late:
                 yield late
         except P2PError:
             self._pause(0)
@@ -166,7 +167,9 @@ class UrlPublication:
     def _in_time(self, ask: Callable[[], T]) -> T:
         """Ask the origin in another thread, because nothing wakes a handshake."""
         with self._until_late() as late, Scope(cancel=late) as scope:
-            return call_aside(scope, "origin-list", ask)
+            answer = call_aside(scope, "origin-list", ask)
+            self._pause(0)  # an optional question hides its interruption
+            return answer
 
     # -- a version --------------------------------------------------------------------------------
 

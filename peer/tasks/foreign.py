@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from typing import Final, TypeVar
 
 from peer.tasks.scope import Closing, Scope
-from tracker_raft.support.system.cancel import Cancel, interrupted_by
+from tracker_raft.support.system.cancel import Cancel, interrupted_by, interrupting
 
 T = TypeVar("T")
 
@@ -57,6 +57,14 @@ def cancelled_after(seconds: float | None, *parents: Cancel) -> Iterator[Cancel]
     with Scope() as scope:
         scope.every("cancel-timer", lambda _now_s: cancel.set(), first_s=max(seconds, 0.0))
         yield cancel
+
+
+@contextmanager
+def interrupted_after(seconds: float | None, *parents: Cancel) -> Iterator[Cancel]:
+    """Let the token of :func:`cancelled_after` interrupt the block, as the present one does."""
+    present = filter(None, [interrupting()])
+    with cancelled_after(seconds, *parents, *present) as late, interrupted_by(late):
+        yield late
 
 
 def call_aside(scope: Scope, name: str, call: Callable[[], T], *, grace_s: float = GRACE_S) -> T:

@@ -1,5 +1,5 @@
 """Lets the token of :func:`~tracker_raft.support.system.cancel.interrupted_by` end the wait for a
-silent origin. Connecting is not interrupted."""
+silent origin."""
 
 from __future__ import annotations
 
@@ -14,6 +14,9 @@ import urllib3
 from urllib3.connection import HTTPConnection
 from urllib3.util.ssltransport import SSLTransport
 
+from peer.tasks import Scope
+from peer.tasks.foreign import call_aside
+from peer.tasks.scope import Closing
 from tracker_raft.support.system.cancel import interrupting
 
 _sockets: WeakKeyDictionary[urllib3.BaseHTTPResponse, Any] = WeakKeyDictionary()
@@ -22,7 +25,7 @@ reply."""
 
 
 def make_wakeable(pools: urllib3.PoolManager) -> urllib3.PoolManager:
-    """Change ``pools`` so that a cancellation interrupts the wait for a reply's headers."""
+    """Change ``pools`` so that a cancellation interrupts the wait for a connection or a reply."""
     kinds = pools.pool_classes_by_scheme
     pools.pool_classes_by_scheme = {scheme: _wakeable(kind) for scheme, kind in kinds.items()}
     return pools
@@ -35,6 +38,31 @@ def reading(reply: urllib3.BaseHTTPResponse) -> AbstractContextManager[None]:
 
 
 class _Wakeable(HTTPConnection):
+    def connect(self) -> None:
+        """Connect in another thread, because nothing wakes a name server or a handshake."""
+        connect = super().connect
+        if (cancel := interrupting()) is None:
+            connect()
+            return
+
+        def attempt() -> Exception | None:
+            try:
+                connect()
+            except Exception as error:  # noqa: BLE001 the caller's thread raises it
+                return error
+            finally:
+                if cancel.is_set():
+                    self.close()
+            return None
+
+        error = None
+        with suppress(Closing), Scope(cancel=cancel) as scope:
+            error = call_aside(scope, "origin-connect", attempt)
+        if cancel.is_set():
+            raise ConnectionAbortedError("this peer stops reading")
+        if error is not None:
+            raise error
+
     def getresponse(self) -> urllib3.HTTPResponse:  # type: ignore[override]  # as in urllib3
         sock = self.sock
         with ExitStack() as unwanted:
