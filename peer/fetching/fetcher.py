@@ -369,4 +369,5 @@ class Fetcher:
             timeout_s=request.stall_timeout_s if given is None else None,  # a mirror has its own
             given=given,
             copy_of=copy_of if reuses else None,
+            limits=[sources.pool.down],
         ).run()

@@ -12,7 +12,8 @@ The caller has an ordinary :class:`~peer.node.Peer`; :class:`BoundFetch` needs o
    the content id. A peer that goes on serving publishes the name; then the trackers forget the
    origin.
 
-If the files change meanwhile, all peers begin anew, :data:`ATTEMPTS_MAX` times.
+If the files change meanwhile, all peers begin anew, :data:`ATTEMPTS_MAX` times. The last attempt
+reads a redirected file from one reply, because only its address may have changed.
 """
 
 from __future__ import annotations
@@ -32,6 +33,7 @@ from peer.files.partial import BeingFetched
 from peer.files.scan import Scanned
 from peer.files.store import PieceFiles
 from peer.progress import Fetched
+from peer.support.throttle import Throttle
 from peer.tasks import Cancel, Scope, interrupted_by
 from peer.tasks.foreign import call_aside, cancelled_after
 from peer.tasks.scope import Closing
@@ -47,10 +49,12 @@ from peer.transfer.origin.files import (
     OriginError,
     OriginFile,
     describe_all,
+    from_one_reply,
     reason_of,
 )
 from peer.transfer.origin.given import GivenOrigin
 from peer.transfer.origin.opening import open_origin
+from peer.transfer.origin.whole import reading_alone
 from peer.transfer.origin.work import JOIN_S, FinalManifest, OriginWork
 from tracker_raft.client import OriginState, PartClaim
 from tracker_raft.errors import LocalError, NotFound, P2PError
@@ -117,12 +121,16 @@ class BoundFetch:
         timeout_s: float | None = None,
         given: GivenOrigin | None = None,
         copy_of: Callable[[bytes], LocalCopy] | None = None,
+        limits: Sequence[Throttle] = (),
     ) -> None:
         self._name, self._trackers, self._peer, self._allowed = name, trackers, peer, allowed
         self._start, self._final, self._given = start, final, given
         self._cancel, self._copy_of = cancel or Cancel(), copy_of
         self._until_s = math.inf if until_s is None else until_s
         self._timeout_s = max(timeout_s or math.inf, time_limits.TRACKERS_MIN_S)
+        self._limits = limits
+        self._listed: Sequence[OriginFile] = ()
+        """The files of the last draft that this fetch has made."""
 
     def run(self) -> Read | None:
         """Fetch the files, and return the result. None means that the name is published by now, or
@@ -132,7 +140,7 @@ class BoundFetch:
         """
         for attempt in range(1, ATTEMPTS_MAX + 1):
             try:
-                state, encoded = self._described()
+                state, encoded = self._described(is_last=attempt == ATTEMPTS_MAX)
                 if self._copy_of is None:
                     return self._fetch(state, encoded)
                 return self._obtain(state, encoded, self._copy_of(state.draft))
@@ -143,8 +151,8 @@ class BoundFetch:
                     raise
                 if attempt == ATTEMPTS_MAX:
                     cure = (
-                        "Fetch again once the origin's files are intact and stay unchanged. A URL "
-                        "that redirects to changing addresses must be published with --sha256"
+                        "Fetch again once the origin's files are intact and stay unchanged. If the "
+                        "URL redirects to changing addresses, publish it with --sha256"
                     )
                     raise OriginChanged(f"{error.message}. {cure}") from error
         raise AssertionError("the last attempt returns or raises")
@@ -155,7 +163,10 @@ class BoundFetch:
         def opened() -> Origin:
             return open_origin(state.url, self._allowed) if given is None else given.origin
 
-        work = OriginWork(self._trackers, self._peer, state, opened, self._final, encoded, given)
+        listed = self._listed if encoded else ()
+        work = OriginWork(
+            self._trackers, self._peer, state, opened, self._final, encoded, given, listed
+        )
         download = self._start(state.draft, work)
         work.start(download)
 
@@ -211,9 +222,12 @@ class BoundFetch:
             if time.monotonic() >= until_s or self._stopped():
                 return None
             self._cancel.wait(DESCRIBED_POLL_S)
-        if (listed := self._list_once(state)) is None:
+        if (files := self._list_once(state)) is None:
             return None
-        if (manifest := completed(self._trackers, self._name, listed)) is None:
+        manifest = completed(self._trackers, self._name, listed := draft_of(files))
+        if manifest is None and any(one.target_part and _has_size(copy, one.size) for one in files):
+            manifest = self._hashed(state, files)
+        if manifest is None:
             return None
         encoded = manifest.encode()
         if (found := replace(copy, content=content_id(encoded)).find()) is None:
@@ -226,16 +240,39 @@ class BoundFetch:
                 )
         return None
 
-    def _list_once(self, state: OriginState) -> Manifest | None:
-        """Return the draft of the origin's present files, or None if one attempt does not list
-        them. Peers may still have the files then."""
+    def _hashed(self, state: OriginState, files: Sequence[OriginFile]) -> Manifest:
+        """Hash the origin, because only the bytes show whether a new address has the same file."""
+        limits, stop = [Throttle(state.bytes_s), *self._limits], Cancel(self._cancel)
+        heard_s = time.monotonic()
+
+        def pause(seconds: float) -> None:
+            nonlocal heard_s
+            heard_s = heard_s + seconds if seconds else time.monotonic()  # 0 follows each chunk
+            self._wait(stop, seconds, "was compared with the destination")
+
+        def watch(_now_s: float) -> float:
+            if self._stopped() or time.monotonic() - heard_s > self._timeout_s:
+                stop.set()
+            return TICK_S
+
+        with Scope() as scope, reading_alone(state.url, self._allowed, pause, limits) as reader:
+            scope.every("origin-timeout", watch)
+            try:
+                with interrupted_by(stop):
+                    return reader.manifest(from_one_reply(files))
+            finally:
+                pause(0)  # raises why it has stopped
+
+    def _list_once(self, state: OriginState) -> Sequence[OriginFile] | None:
+        """Return the origin's present files, or None if one attempt does not list them.
+        Peers may still have the files then."""
 
         def give_up(_seconds: float) -> None:
             raise OriginError(f"{state.url} does not answer")
 
-        def listed() -> Manifest:
+        def listed() -> Sequence[OriginFile]:
             with closing(open_origin(state.url, self._allowed)) as origin:
-                return draft_of(describe_all(origin, give_up, sha256=state.sha256))
+                return describe_all(origin, give_up, sha256=state.sha256)
 
         left_s = min(self._timeout_s, self._until_s - time.monotonic(), LISTING_S)
         with (
@@ -248,7 +285,7 @@ class BoundFetch:
 
     # -- the description --------------------------------------------------------------------------
 
-    def _described(self) -> tuple[OriginState, bytes]:
+    def _described(self, *, is_last: bool) -> tuple[OriginState, bytes]:
         """Wait until some peer has listed the origin's files. Return the origin's state, and the
         encoded draft if this peer made it.
 
@@ -264,11 +301,13 @@ class BoundFetch:
                 if claim is None:
                     self._wait(stop, DESCRIBED_POLL_S)
                 else:
-                    encoded = self._describe(state, claim, stop)
+                    encoded = self._describe(state, claim, stop, is_last=is_last)
                 state = self._trackers.origin(self._name).origin
         return state, encoded if encoded and content_id(encoded) == state.draft else b""
 
-    def _describe(self, state: OriginState, claim: PartClaim, stop: Cancel) -> bytes:
+    def _describe(
+        self, state: OriginState, claim: PartClaim, stop: Cancel, *, is_last: bool
+    ) -> bytes:
         wait = partial(self._wait, stop)
         holder = ClaimHolder(self._trackers, self._peer, state, wait)
 
@@ -287,6 +326,7 @@ class BoundFetch:
                 except Closing:
                     wait(0)  # raises why
                     raise
+                self._listed = files = from_one_reply(files) if is_last else files
                 manifest = draft_of(files)
                 if state.sha256 and manifest.kind is not Kind.FILE:
                     raise OriginError(
@@ -314,11 +354,11 @@ class BoundFetch:
         )
         return encoded
 
-    def _wait(self, stop: Cancel, seconds: float) -> None:
+    def _wait(self, stop: Cancel, seconds: float, goal: str = "had listed its files") -> None:
         """Wait for ``seconds``. If ``stop`` is set, raise an :class:`OriginError` that says why."""
         if not stop.wait(seconds):
             return
-        unlisted = f"before the origin of {self._name} had listed its files"
+        unlisted = f"before the origin of {self._name} {goal}"
         if self._cancel.is_set():
             raise OriginError(f"stopped {unlisted}")
         if self._stopped():
@@ -338,3 +378,9 @@ class BoundFetch:
 
 def _is_free(copy: LocalCopy) -> bool:
     return not os.path.lexists(copy.path) or is_vacant(copy.path)
+
+
+def _has_size(copy: LocalCopy, size: int) -> bool:
+    with suppress(OSError):
+        return copy.path.stat().st_size == size
+    return False

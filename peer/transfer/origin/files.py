@@ -120,7 +120,7 @@ class OriginFile:
     """Where a redirect has led. The version says nothing of the file at any other target. It may
     hold a secret."""
     target_part: str = field(default="", compare=False, repr=False)
-    """The part of ``target`` on which all hosts must agree."""
+    """The part of ``target`` on which all readers must agree."""
     is_index_page: bool = field(default=False, compare=False, repr=False)
     has_only_a_time: bool = field(default=False, compare=False, repr=False)
     """Whether the version is a time of modification, which a build may set to a fixed value."""
@@ -150,6 +150,12 @@ class Origin(Protocol):
         """
 
     def close(self) -> None: ...
+
+
+def from_one_reply(files: Sequence[OriginFile]) -> list[OriginFile]:
+    """Drop the versions of redirected files. Such a file is then read from one reply, so its
+    address may change with each request."""
+    return [replace(one, version="") if one.target else one for one in files]
 
 
 def reason_of(error: P2PError) -> str:
@@ -203,8 +209,6 @@ def read_all(
                 )
             failures += 1
             if pause is not None:
-                if failures == TELL_AFTER:
-                    _log.warning("%s; trying again", trouble)
                 back_off(failures, trouble, pause, asked, on_slow)
             elif start < before + PROGRESS_BYTES:
                 raise trouble
@@ -221,9 +225,6 @@ def describe_all(
             files = origin.describe()
         except Interrupted as error:
             failures += 1
-            # Nothing else shows yet that somebody waits for the origin.
-            if failures == (1 if isinstance(error, TooSlow) else TELL_AFTER):
-                _log.warning("%s; trying again", error)
             back_off(failures, error, pause, asked)
         else:
             is_one = [file.path for file in files] == [""]
@@ -252,6 +253,8 @@ def back_off(
         ) from trouble
     if on_slow is not None and isinstance(trouble, TooSlow):
         on_slow(trouble)
+    elif failures == (1 if isinstance(trouble, TooSlow) else TELL_AFTER):
+        _log.warning("%s; trying again", trouble)
     own_s = backoff_s(failures - 1, PAUSE_MIN_S, PAUSE_MAX_S) * random.uniform(0.5, 1)
     if asked_s >= TELL_WAIT_S:
         _log.warning("%s; waiting %.0f s, as it asks", trouble, asked_s)

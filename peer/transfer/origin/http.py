@@ -22,7 +22,7 @@ from peer.transfer.origin.files import (
     OriginFile,
     OriginRefused,
 )
-from peer.transfer.origin.redirects import selector, telling_part, unsigned
+from peer.transfer.origin.redirects import selector, unsigned
 from peer.transfer.origin.replies import check_codings, contradiction, extent_of, up_to
 from peer.transfer.origin.session import Session, chunks_of, is_same_server
 from peer.transfer.origin.urls import names_a_folder
@@ -69,7 +69,7 @@ class HttpOrigin:
         file = OriginFile(
             *("", size, _version_of(headers)),
             target=target * (target != self._url),
-            target_part=telling_part(self._url, target, _version_of(headers)),
+            target_part=selector(target) if selector(target) != selector(self._url) else "",
             is_index_page=is_shown and (names_a_folder(self._url) or names_a_folder(target)),
         )
         return [file]
@@ -116,7 +116,7 @@ class HttpOrigin:
         with self._get(start, end, file.address) as reply:
             now = reply.url or self._url
             is_twin = not file.sha256 and _version_of(reply.headers) == file.version != ""
-            if is_twin and not file.target and telling_part(self._url, now, file.version):
+            if is_twin and not file.target and selector(now) != selector(self._url):
                 raise OriginChanged(f"{self._url} changed while it was read: it now redirects")
             is_elsewhere = file.target and unsigned(now) != unsigned(file.target)
             if not (is_twin and is_elsewhere):

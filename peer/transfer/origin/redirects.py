@@ -1,6 +1,8 @@
 """Tells apart the files to which a redirect leads. Pure.
 
 Web servers make an ETag of a file's size and time, so two files of one build can have the same.
+So a version vouches for two replies only if their addresses have one :func:`selector`. A token that
+is not listed here counts as part of the address, which costs time and never gives wrong bytes.
 """
 
 from __future__ import annotations
@@ -21,8 +23,6 @@ _FILE: Final = re.compile(
     r"\.(?!(php|aspx?|ashx|jsp|cgi|do|action|pl|py)$)\d?[a-z]\w*$", re.IGNORECASE
 )
 """The extension of a file that is no server's script."""
-_DISTINCT: Final = re.compile(r'[0-9a-f]{32}|^"?(0x)?[0-9a-f]{15,}"?$', re.IGNORECASE)
-"""The ETag of an object store is a hash or one long stamp. A time and a size are two numbers."""
 
 
 def unsigned(url: str) -> str:
@@ -33,17 +33,9 @@ def unsigned(url: str) -> str:
     return f"{path}?{'&'.join(one for one in query.split('&') if not _SIGNING.match(one))}"
 
 
-def telling_part(url: str, target: str, version: str) -> str:
-    """Return the path and query to which ``url`` must lead each request of a download, or "" if the
-    ``version`` suffices. The server and the signature may differ."""
-    if not version or _DISTINCT.search(version):
-        return ""
-    return "" if selector(target) == selector(url) else selector(target)
-
-
 def selector(url: str) -> str:
     """Return what may select the file at ``url``. A token may, unless the path names a file."""
-    _, _, path, query, _ = urlsplit(unsigned(url))
+    _, server, path, query, _ = urlsplit(unsigned(url))
     if _FILE.search(path):
         query = "&".join(one for one in query.split("&") if not _TOKEN.match(one))
-    return f"{path}?{query}" if query else path
+    return f"{server}{path}?{query}"

@@ -10,7 +10,7 @@ import logging
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import Future, wait
 from contextlib import closing, suppress
 from functools import partial
@@ -35,6 +35,7 @@ from peer.transfer.origin.files import (
     OriginFile,
     TooSlow,
     describe_all,
+    from_one_reply,
     reason_of,
 )
 from peer.transfer.origin.given import GivenOrigin
@@ -104,9 +105,10 @@ class OriginWork:
         final: FinalManifest,
         encoded: bytes = b"",
         given: GivenOrigin | None = None,
+        listed: Sequence[OriginFile] = (),
     ) -> None:
         """Prepare to read the origin of ``state``. ``encoded`` is the draft, if this peer has made
-        it."""
+        it, of the files ``listed``. Another listing could be redirected to another address."""
         self.draft: Draft | None = None
         """The manifest with the hashes known so far, or None until the download has it."""
         self.bytes_read = 0
@@ -137,6 +139,8 @@ class OriginWork:
         """The times at which the last pieces that other peers have read became known."""
         self._unwaited_s, self._is_beaten = self._began_s, False
         self._download: PieceTaker
+        if listed:
+            self._keep(listed)
 
     def start(self, download: PieceTaker) -> None:
         """Start polling the trackers and reading parts for ``download``, which is about to run."""
@@ -366,15 +370,18 @@ class OriginWork:
         it differs from the draft at the trackers, and :class:`OriginError`."""
         holder.alive(LISTING_S)
         with closing(self._open_origin()) as origin:
-            files = describe_all(origin, holder.pause, holder.hold_fleet, self._state.sha256)
-        encoded = draft_of(files).encode()
-        if content_id(encoded) != self._state.draft:
-            raise OriginChanged(f"{self._state.url} changed since it was described")
+            listed = describe_all(origin, holder.pause, holder.hold_fleet, self._state.sha256)
+        for files in listed, from_one_reply(listed):
+            if content_id(encoded := draft_of(files).encode()) == self._state.draft:
+                self._keep(files)
+                return encoded
+        raise OriginChanged(f"{self._state.url} changed since it was described")
+
+    def _keep(self, files: Sequence[OriginFile]) -> None:
         self._addresses = [
             file.address for file in files if file.address and file.size > PART_BYTES_MIN
         ]
         self._files = {file.path: file for file in files}
-        return encoded
 
     # -- reading ----------------------------------------------------------------------------------
 

@@ -5,8 +5,10 @@ import hashlib
 import itertools
 import os
 import shutil
+import socket
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import replace
 
@@ -21,6 +23,7 @@ from peer.pushing.request import NotPushed, PushRequest
 from peer.pushing.urls import UrlPublication
 from peer.tasks import Cancel, interrupted_by
 from peer.transfer.download import last_resort
+from peer.transfer.download.downloader import Cancelled
 from peer.transfer.origin import session
 from peer.transfer.origin.draft import draft_of
 from peer.transfer.origin.files import (
@@ -225,9 +228,7 @@ def test_a_file_that_is_sent_as_html_can_be_published(world, tag, headers, sha25
         (("/1", "/2"), '"17979cfe362a0000-186a0"', 2),
         (("/a-1.2.bin?__token__=a", "/a-1.2.bin?__token__=b"), '"65a1b2c3-186a0"', 1),
         (("/get.php?token=a", "/get.php?token=b"), '"65a1b2c3-186a0"', 2),
-        (("/1", "/2"), '"1700000000123456d"', 1),
-        (("/1?a", "/1?b"), '"0x8D4BCC2E4835CD0"', 1),
-        (("/1", "/2"), f'"{"ab" * 16}"', 1),
+        (("/1", "/2"), f'"{"ab" * 16}"', 2),  # some servers hash the time and the size
     ],
 )
 def test_hosts_share_no_pieces_of_files_that_may_be_twins(world, paths, etag, count):
@@ -280,18 +281,50 @@ def test_a_replaced_file_is_not_fetched_from_the_peers(world, monkeypatch, more)
     assert files_in(fetched(world)) == files_in(world.top)
 
 
-@pytest.mark.parametrize("answers", [0, 1])
-def test_the_time_limit_ends_the_wait_for_a_silent_origin(world, monkeypatch, answers):
-    over, url = threading.Event(), world.server.url
+@pytest.mark.parametrize(("answers", "end", "tag"), [(0, "", "t"), (1, "", "t"), (0, "/", None)])
+def test_the_time_limit_ends_the_wait_for_a_silent_origin(world, monkeypatch, answers, end, tag):
+    over, url = threading.Event(), world.server.url + end
     monkeypatch.setattr(session, "TIMEOUT_S", 3600)
     world.server.answer_first = lambda _, number: number > answers and over.wait()
     try:
         with world.peer(url) as peer, pytest.raises(NotPushed, match="not read within"):
-            request, limit = PushRequest("", NAME, tag="stable"), Deadline(0.5, time.monotonic)
+            request, limit = PushRequest("", NAME, tag=tag), Deadline(0.5, time.monotonic)
             UrlPublication(peer, request, url, limit=limit).run()
     finally:
         over.set()
+    assert not [*world.client.files(), *world.client.origins()]
+
+
+def test_a_cancelled_read_publishes_nothing(world):
+    cancel = Cancel()
+    world.server.answer_first = lambda _, number: number == 2 and cancel.set()
+    with (
+        world.peer() as peer,
+        pytest.raises(Cancelled, match="nothing was published"),
+        interrupted_by(cancel),
+    ):
+        UrlPublication(peer, PushRequest("", NAME, tag="t"), world.server.url).run()
     assert not [*world.client.files()]
+
+
+def test_a_cancelled_reader_waits_for_no_handshake(monkeypatch):
+    def accept():
+        connection, _ = listener.accept()
+        connection.recv(1)
+        cancel.set()
+        return connection
+
+    monkeypatch.setattr(session, "TIMEOUT_S", 3600)
+    with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor() as pool:
+        url, cancel = f"https://127.0.0.1:{listener.getsockname()[1]}/f", Cancel()
+        accepted = pool.submit(accept)
+        with (
+            closing(open_origin(url, [url])) as origin,
+            interrupted_by(cancel),
+            pytest.raises(Interrupted),
+        ):
+            origin.describe()
+        accepted.result().close()
 
 
 def test_a_cancelled_reader_ends_its_call_to_an_object_store():

@@ -1,0 +1,94 @@
+"""A bound URL gives one whole file, wherever it redirects its readers."""
+
+import random
+import threading
+from contextlib import ExitStack
+
+import pytest
+from origin_server import OriginServer
+from origin_world import NAME, quick_world
+
+from peer.transfer.download import time_limits
+from peer.transfer.origin import session, work
+from tracker_raft.config import MIB
+from tracker_raft.errors import LocalError
+
+pytestmark = pytest.mark.full
+TWINS = [random.Random(seed).randbytes(3 * MIB + 1) for seed in range(2)]
+
+
+@pytest.fixture
+def world(tmp_path, monkeypatch):
+    with quick_world(tmp_path, b"", monkeypatch) as world, ExitStack() as ends:
+        world.mirrors = [ends.enter_context(OriginServer(one)) for one in TWINS]
+        for mirror in world.mirrors:
+            mirror.version = lambda: {"ETag": f'"{"ab" * 16}"'}
+        world.client.bind_origin(NAME, world.server.url)
+        yield world
+
+
+def redirect(world, target_for):
+    def answer(handler, number):
+        handler.reply(302, {"Location": target_for(number), "Content-Length": "0"})
+        return True
+
+    world.server.answer_first = answer
+
+
+def to_new_paths(world, twin=0):
+    redirect(world, lambda number: f"{world.mirrors[twin].url}/{number}")
+
+
+def expire_after(mirror, uses):
+    def refuse(handler, _):
+        is_used = [one["path"] for one in mirror.requests].count(handler.path) > uses
+        return is_used and not handler.reply(403, {"Content-Length": "0"})
+
+    mirror.answer_first = refuse
+
+
+def test_hosts_that_are_led_elsewhere_take_the_pieces_of_the_first_reader(world):
+    to_new_paths(world)
+    copies = world.fetch_all([world.peer() for _ in range(3)])
+    assert all(one.path.read_bytes() == TWINS[0] for one in copies)
+    assert sorted(one.bytes_read for one in copies) == [0, 0, len(TWINS[0])]
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_twins_on_two_servers_do_not_mix(world, seed):
+    chance = random.Random(seed)
+    redirect(world, lambda _: chance.choice(world.mirrors).url)
+    copies = world.fetch_all([world.peer() for _ in range(3)])
+    assert len({TWINS.index(one.path.read_bytes()) for one in copies}) == 1
+
+
+@pytest.mark.parametrize("uses", [1, 3])
+def test_a_file_arrives_although_each_address_expires(world, uses):
+    to_new_paths(world)
+    expire_after(world.mirrors[0], uses)
+    assert world.fetch(world.peer()).path.read_bytes() == TWINS[0]
+
+
+def test_a_second_fetch_accepts_its_file_and_no_twin(world, monkeypatch):
+    to_new_paths(world)
+    for _ in range(2):
+        assert world.fetch(world.peer(), seed=False).path.read_bytes() == TWINS[0]
+    to_new_paths(world, 1)
+    world.end_claims()
+    monkeypatch.setattr(work, "ALONE_S", 0.5)
+    with pytest.raises(LocalError, match="exists"):
+        world.fetch(world.peer(), seed=False)
+
+
+def test_the_time_limit_ends_the_comparison_with_a_silent_origin(world, monkeypatch):
+    to_new_paths(world)
+    world.fetch(world.peer(), seed=False)
+    monkeypatch.setattr(session, "TIMEOUT_S", 3600)
+    monkeypatch.setattr(time_limits, "TRACKERS_MIN_S", 0)
+    over, mirror = threading.Event(), world.mirrors[0]
+    mirror.answer_first = lambda one, _: one.headers["Range"] != "bytes=0-0" and over.wait()
+    try:
+        with pytest.raises(LocalError, match="sent nothing for 1 s"):
+            world.fetch(world.peer(), seed=False, stall_timeout_s=1)
+    finally:
+        over.set()
