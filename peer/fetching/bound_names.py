@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import logging
 import math
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -89,7 +90,7 @@ def _hashed(
 ) -> FileRecord:
     # Imported here: they load libraries that others do not need.
     from peer.transfer.origin.draft import listing_id
-    from peer.transfer.origin.files import describe_all
+    from peer.transfer.origin.files import OriginFile, describe_all, despite_lost_address
     from peer.transfer.origin.spool import Spool
     from peer.transfer.origin.whole import reading_alone
 
@@ -99,15 +100,17 @@ def _hashed(
         if request.stopped():
             raise Unavailable(f"deadline exceeded; {request.name} was not read. {MORE_TIME}")
 
-    terms = sources.settings.origins, pause, [sources.pool.down], state.readers
-    with reading_alone(state.url, *terms) as reader:
-        files = describe_all(reader.origin, pause, sha256=state.sha256)
+    def hashed(files: Sequence[OriginFile]) -> FileRecord:
         note = origin_note(state.url, listing_id(files))
         for known in sources.origins.records() if all(o.is_pinned for o in files) else ():
             if (known.name, known.origin_note) == (record.name, note):
                 return known
         spool = Spool(None, sum(one.size for one in files))
         manifest = reader.manifest(files, sink=spool.put)
-    record = replace(_described(record, manifest), origin_note=note)
-    sources.origins.add(record, manifest.encode(), spool)
-    return record
+        found = replace(_described(record, manifest), origin_note=note)
+        sources.origins.add(found, manifest.encode(), spool)
+        return found
+
+    terms = sources.settings.origins, pause, [sources.pool.down], state.readers
+    with reading_alone(state.url, *terms) as reader:
+        return despite_lost_address(hashed, describe_all(reader.origin, pause, sha256=state.sha256))

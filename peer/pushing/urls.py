@@ -42,6 +42,7 @@ from peer.transfer.origin.files import (
     OriginFile,
     OriginRefused,
     describe_all,
+    despite_lost_address,
 )
 from peer.transfer.origin.oci.manifests import BadManifest
 from peer.transfer.origin.oci.names import Image, is_digest
@@ -122,7 +123,9 @@ class UrlPublication:
                 listing = partial(describe_all, origin, self._pause, sha256=self.sha256)
                 files, is_listed = self._in_time(listing), True
                 self.url = origin.pinned_url if isinstance(origin, ArtifactOrigin) else self.url
-                pushed = self._publish(reader, files, is_new=not before)
+                pushed = despite_lost_address(
+                    partial(self._publish, reader, is_new=not before), files
+                )
         except OriginError as error:
             if is_listed or not may_bind:
                 raise

@@ -44,11 +44,13 @@ from peer.transfer.origin.claims import LISTING_S, ClaimHolder
 from peer.transfer.origin.draft import draft_of, part_pieces_for
 from peer.transfer.origin.existing import completed, has_listed_hashes
 from peer.transfer.origin.files import (
+    WITH_HASH,
     Origin,
     OriginChanged,
     OriginError,
     OriginFile,
     describe_all,
+    despite_lost_address,
     from_one_reply,
     reason_of,
 )
@@ -150,11 +152,8 @@ class BoundFetch:
                 if self._given is not None or self._stopped():
                     raise
                 if attempt == ATTEMPTS_MAX:
-                    cure = (
-                        "Fetch again once the origin's files are intact and stay unchanged. If the "
-                        "URL redirects to changing addresses, publish it with --sha256"
-                    )
-                    raise OriginChanged(f"{error.message}. {cure}") from error
+                    cure = "Fetch again once the origin's files are intact and stay unchanged"
+                    raise OriginChanged(f"{error.message}. {cure}. {WITH_HASH}") from error
         raise AssertionError("the last attempt returns or raises")
 
     def _fetch(self, state: OriginState, encoded: bytes) -> Read:
@@ -259,7 +258,7 @@ class BoundFetch:
             scope.every("origin-timeout", watch)
             try:
                 with interrupted_by(stop):
-                    return reader.manifest(from_one_reply(files))
+                    return despite_lost_address(reader.manifest, files)
             finally:
                 pause(0)  # raises why it has stopped
 

@@ -7,7 +7,7 @@ import random
 import re
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from dataclasses import field, replace
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from tracker_raft.errors import LocalError, P2PError, Unavailable
 from tracker_raft.protocol.origins import REASON_BYTES_MAX
@@ -18,6 +18,7 @@ from tracker_raft.support.structs import dataclass
 if TYPE_CHECKING:
     from peer.transfer.origin.address import KeptAddress
 
+T = TypeVar("T")
 CHUNK_BYTES = 256 * 1024
 """The number of bytes that one read from an origin asks for."""
 TIMEOUT_S = 30.0
@@ -36,9 +37,11 @@ PAUSE_MIN_S, PAUSE_MAX_S = 0.25, 30.0
 WAIT_MAX_S = 3600.0
 """The longest pause that an origin may ask for."""
 
+FETCH_AGAIN = "Check the origin, and fetch again to resume"
 CORRECT_URL = "Publish the name again with the right URL"
 PUSH_INSTEAD = "Download the files and push them instead"
 """The advice in the error for an origin that cannot be read as it is."""
+WITH_HASH = "If the URL redirects to changing addresses, publish it with --sha256"
 WITH_ACCESS = "A machine with access can read it for the others (docs/origins.md)"
 
 _QUERY = re.compile(r"(?<=[^\s?])\?[^\s'\"<>]+")
@@ -66,6 +69,10 @@ class OriginChanged(OriginError):
     code = "origin_changed"
 
 
+class AddressLost(OriginChanged):
+    """A redirect leads to a file that may be another one, and its first target cannot be read."""
+
+
 class OriginRefused(OriginError):
     """The origin denies access, or has no such file. Asking again does not help."""
 
@@ -88,6 +95,10 @@ class Interrupted(Unavailable):
     code = "interrupted"
     status = 0
     """The status of the HTTP reply, if there was one."""
+
+
+class AddressDown(Interrupted):
+    """An address counts as lost (:class:`AddressLost`) if this lasts for half of the attempts."""
 
 
 class TooSlow(Interrupted):
@@ -121,6 +132,8 @@ class OriginFile:
     hold a secret."""
     target_part: str = field(default="", compare=False, repr=False)
     """The part of ``target`` on which all readers must agree."""
+    has_piece_hashes: bool = field(default=False, compare=False, repr=False)
+    """Whether the caller verifies the bytes against a version, so that any target will do."""
     is_index_page: bool = field(default=False, compare=False, repr=False)
     has_only_a_time: bool = field(default=False, compare=False, repr=False)
     """Whether the version is a time of modification, which a build may set to a fixed value."""
@@ -156,6 +169,16 @@ def from_one_reply(files: Sequence[OriginFile]) -> list[OriginFile]:
     """Drop the versions of redirected files. Such a file is then read from one reply, so its
     address may change with each request."""
     return [replace(one, version="") if one.target else one for one in files]
+
+
+def despite_lost_address(
+    read: Callable[[Sequence[OriginFile]], T], files: Sequence[OriginFile]
+) -> T:
+    """Return ``read(files)``. If their address is lost, start over and read from one reply."""
+    try:
+        return read(files)
+    except AddressLost:
+        return read(from_one_reply(files))
 
 
 def reason_of(error: P2PError) -> str:
@@ -206,6 +229,7 @@ def read_all(
             if start > first and not (file.is_pinned or file.address or file.git_blob):
                 raise OriginError(
                     f"{trouble}, and a file without a version cannot resume. Try again"
+                    + (f". {WITH_HASH}" if file.target else "")
                 )
             failures += 1
             if pause is not None:
@@ -237,6 +261,7 @@ def back_off(
     pause: Pause,
     asked: Pause | None = None,
     on_slow: OnSlow | None = None,
+    cure: str = FETCH_AGAIN,
 ) -> None:
     """Pause before the next attempt: by ``asked`` if the origin has set the time, else by
     ``pause``. Raises :class:`OriginError` if there is no next attempt."""
@@ -246,11 +271,10 @@ def back_off(
             f"{trouble}, and asks for a pause of {asked_s:.0f} s, limit {WAIT_MAX_S:.0f} s; "
             f"try again later"
         ) from trouble
+    if isinstance(trouble, AddressDown) and not asked_s and 2 * failures >= ATTEMPTS_MAX:
+        raise AddressLost(trouble.message) from trouble
     if failures >= ATTEMPTS_MAX:
-        raise OriginError(
-            f"{trouble}; given up after {failures} attempts. Check the origin, and fetch again to "
-            f"resume"
-        ) from trouble
+        raise OriginError(f"{trouble}; given up after {failures} attempts. {cure}") from trouble
     if on_slow is not None and isinstance(trouble, TooSlow):
         on_slow(trouble)
     elif failures == (1 if isinstance(trouble, TooSlow) else TELL_AFTER):

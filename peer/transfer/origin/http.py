@@ -16,6 +16,8 @@ from urllib3 import BaseHTTPResponse as Reply
 from peer.transfer.origin.address import KeptAddress
 from peer.transfer.origin.files import (
     PUSH_INSTEAD,
+    AddressDown,
+    AddressLost,
     Interrupted,
     OriginChanged,
     OriginError,
@@ -115,7 +117,8 @@ class HttpOrigin:
         target is asked if the redirect now leads elsewhere."""
         with self._get(start, end, file.address) as reply:
             now = reply.url or self._url
-            is_twin = not file.sha256 and _version_of(reply.headers) == file.version != ""
+            is_verified = file.sha256 or file.has_piece_hashes
+            is_twin = not is_verified and _version_of(reply.headers) == file.version != ""
             if is_twin and not file.target and selector(now) != selector(self._url):
                 raise OriginChanged(f"{self._url} changed while it was read: it now redirects")
             is_elsewhere = file.target and unsigned(now) != unsigned(file.target)
@@ -129,13 +132,13 @@ class HttpOrigin:
                 first = HttpOrigin(file.target, self._session, credentials)
                 reply = ends.enter_context(first._get(start, end))
             except Interrupted as error:
-                raise Interrupted(moved, retry_after_s=error.retry_after_s) from None
+                raise AddressDown(moved, retry_after_s=error.retry_after_s) from None
             except OriginError as error:
                 has_expired = isinstance(error, OriginRefused) and error.status in (401, 403, 410)
                 if has_expired:
                     reply = ends.enter_context(self._get(start, end))
                 if not has_expired or selector(reply.url or "") != selector(file.target):
-                    raise OriginChanged(f"{moved}. If both give one file, give --sha256") from None
+                    raise AddressLost(moved) from None
             yield reply
 
     def _get(

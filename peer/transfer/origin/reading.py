@@ -14,6 +14,8 @@ from peer.trackers import Trackers
 from peer.transfer.origin.claims import RENEWALS, ClaimHolder
 from peer.transfer.origin.draft import Draft
 from peer.transfer.origin.files import (
+    FETCH_AGAIN,
+    WITH_HASH,
     Interrupted,
     OnSlow,
     Origin,
@@ -99,7 +101,8 @@ class PieceStream:
             except Interrupted as trouble:
                 self.close()
                 failures += 1
-                back_off(failures, trouble, *self._between)
+                cure = f"{FETCH_AGAIN}. {WITH_HASH}" if file.target else FETCH_AGAIN
+                back_off(failures, trouble, *self._between, cure)
 
     def _next(self, file: int, at: int, length: int, moved: Callable[[int], None]) -> memoryview:
         data = bytearray(self._rest)

@@ -20,9 +20,11 @@ _TOKEN: Final = re.compile(
     r"(\w*token_*|hdnts|verify|auth_key|sign|hmac|md5|st|e|exp|expires)=", re.IGNORECASE
 )
 _FILE: Final = re.compile(
-    r"\.(?!(php|aspx?|ashx|jsp|cgi|do|action|pl|py)$)\d?[a-z]\w*$", re.IGNORECASE
+    r"\.(bin|safetensors|gguf|pth?|ckpt|onnx|h5|np[yz]|parquet|arrow|csv|jsonl|tar|t?gz|bz2|xz|zst"
+    r"|zip|7z|whl|iso|img|qcow2)$",
+    re.IGNORECASE,
 )
-"""The extension of a file that is no server's script."""
+"""The extensions of large files. Any other path may be a script, whose token selects the file."""
 
 
 def unsigned(url: str) -> str:

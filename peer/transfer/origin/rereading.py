@@ -10,6 +10,7 @@ import hashlib
 import itertools
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -47,7 +48,8 @@ class Rereading:
             if self._is_needed_after(ANNOUNCED_S if has_waited else 0):
                 terms = self._known.allowed, self._pause, [self._download.down]
                 with reading_alone(self._record.origin, *terms) as reader:
-                    self._read(reader, describe_all(reader.origin, self._pause))
+                    files = describe_all(reader.origin, self._pause)
+                    self._read(reader, [replace(one, has_piece_hashes=True) for one in files])
 
     def _pause(self, seconds: float) -> None:
         self._download.pause(seconds)

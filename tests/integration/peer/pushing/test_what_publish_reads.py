@@ -160,7 +160,7 @@ def test_a_redirect_that_moves_during_a_read_mixes_no_twins(world, gone, other):
         publish(world, world.server.url)
         assert fetched(world).read_bytes() == ONE
     else:
-        with pytest.raises(OriginChanged, match="--sha256") as refusal:
+        with pytest.raises(OriginError, match="--sha256") as refusal:
             publish(world, world.server.url)
         assert "secret" not in str(refusal.value)
 
@@ -227,7 +227,7 @@ def test_a_file_that_is_sent_as_html_can_be_published(world, tag, headers, sha25
         (("/s/file.bin?md5=a&expires=1", "/s/file.bin?md5=b&expires=2"), '"65a1b2c3-186a0"', 1),
         (("/1", "/2"), '"17979cfe362a0000-186a0"', 2),
         (("/a-1.2.bin?__token__=a", "/a-1.2.bin?__token__=b"), '"65a1b2c3-186a0"', 1),
-        (("/get.php?token=a", "/get.php?token=b"), '"65a1b2c3-186a0"', 2),
+        (("/get.cfm?token=a", "/get.cfm?token=b"), '"65a1b2c3-186a0"', 2),
         (("/1", "/2"), f'"{"ab" * 16}"', 2),  # some servers hash the time and the size
     ],
 )

@@ -1,5 +1,6 @@
 """A bound URL gives one whole file, wherever it redirects its readers."""
 
+import hashlib
 import random
 import threading
 from contextlib import ExitStack
@@ -8,6 +9,8 @@ import pytest
 from origin_server import OriginServer
 from origin_world import NAME, quick_world
 
+from peer.pushing.request import PushRequest
+from peer.pushing.urls import UrlPublication
 from peer.transfer.download import time_limits
 from peer.transfer.origin import session, work
 from tracker_raft.config import MIB
@@ -71,6 +74,7 @@ def test_a_file_arrives_although_each_address_expires(world, uses):
 
 def test_a_second_fetch_accepts_its_file_and_no_twin(world, monkeypatch):
     to_new_paths(world)
+    world.mirrors[0].cut_after = 2 * MIB
     for _ in range(2):
         assert world.fetch(world.peer(), seed=False).path.read_bytes() == TWINS[0]
     to_new_paths(world, 1)
@@ -92,3 +96,37 @@ def test_the_time_limit_ends_the_comparison_with_a_silent_origin(world, monkeypa
             world.fetch(world.peer(), seed=False, stall_timeout_s=1)
     finally:
         over.set()
+
+
+def test_a_fetch_starts_over_at_another_mirror_if_the_first_one_stays_down(world):
+    redirect(world, lambda number: world.mirrors[number > 2].url)
+    world.mirrors[0].answer_first = lambda one, number: number > 2 and not one.reply(503, {})
+    assert world.fetch(world.peer()).path.read_bytes() == TWINS[1]
+
+
+@pytest.mark.parametrize("sha256", [b"", hashlib.sha256(TWINS[0]).digest()], ids=["plain", "hash"])
+def test_a_version_is_published_and_read_again_from_addresses_that_work_once(world, sha256):
+    to_new_paths(world)
+    expire_after(world.mirrors[0], 1)
+    with world.peer() as peer:
+        UrlPublication(peer, PushRequest("", NAME, tag="t"), world.server.url, sha256).run()
+    world.mirrors[0].cut_after = 2 * MIB
+    assert world.fetch(world.peer()).path.read_bytes() == TWINS[0]
+
+
+def test_a_bound_name_opens_from_addresses_that_work_once(world):
+    to_new_paths(world)
+    expire_after(world.mirrors[0], 1)
+    with world.peer().open(NAME) as file:
+        assert file.read() == TWINS[0]
+
+
+def test_the_error_names_the_cure_if_neither_an_address_nor_a_reply_lasts(world):
+    to_new_paths(world)
+    expire_after(world.mirrors[0], 1)
+    world.mirrors[0].cut_after = 2 * MIB
+    with pytest.raises(LocalError, match="--sha256"):
+        world.fetch(world.peer())
+    world.client.unbind_origin(NAME)
+    world.client.bind_origin(NAME, world.server.url, sha256=hashlib.sha256(TWINS[0]).digest())
+    assert world.fetch(world.peer()).path.read_bytes() == TWINS[0]
