@@ -370,4 +370,5 @@ class Fetcher:
             given=given,
             copy_of=copy_of if reuses else None,
             limits=[sources.pool.down],
+            replaces=request.options.update,
         ).run()

@@ -14,7 +14,7 @@ import logging
 import os
 import shutil
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -118,7 +118,8 @@ class UrlPublication:
         try:
             limits = [Throttle(self.bytes_s), self.peer.sources.pool.down]
             terms = self.peer.settings.origins, self._pause, limits, self.readers
-            with reading_alone(self.url, *terms) as reader:
+            with ExitStack() as ends:  # some packages connect when they open an origin
+                reader = self._in_time(lambda: ends.enter_context(reading_alone(self.url, *terms)))
                 origin = reader.origin
                 listing = partial(describe_all, origin, self._pause, sha256=self.sha256)
                 files, is_listed = self._in_time(listing), True

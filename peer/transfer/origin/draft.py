@@ -63,8 +63,7 @@ def listing_id(files: Sequence[OriginFile]) -> bytes:
 
 
 def _stand_ins(file: OriginFile, piece_bytes: int) -> bytes:
-    version = file.version and file.version + file.target_part
-    text = f"draft\0{file.path}\0{file.size}\0{version}"
+    text = f"draft\0{file.path}\0{file.size}\0{file.version}{file.target_part}"
     if file.sha256:
         one = _SHA256 + file.sha256
     elif file.git_blob:

@@ -24,12 +24,13 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 from typing import Final, Protocol
 
 from peer.content.manifest import Kind, Manifest, content_id
 from peer.files.destination import is_vacant
 from peer.files.local_copy import LocalCopy
-from peer.files.partial import BeingFetched
+from peer.files.partial import BeingFetched, remove_left
 from peer.files.scan import Scanned
 from peer.files.store import PieceFiles
 from peer.progress import Fetched
@@ -70,6 +71,11 @@ DESCRIBED_POLL_S: Final = 0.1
 """The interval at which the trackers are polled while another peer lists the origin's files."""
 
 
+class Overtaken(OriginChanged):
+    """The draft of another peer, which was led to another address, has ended. That uses up no
+    attempt, because each of many peers may need a draft of its own."""
+
+
 class DownloadStarter(Protocol):
     """Makes the download of a content id. It is run by the caller."""
 
@@ -106,7 +112,8 @@ class BoundFetch:
     is the deadline on the monotonic clock. ``timeout_s`` is the longest time without progress, and
     with None only the origin's own limits apply. ``given`` replaces the description and the URL at
     the trackers. ``copy_of`` returns the destination for the id of a draft. With it, the fetch
-    waits for another one to that place, and accepts files that are already there.
+    waits for another one to that place, and accepts files that are already there. If only the
+    bytes can show that, it reads them within ``limits``, unless it ``replaces`` the files anyway.
     """
 
     def __init__(
@@ -124,13 +131,16 @@ class BoundFetch:
         given: GivenOrigin | None = None,
         copy_of: Callable[[bytes], LocalCopy] | None = None,
         limits: Sequence[Throttle] = (),
+        replaces: bool = False,
     ) -> None:
         self._name, self._trackers, self._peer, self._allowed = name, trackers, peer, allowed
         self._start, self._final, self._given = start, final, given
         self._cancel, self._copy_of = cancel or Cancel(), copy_of
         self._until_s = math.inf if until_s is None else until_s
         self._timeout_s = max(timeout_s or math.inf, time_limits.TRACKERS_MIN_S)
-        self._limits = limits
+        self._limits, self._replaces = limits, replaces
+        self._part: Path | None = None
+        """The partial that the present attempt has left."""
         self._listed: Sequence[OriginFile] = ()
         """The files of the last draft that this fetch has made."""
 
@@ -140,7 +150,8 @@ class BoundFetch:
 
         Raises :class:`OriginError`, and what :meth:`Download.run` raises.
         """
-        for attempt in range(1, ATTEMPTS_MAX + 1):
+        attempt = 1
+        while True:
             try:
                 state, encoded = self._described(is_last=attempt == ATTEMPTS_MAX)
                 if self._copy_of is None:
@@ -151,10 +162,13 @@ class BoundFetch:
             except OriginChanged as error:
                 if self._given is not None or self._stopped():
                     raise
-                if attempt == ATTEMPTS_MAX:
+                attempt += not isinstance(error, Overtaken)
+                if attempt > ATTEMPTS_MAX:
                     cure = "Fetch again once the origin's files are intact and stay unchanged"
                     raise OriginChanged(f"{error.message}. {cure}. {WITH_HASH}") from error
-        raise AssertionError("the last attempt returns or raises")
+                if self._part is not None and self._copy_of is not None:
+                    remove_left(self._part)  # nobody knows its hashes any more
+                self._part = None
 
     def _fetch(self, state: OriginState, encoded: bytes) -> Read:
         given = self._given
@@ -180,10 +194,15 @@ class BoundFetch:
                 if self._timeout_s < math.inf:
                     scope.every("origin-timeout", watch, first_s=TICK_S)
                 fetched = download.run()
+        except OriginChanged as error:
+            if work.is_led_elsewhere and self._is_replaced(state):
+                raise Overtaken(error.message) from error
+            raise
         finally:
             work.close()
             if download.store is not None:  # also if `work` has described it a moment too late
                 download.store.close()
+                self._part = download.store.kept
         store, draft = download.store, work.draft
         assert store is not None and draft is not None  # else it would not be complete
         manifest = draft.final()
@@ -191,6 +210,9 @@ class BoundFetch:
         content = ContentId(content_id(encoded))
         fetched = replace(fetched, content=content, bytes_read=work.bytes_read)
         return Read(fetched, store.encoded, manifest, encoded, store, state.meta, state.url)
+
+    def _is_replaced(self, state: OriginState) -> bool:
+        return self._trackers.origin(self._name).origin.draft != state.draft
 
     # -- a destination that other fetches have written --------------------------------------------
 
@@ -224,7 +246,8 @@ class BoundFetch:
         if (files := self._list_once(state)) is None:
             return None
         manifest = completed(self._trackers, self._name, listed := draft_of(files))
-        if manifest is None and any(one.target_part and _has_size(copy, one.size) for one in files):
+        may_be_there = any(one.target and _has_size(copy, one.size) for one in files)
+        if manifest is None and may_be_there and not self._replaces:
             manifest = self._hashed(state, files)
         if manifest is None:
             return None

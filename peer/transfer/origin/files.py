@@ -133,7 +133,7 @@ class OriginFile:
     target_part: str = field(default="", compare=False, repr=False)
     """The part of ``target`` on which all readers must agree."""
     has_piece_hashes: bool = field(default=False, compare=False, repr=False)
-    """Whether the caller verifies the bytes against a version, so that any target will do."""
+    """Whether the caller verifies each piece against a known hash, so that any target will do."""
     is_index_page: bool = field(default=False, compare=False, repr=False)
     has_only_a_time: bool = field(default=False, compare=False, repr=False)
     """Whether the version is a time of modification, which a build may set to a fixed value."""

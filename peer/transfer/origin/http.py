@@ -68,10 +68,11 @@ class HttpOrigin:
             time.sleep(CLOCK_STEP_S)  # until then, another write may keep the version
         is_page = headers.get("Content-Type", "").lower().startswith("text/html")
         is_shown = is_page and "Content-Disposition" not in headers
+        is_elsewhere = selector(target) != selector(self._url)
         file = OriginFile(
             *("", size, _version_of(headers)),
             target=target * (target != self._url),
-            target_part=selector(target) if selector(target) != selector(self._url) else "",
+            target_part=selector(target) if is_elsewhere and _version_of(headers) else "",
             is_index_page=is_shown and (names_a_folder(self._url) or names_a_folder(target)),
         )
         return [file]

@@ -13,6 +13,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import Future, wait
 from contextlib import closing, suppress
+from dataclasses import replace
 from functools import partial
 from itertools import islice
 from typing import Final
@@ -35,7 +36,6 @@ from peer.transfer.origin.files import (
     OriginFile,
     TooSlow,
     describe_all,
-    from_one_reply,
     reason_of,
 )
 from peer.transfer.origin.given import GivenOrigin
@@ -133,6 +133,9 @@ class OriginWork:
         """The numbers of the parts to read again, because no peer has had their pieces for too
         long."""
         self._files: Mapping[str, OriginFile] | None = None
+        self._twins: list[OriginFile] = []
+        """The file at another address that this peer was led to. It may have the draft's bytes, so
+        it serves once the hashes of all pieces are known."""
         self._trouble: OriginError | None = None
         self._alive_at_s = self._asked_at_s = self._began_s = self._scope.now_s()
         self._others_s: deque[float] = deque(maxlen=WINNING_PIECES)
@@ -166,6 +169,11 @@ class OriginWork:
         # With trouble a little longer than `_give_up_alone`, whose error says more.
         patience_s = ALONE_S if self._trouble is None else (IN_COMPANY + 1) * ALONE_S
         return self._scope.now_s() - self._alive_at_s < patience_s
+
+    @property
+    def is_led_elsewhere(self) -> bool:
+        """Whether a redirect keeps this peer from reading for the draft."""
+        return bool(self._twins)
 
     @property
     def is_reading(self) -> bool:
@@ -370,12 +378,13 @@ class OriginWork:
         it differs from the draft at the trackers, and :class:`OriginError`."""
         holder.alive(LISTING_S)
         with closing(self._open_origin()) as origin:
-            listed = describe_all(origin, holder.pause, holder.hold_fleet, self._state.sha256)
-        for files in listed, from_one_reply(listed):
-            if content_id(encoded := draft_of(files).encode()) == self._state.draft:
-                self._keep(files)
-                return encoded
-        raise OriginChanged(f"{self._state.url} changed since it was described")
+            files = describe_all(origin, holder.pause, holder.hold_fleet, self._state.sha256)
+        encoded = draft_of(files).encode()
+        if content_id(encoded) != self._state.draft:
+            self._twins = [one for one in files if one.target and one.size == self._state.size]
+            raise OriginChanged(f"{self._state.url} changed since it was described")
+        self._keep(files)
+        return encoded
 
     def _keep(self, files: Sequence[OriginFile]) -> None:
         self._addresses = [
@@ -396,6 +405,9 @@ class OriginWork:
             )
         if self._stands_back or not (update.is_free or self._lost):
             return
+        if self._twins and not self._readers and not any(self.unknown()):
+            self._keep([replace(self._twins.pop(), has_piece_hashes=True)])
+            self._trouble = None
         if self._trouble is not None:
             self._give_up_alone(self._trouble, update, now_s)
             return

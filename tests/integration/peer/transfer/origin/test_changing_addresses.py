@@ -3,16 +3,18 @@
 import hashlib
 import random
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
 import pytest
 from origin_server import OriginServer
 from origin_world import NAME, quick_world
+from waiting import LIMIT_S, wait_until
 
 from peer.pushing.request import PushRequest
 from peer.pushing.urls import UrlPublication
 from peer.transfer.download import time_limits
-from peer.transfer.origin import session, work
+from peer.transfer.origin import fetching, session, work
 from tracker_raft.config import MIB
 from tracker_raft.errors import LocalError
 
@@ -70,6 +72,7 @@ def test_a_file_arrives_although_each_address_expires(world, uses):
     to_new_paths(world)
     expire_after(world.mirrors[0], uses)
     assert world.fetch(world.peer()).path.read_bytes() == TWINS[0]
+    assert not [*world.directory.glob(".copy*")]
 
 
 def test_a_second_fetch_accepts_its_file_and_no_twin(world, monkeypatch):
@@ -130,3 +133,57 @@ def test_the_error_names_the_cure_if_neither_an_address_nor_a_reply_lasts(world)
     world.client.unbind_origin(NAME)
     world.client.bind_origin(NAME, world.server.url, sha256=hashlib.sha256(TWINS[0]).digest())
     assert world.fetch(world.peer()).path.read_bytes() == TWINS[0]
+
+
+def fetch_and_leave(world, name="copy", **options):
+    with world.peer() as peer:
+        data = world.fetch(peer, name, seed=False, **options).path.read_bytes()
+    world.end_claims()
+    return data
+
+
+def test_an_update_takes_the_twin_after_a_read_from_one_reply(world, monkeypatch):
+    monkeypatch.setattr(work, "ALONE_S", 0.5)
+    to_new_paths(world)
+    expire_after(world.mirrors[0], 1)
+    assert fetch_and_leave(world) == TWINS[0]
+    to_new_paths(world, 1)
+    assert fetch_and_leave(world, update=True) == TWINS[1]
+
+
+def test_the_draft_of_a_host_that_was_led_elsewhere_costs_no_attempt(world, monkeypatch):
+    monkeypatch.setattr(work, "ALONE_S", 0.5)
+    monkeypatch.setattr(fetching, "ATTEMPTS_MAX", 1)
+    to_new_paths(world)
+    assert [fetch_and_leave(world, name) for name in "ab"] == [TWINS[0]] * 2
+
+
+@pytest.mark.parametrize("twin", [0, 1])
+def test_another_address_gives_the_pieces_that_a_host_took_away_only_if_they_match(
+    world, monkeypatch, twin
+):
+    to_new_paths(world)
+    with world.peer() as first, ThreadPoolExecutor() as pool:
+        opened, has_left, real = threading.Event(), threading.Event(), work.OriginWork.opened
+
+        def wait_for_first(self, manifest):
+            if not self.encoded:
+                opened.set()
+                has_left.wait(LIMIT_S)
+            return real(self, manifest)
+
+        monkeypatch.setattr(work.OriginWork, "opened", wait_for_first)
+        last = f"bytes={3 * MIB}-"
+        world.mirrors[0].answer_first = lambda one, _: (
+            last in one.headers["Range"] and not opened.wait(LIMIT_S)
+        )
+        early = pool.submit(world.fetch, first, "first", seed=False)
+        wait_until(lambda: world.client.origin(NAME).peers, "the first host serves")
+        draft, late = world.client.origin(NAME).origin.draft, pool.submit(fetch_and_leave, world)
+        early.result()
+        first.close()
+        to_new_paths(world, twin)
+        world.end_claims()
+        has_left.set()
+        assert late.result() == TWINS[twin]
+    assert (world.client.origin(NAME).origin.draft == draft) == (twin == 0)
