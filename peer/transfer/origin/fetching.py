@@ -12,8 +12,8 @@ The caller has an ordinary :class:`~peer.node.Peer`; :class:`BoundFetch` needs o
    the content id. A peer that goes on serving publishes the name; then the trackers forget the
    origin.
 
-If the files change meanwhile, all peers begin anew, :data:`ATTEMPTS_MAX` times. The last attempt
-reads a redirected file from one reply, because only its address may have changed.
+If the files change meanwhile, all peers begin anew, :data:`ATTEMPTS_MAX` times. If a redirect's
+address was lost, the last attempt reads the file from one reply.
 """
 
 from __future__ import annotations
@@ -139,8 +139,9 @@ class BoundFetch:
         self._until_s = math.inf if until_s is None else until_s
         self._timeout_s = max(timeout_s or math.inf, time_limits.TRACKERS_MIN_S)
         self._limits, self._replaces = limits, replaces
+        self._has_lost_address = False
         self._part: Path | None = None
-        """The partial that the present attempt has left."""
+        """The partial of a draft that has ended."""
         self._listed: Sequence[OriginFile] = ()
         """The files of the last draft that this fetch has made."""
 
@@ -153,7 +154,9 @@ class BoundFetch:
         attempt = 1
         while True:
             try:
-                state, encoded = self._described(is_last=attempt == ATTEMPTS_MAX)
+                state, encoded = self._described(
+                    in_one_reply=self._has_lost_address and attempt == ATTEMPTS_MAX
+                )
                 if self._copy_of is None:
                     return self._fetch(state, encoded)
                 return self._obtain(state, encoded, self._copy_of(state.draft))
@@ -195,14 +198,16 @@ class BoundFetch:
                     scope.every("origin-timeout", watch, first_s=TICK_S)
                 fetched = download.run()
         except OriginChanged as error:
-            if work.is_led_elsewhere and self._is_replaced(state):
-                raise Overtaken(error.message) from error
+            self._has_lost_address |= work.has_lost_address
+            if given is None and self._has_ended(state):
+                self._part = None if download.store is None else download.store.kept
+                if work.is_led_elsewhere:
+                    raise Overtaken(error.message) from error
             raise
         finally:
             work.close()
             if download.store is not None:  # also if `work` has described it a moment too late
                 download.store.close()
-                self._part = download.store.kept
         store, draft = download.store, work.draft
         assert store is not None and draft is not None  # else it would not be complete
         manifest = draft.final()
@@ -211,8 +216,11 @@ class BoundFetch:
         fetched = replace(fetched, content=content, bytes_read=work.bytes_read)
         return Read(fetched, store.encoded, manifest, encoded, store, state.meta, state.url)
 
-    def _is_replaced(self, state: OriginState) -> bool:
-        return self._trackers.origin(self._name).origin.draft != state.draft
+    def _has_ended(self, state: OriginState) -> bool:
+        """Return whether the trackers are known to have dropped the draft of ``state``."""
+        with suppress(P2PError):
+            return self._trackers.origin(self._name).origin.draft != state.draft
+        return False
 
     # -- a destination that other fetches have written --------------------------------------------
 
@@ -241,7 +249,9 @@ class BoundFetch:
         until_s = time.monotonic() + (JOIN_S if is_new else 0)
         while (state := self._trackers.origin(self._name).origin).known < state.pieces:
             if time.monotonic() >= until_s or self._stopped():
-                return None
+                if self._replaces or not _has_size(copy, state.size):
+                    return None
+                break
             self._cancel.wait(DESCRIBED_POLL_S)
         if (files := self._list_once(state)) is None:
             return None
@@ -307,7 +317,7 @@ class BoundFetch:
 
     # -- the description --------------------------------------------------------------------------
 
-    def _described(self, *, is_last: bool) -> tuple[OriginState, bytes]:
+    def _described(self, *, in_one_reply: bool) -> tuple[OriginState, bytes]:
         """Wait until some peer has listed the origin's files. Return the origin's state, and the
         encoded draft if this peer made it.
 
@@ -323,12 +333,12 @@ class BoundFetch:
                 if claim is None:
                     self._wait(stop, DESCRIBED_POLL_S)
                 else:
-                    encoded = self._describe(state, claim, stop, is_last=is_last)
+                    encoded = self._describe(state, claim, stop, in_one_reply=in_one_reply)
                 state = self._trackers.origin(self._name).origin
         return state, encoded if encoded and content_id(encoded) == state.draft else b""
 
     def _describe(
-        self, state: OriginState, claim: PartClaim, stop: Cancel, *, is_last: bool
+        self, state: OriginState, claim: PartClaim, stop: Cancel, *, in_one_reply: bool
     ) -> bytes:
         wait = partial(self._wait, stop)
         holder = ClaimHolder(self._trackers, self._peer, state, wait)
@@ -348,7 +358,7 @@ class BoundFetch:
                 except Closing:
                     wait(0)  # raises why
                     raise
-                self._listed = files = from_one_reply(files) if is_last else files
+                self._listed = files = from_one_reply(files) if in_one_reply else files
                 manifest = draft_of(files)
                 if state.sha256 and manifest.kind is not Kind.FILE:
                     raise OriginError(

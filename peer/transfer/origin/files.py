@@ -98,7 +98,7 @@ class Interrupted(Unavailable):
 
 
 class AddressDown(Interrupted):
-    """An address counts as lost (:class:`AddressLost`) if this lasts for half of the attempts."""
+    """An address counts as lost (:class:`AddressLost`) if this lasts until the last attempts."""
 
 
 class TooSlow(Interrupted):
@@ -166,9 +166,9 @@ class Origin(Protocol):
 
 
 def from_one_reply(files: Sequence[OriginFile]) -> list[OriginFile]:
-    """Drop the versions of redirected files. Such a file is then read from one reply, so its
+    """Drop the version of a single file. It is then read from one reply, so its
     address may change with each request."""
-    return [replace(one, version="") if one.target else one for one in files]
+    return [one if one.path else replace(one, version="") for one in files]
 
 
 def despite_lost_address(
@@ -271,7 +271,7 @@ def back_off(
             f"{trouble}, and asks for a pause of {asked_s:.0f} s, limit {WAIT_MAX_S:.0f} s; "
             f"try again later"
         ) from trouble
-    if isinstance(trouble, AddressDown) and not asked_s and 2 * failures >= ATTEMPTS_MAX:
+    if isinstance(trouble, AddressDown) and not asked_s and failures >= ATTEMPTS_MAX - 1:
         raise AddressLost(trouble.message) from trouble
     if failures >= ATTEMPTS_MAX:
         raise OriginError(f"{trouble}; given up after {failures} attempts. {cure}") from trouble

@@ -116,13 +116,16 @@ class HttpOrigin:
     def _get_same(self, file: OriginFile, start: int, end: int) -> Iterator[Reply]:
         """Request a range of the file that was described. Two files can have one ETag, so the first
         target is asked if the redirect now leads elsewhere."""
+
+        def is_right(reply: Reply) -> bool:
+            first = file.target or self._url
+            return file.has_piece_hashes or selector(reply.url or self._url) == selector(first)
+
         with self._get(start, end, file.address) as reply:
-            now = reply.url or self._url
-            is_verified = file.sha256 or file.has_piece_hashes
-            is_twin = not is_verified and _version_of(reply.headers) == file.version != ""
-            if is_twin and not file.target and selector(now) != selector(self._url):
-                raise OriginChanged(f"{self._url} changed while it was read: it now redirects")
-            is_elsewhere = file.target and unsigned(now) != unsigned(file.target)
+            is_twin = not file.sha256 and _version_of(reply.headers) == file.version != ""
+            if is_twin and not file.target and not is_right(reply):
+                raise AddressLost(f"{self._url} changed while it was read: it now redirects")
+            is_elsewhere = file.target and unsigned(reply.url or self._url) != unsigned(file.target)
             if not (is_twin and is_elsewhere):
                 yield reply
                 return
@@ -132,14 +135,14 @@ class HttpOrigin:
                 credentials = self._credentials if is_same_server(self._url, file.target) else None
                 first = HttpOrigin(file.target, self._session, credentials)
                 reply = ends.enter_context(first._get(start, end))
-            except Interrupted as error:
-                raise AddressDown(moved, retry_after_s=error.retry_after_s) from None
-            except OriginError as error:
+            except (Interrupted, OriginError) as error:
                 has_expired = isinstance(error, OriginRefused) and error.status in (401, 403, 410)
-                if has_expired:
-                    reply = ends.enter_context(self._get(start, end))
-                if not has_expired or selector(reply.url or "") != selector(file.target):
-                    raise AddressLost(moved) from None
+                if not (has_expired or file.has_piece_hashes):
+                    kind = AddressDown if isinstance(error, Interrupted) else AddressLost
+                    raise kind(moved, retry_after_s=error.retry_after_s) from None
+                reply = ends.enter_context(self._get(start, end))
+            if not is_right(reply):  # a retired address may redirect too
+                raise AddressLost(moved)
             yield reply
 
     def _get(

@@ -29,6 +29,7 @@ from peer.transfer.origin.checking import check_expected, damaged_file, digests_
 from peer.transfer.origin.claims import LISTING_S, ClaimHolder
 from peer.transfer.origin.draft import PART_BYTES_MIN, Draft, draft_of
 from peer.transfer.origin.files import (
+    AddressLost,
     Interrupted,
     Origin,
     OriginChanged,
@@ -113,6 +114,7 @@ class OriginWork:
         """The manifest with the hashes known so far, or None until the download has it."""
         self.bytes_read = 0
         """The number of bytes that this peer has read at the origin, without broken requests."""
+        self.has_lost_address = False
         self._trackers, self._peer, self._state = trackers, peer, state
         self._open_origin, self._final, self.encoded = open_origin, final, encoded
         self._given = given
@@ -575,6 +577,7 @@ class OriginWork:
 
     def _give_back(self, claim: PartClaim, error: LocalError) -> None:
         changed = isinstance(error, OriginChanged)
+        self.has_lost_address |= isinstance(error, AddressLost)
         with suppress(P2PError), interrupted_by(None):
             self._trackers.release_part(
                 self._state.name, self._peer, claim, reason=reason_of(error), changed=changed

@@ -4,7 +4,7 @@ import hashlib
 import random
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 
 import pytest
 from origin_server import OriginServer
@@ -15,6 +15,7 @@ from peer.pushing.request import PushRequest
 from peer.pushing.urls import UrlPublication
 from peer.transfer.download import time_limits
 from peer.transfer.origin import fetching, session, work
+from peer.transfer.origin.opening import open_origin
 from tracker_raft.config import MIB
 from tracker_raft.errors import LocalError
 
@@ -92,6 +93,11 @@ def test_the_time_limit_ends_the_comparison_with_a_silent_origin(world, monkeypa
     world.fetch(world.peer(), seed=False)
     monkeypatch.setattr(session, "TIMEOUT_S", 3600)
     monkeypatch.setattr(time_limits, "TRACKERS_MIN_S", 0)
+    with closing(open_origin(world.server.url, [world.server.url])) as origin:
+        files = origin.describe()
+    monkeypatch.setattr(
+        fetching.BoundFetch, "_list_once", lambda *_: files
+    )  # it has that limit too
     over, mirror = threading.Event(), world.mirrors[0]
     mirror.answer_first = lambda one, _: one.headers["Range"] != "bytes=0-0" and over.wait()
     try:
@@ -124,7 +130,8 @@ def test_a_bound_name_opens_from_addresses_that_work_once(world):
         assert file.read() == TWINS[0]
 
 
-def test_the_error_names_the_cure_if_neither_an_address_nor_a_reply_lasts(world):
+def test_the_error_names_the_cure_if_neither_an_address_nor_a_reply_lasts(world, monkeypatch):
+    monkeypatch.setattr(work, "ALONE_S", 0.5)
     to_new_paths(world)
     expire_after(world.mirrors[0], 1)
     world.mirrors[0].cut_after = 2 * MIB
@@ -163,6 +170,8 @@ def test_another_address_gives_the_pieces_that_a_host_took_away_only_if_they_mat
     world, monkeypatch, twin
 ):
     to_new_paths(world)
+    monkeypatch.setattr(work, "LOST_ALONE_S", 0.05)
+    monkeypatch.setattr(work, "LOST_S", 0.05)
     with world.peer() as first, ThreadPoolExecutor() as pool:
         opened, has_left, real = threading.Event(), threading.Event(), work.OriginWork.opened
 
@@ -187,3 +196,41 @@ def test_another_address_gives_the_pieces_that_a_host_took_away_only_if_they_mat
         has_left.set()
         assert late.result() == TWINS[twin]
     assert (world.client.origin(NAME).origin.draft == draft) == (twin == 0)
+
+
+def test_a_retired_address_that_redirects_to_the_twin_mixes_nothing(world):
+    old = world.mirrors[0]
+    redirect(world, lambda number: world.mirrors[number > 2].url)
+    back = {"Location": world.server.url, "Content-Length": "0"}
+    old.answer_first = lambda one, number: number > 2 and not one.reply(302, back)
+    assert world.fetch(world.peer()).path.read_bytes() == TWINS[1]
+
+
+def test_a_version_is_read_again_at_the_listed_address_while_that_works(world):
+    to_new_paths(world)
+    with world.peer() as peer:
+        UrlPublication(peer, PushRequest("", NAME, tag="t"), world.server.url).run()
+    listing = len(world.server.requests) + 1
+    redirect(world, lambda number: world.mirrors[number > listing].url)
+    assert world.fetch(world.peer()).path.read_bytes() == TWINS[0]
+
+
+def test_a_server_may_redirect_only_large_reads(world):
+    to_new_paths(world)
+    server, away = world.server, world.server.answer_first
+    server.data, server.version = TWINS[0], world.mirrors[0].version
+    server.answer_first = lambda one, n: one.headers["Range"] != "bytes=0-0" and away(one, n)
+    assert world.fetch(world.peer()).path.read_bytes() == TWINS[0]
+
+
+def test_the_last_attempt_resumes_if_no_address_was_lost(world, monkeypatch):
+    monkeypatch.setattr(fetching, "ATTEMPTS_MAX", 1)
+    to_new_paths(world)
+    world.mirrors[0].cut_after = MIB // 2
+    assert world.fetch(world.peer()).path.read_bytes() == TWINS[0]
+
+
+def test_a_destination_is_recognized_although_nobody_has_read_the_present_draft(world):
+    to_new_paths(world)
+    (world.directory / "copy").write_bytes(TWINS[0])
+    assert fetch_and_leave(world) == TWINS[0]
