@@ -50,6 +50,7 @@ class Site:
         self.start([COMMAND, "agent", *places, f"--server-group={GROUP}"], "agent", env=self.own)
         self.publisher = Publisher(ends.enter_context(peer.Peer(agent=False)), tmp_path)
         self.client = self.publisher.host.client
+        wait_until(lambda: [*self.client.agents()], "the agent is there")
         self.client.place("m@stable", at_once=1, ahead=True)
         self.publisher.release("one")
         (home := top / "home").mkdir()
