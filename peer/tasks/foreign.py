@@ -60,10 +60,10 @@ def cancelled_after(seconds: float | None, *parents: Cancel) -> Iterator[Cancel]
 
 
 @contextmanager
-def interrupted_after(seconds: float | None, *parents: Cancel) -> Iterator[Cancel]:
+def interrupted_after(seconds: float | None) -> Iterator[Cancel]:
     """Let the token of :func:`cancelled_after` interrupt the block, as the present one does."""
     present = filter(None, [interrupting()])
-    with cancelled_after(seconds, *parents, *present) as late, interrupted_by(late):
+    with cancelled_after(seconds, *present) as late, interrupted_by(late):
         yield late
 
 

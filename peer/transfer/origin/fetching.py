@@ -12,8 +12,8 @@ The caller has an ordinary :class:`~peer.node.Peer`; :class:`BoundFetch` needs o
    the content id. A peer that goes on serving publishes the name; then the trackers forget the
    origin.
 
-If the files change meanwhile, all peers begin anew, :data:`ATTEMPTS_MAX` times. If a redirect's
-address was lost, the last attempt reads the file from one reply.
+If the files change meanwhile, all peers start over, for up to :data:`ATTEMPTS_MAX` attempts. If a
+redirect's address was lost, the last attempt reads the file from one reply.
 """
 
 from __future__ import annotations
@@ -170,7 +170,7 @@ class BoundFetch:
                     cure = "Fetch again once the origin's files are intact and stay unchanged"
                     raise OriginChanged(f"{error.message}. {cure}. {WITH_HASH}") from error
                 if self._part is not None and self._copy_of is not None:
-                    remove_left(self._part)  # nobody knows its hashes any more
+                    remove_left(self._part)  # the trackers have dropped its hashes
                 self._part = None
 
     def _fetch(self, state: OriginState, encoded: bytes) -> Read:

@@ -160,7 +160,7 @@ def test_a_redirect_that_moves_during_a_read_mixes_no_twins(world, gone, other):
         publish(world, world.server.url)
         assert fetched(world).read_bytes() == ONE
     else:
-        with pytest.raises(OriginError, match="--sha256") as refusal:
+        with pytest.raises(OriginError, match=r"cannot resume.*--sha256") as refusal:
             publish(world, world.server.url)
         assert "secret" not in str(refusal.value)
 

@@ -15,6 +15,7 @@ from peer.pushing.request import PushRequest
 from peer.pushing.urls import UrlPublication
 from peer.transfer.download import time_limits
 from peer.transfer.origin import fetching, session, work
+from peer.transfer.origin.files import OriginChanged
 from peer.transfer.origin.opening import open_origin
 from tracker_raft.config import MIB
 from tracker_raft.errors import LocalError
@@ -234,3 +235,17 @@ def test_a_destination_is_recognized_although_nobody_has_read_the_present_draft(
     to_new_paths(world)
     (world.directory / "copy").write_bytes(TWINS[0])
     assert fetch_and_leave(world) == TWINS[0]
+
+
+def test_a_partial_stays_while_the_trackers_know_its_draft(world, monkeypatch):
+    def check(*_):
+        if errors:
+            raise errors.pop()
+
+    errors, removed = [OriginChanged("the trackers were not told")], []
+    monkeypatch.setattr(work.OriginWork, "check", check)
+    monkeypatch.setattr(fetching, "remove_left", removed.append)
+    redirect(world, lambda _: world.mirrors[0].url)
+    assert fetch_and_leave(world) == TWINS[0]
+    assert (errors, removed) == ([], [])
+    assert world.mirrors[0].sent == 3 * MIB  # the server does not count the part of one byte
