@@ -19,10 +19,10 @@ from __future__ import annotations
 
 from typing import Final
 
-SOFTWARE: Final = "0.8.0"
+SOFTWARE: Final = "0.9.0"
 """The version number of this release."""
 OLDEST: Final = 1
-NEWEST: Final = 9
+NEWEST: Final = 10
 """This software reads logs and snapshots of cluster versions OLDEST to NEWEST."""
 SOFTWARE_SINCE: Final = {
     1: "0.1.0",
@@ -34,6 +34,7 @@ SOFTWARE_SINCE: Final = {
     7: "0.6.0",
     8: "0.7.0",
     9: "0.8.0",
+    10: "0.9.0",
 }
 """The first release that supports each cluster version."""
 
