@@ -1,0 +1,143 @@
+"""The logs that ``tests/interop/golden_versions.json`` records.
+
+The stories aim at single rules. The seeded logs mix all rules of a version, and rise to it.
+"""
+
+import json
+from functools import cache, partial
+from hashlib import sha256
+from itertools import combinations
+from pathlib import Path
+from unittest.mock import patch
+
+import deletion_logs
+import msgpack
+from copy_logs import random_log
+from deletion_logs import NAME, PEERS, SIZE, STABLE, FleetLog
+from machine_driver import Driver, content
+from rollout_logs import RolloutLog
+from version_stories import RISES, STORIES
+
+from tracker_raft.machine import TrackerMachine
+from tracker_raft.protocol import commands as ops
+
+RELEASED = 9
+"""The newest cluster version that is frozen."""
+GOLDEN = Path(__file__).parents[1] / "interop" / "golden_versions.json"
+
+
+@cache
+def recorded():
+    return json.loads(GOLDEN.read_text())
+
+
+def hash_of(log):
+    """Run a log, and hash what it returns, its replies and its states. The text of a refusal is no
+    part of the state, and may change."""
+    trace, apply = sha256(), TrackerMachine.apply
+
+    def traced(machine, index, entry):
+        applied = apply(machine, index, entry)
+        replies = [{**one, "message": None} for one in applied.replies]
+        trace.update(msgpack.packb([replies, machine.state_hash]))
+        return applied
+
+    with patch.object(TrackerMachine, "apply", traced):
+        trace.update(msgpack.packb(log()))
+    return trace.hexdigest()[:16]
+
+
+class JobLog(FleetLog):
+    """Its publishers and agents also send what cluster version 9 adds."""
+
+    def report(self, peer, held=(), room=1_000):
+        due = self.machine.placements.assignments(peer)
+        asked = [(one["file"]["content"], one["check"]) for one in due["kept"] if "check" in one]
+        checked = tuple((files, n - self.one(1, *[0] * 9)) for files, n in asked if files in held)
+        ready = b"".join(self.marks[peer].values())
+        said = peer, due["copies"], held, (), room, ready
+        self.write(ops.ReportCopies(*said, can_check=peer != "c", checked=checked))
+
+    def look(self):
+        """One agent makes room, for some purpose."""
+        one, contents = self.one, [*self.labels][-5:]
+        purpose = one(b"", contents[-1], contents[-1], one(*contents)), one(True, False)
+        self.write(ops.ReleaseCopies(one(*PEERS), (one(*contents),), *purpose))
+
+    def step(self):
+        super().step()
+        self.job()
+        self.roll_out(STABLE)
+        backup = ops.NoteBackup(1, self.one(0, self.index - 20))
+        self.write(self.one(ops.BeginBackup(), backup, ops.SetRetention(2, trim=True)))
+        self.try_evictions([*self.labels.values()][-6:])
+
+    def job(self):
+        one, (parent, base) = self.one, self.recent()
+        label = one(base, *[str(len(self.labels))] * 4)
+        self.labels[content(label)] = label
+        push, tags = (NAME, content(label), 2), one((), ("stable",), ("old", "stable"))
+        seen = tuple(
+            (tag, file.content) for tag in tags for file in self.files(ops.Lookup(f"{NAME}@{tag}"))
+        )
+        job = content(one("nightly", "weekly"))
+        both = {"job": job, "keep": one(None, None, 1, 3), "without_copies": self.draw() < 0.1}
+        self.write(ops.BeginJob(NAME, job, seen, self.draw() < 0.2, may_recur=one(True, False)))
+        wish = {"base": content(base), "inherited": one("", "0-1"), "or_fewer": True}
+        existing = parent if label == base else 0
+        self.write(ops.Stage(*push, SIZE, 100, 524_288, tags, existing=existing, **wish, **both))
+        for peer in PEERS:
+            self.look()
+            self.hold(peer, label)
+        one(self.look, self.command)()
+        terms = {"guards": seen, "parent": parent, "behind": one((), (), tags[:1])}
+        for _ in range(one(0, 1, 1, 1, 2)):
+            self.write(ops.CommitStage(*push, tags, **terms, **both))
+        self.write(ops.EndStage(*push, one(True, True, False), job))
+
+
+def rising(kind, steps, seed, version, goal):
+    """The log rises to ``goal`` after a third of its steps."""
+    log = kind(seed, version)
+    for number in range(steps):
+        if number == steps // 3:
+            log.raise_to(goal)
+        log.step()
+    return [*log.machine.snapshot()]
+
+
+def copies(seed, version, goal):
+    driver = Driver()
+    for at, entries in ((version, 200), (goal, 300)):
+        list(random_log(driver, seed + at + entries, at, entries))
+    return [*driver.machine.snapshot()]
+
+
+def ways_back(version):
+    deletion_logs.ways_back(version, at_once=1, kept=1, copies=1)
+
+
+def _stories():
+    for name, (first, run) in STORIES.items():
+        for version in range(first, RELEASED + 1):
+            yield f"{name}-at-{version}", partial(run, version)
+    for name, (first, run) in RISES.items():
+        for version, goal in combinations(range(first, RELEASED + 1), 2):
+            yield f"{name}-from-{version}-to-{goal}", partial(run, version, goal)
+
+
+def _seeded():
+    for version in range(6, RELEASED + 1):
+        yield f"ways_back-at-{version}", partial(ways_back, version)
+    for goal in range(9, RELEASED + 1):
+        for name, run, versions in (
+            ("copies", copies, (4, goal)),
+            ("rollouts", partial(rising, RolloutLog, 600), (5, 6, goal - 1, goal)),
+            ("jobs", partial(rising, JobLog, 40), (7, goal - 1, goal, goal)),
+        ):
+            for seed, version in enumerate(versions):
+                yield f"{name}-{seed}-from-{version}-to-{goal}", partial(run, seed, version, goal)
+
+
+SHORT, SEEDED = dict(_stories()), dict(_seeded())
+LOGS = SHORT | SEEDED

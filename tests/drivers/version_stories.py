@@ -1,0 +1,559 @@
+"""Short logs that meet the rules in which cluster versions differ.
+
+Each story runs at every version, so it must bear refusals. It asserts nothing: its recorded hashes
+say what each version does. A recorded story never changes; a new rule gets a new one.
+"""
+
+from machine_driver import Driver, content, join, publish
+
+from tracker_raft.config import MachineLimits
+from tracker_raft.errors import P2PError
+from tracker_raft.machine import TrackerMachine
+from tracker_raft.protocol import commands as ops
+from tracker_raft.protocol.copies import ready_mark
+from tracker_raft.protocol.entries import pack_entry, pack_operation
+
+STABLE, HOUR_MS, DAY_MS, WALL_MS = "m@stable", 3_600_000, 86_400_000, 1_700_000_000_000
+STORIES, RISES = {}, {}
+
+
+def story(first, **limits):
+    """Register a story that runs at each cluster version from ``first`` on."""
+
+    def register(function):
+        def run(version):
+            function(log := Story(version, **limits))
+            return log.noted
+
+        STORIES[function.__name__] = first, run
+        return function
+
+    return register
+
+
+def rise(first):
+    """Register a story that runs for each rise from the version ``first`` or a later one."""
+
+    def register(function):
+        def run(version, goal):
+            function(log := Story(version), goal)
+            return log.noted
+
+        RISES[function.__name__] = first, run
+        return function
+
+    return register
+
+
+class Story(Driver):
+    def __init__(self, version, **limits):
+        super().__init__(MachineLimits(**limits))
+        self.noted, self.runs = [], {}
+        self.raise_to(version, after_ms=1_000)
+
+    def entry(self, *rows, at_ms=0):
+        entry = pack_entry(at_ms, [pack_operation(*row) for row in rows], wall_ms=WALL_MS)
+        return self.machine.apply(self.machine.applied + 1, entry)
+
+    def raise_to(self, version, after_ms=0):
+        body = {"op": "raise_version", "version": version}
+        self.entry((0, 0, 0, body), at_ms=self.machine.time_ms + after_ms)
+
+    def wait(self, *steps_ms):
+        for step_ms in steps_ms:
+            self.tick(self.machine.time_ms + step_ms)
+
+    def write(self, *operations):
+        for one in operations:
+            self.run(one if isinstance(one, dict) else one.to_wire())
+
+    def note(self, read, pick, actor=None):
+        """Record the part of an answer that ``pick`` takes. Later releases may add to the rest."""
+        try:
+            self.noted.append(pick(self.machine.query(read, actor)))
+        except P2PError as error:
+            self.noted.append(error.code)
+
+    def act_as(self, actor):
+        self.session = self.ok({"op": "open_session", "by": actor})["session"]
+
+    def restore_backup(self):
+        self.machine = self.machine.for_new_cluster(10**6)
+        self.session = self.open()
+
+    def register(self, peers, host="", lease_ms=HOUR_MS, reports=(), **more):
+        for peer in peers:
+            said = ops.RegisterAgent(peer, host or peer, lease_ms=lease_ms, reports=reports)
+            self.write(said.to_wire() | more)
+
+    def report(self, peer, *labels, **more):
+        revision = self.query(ops.ReadHeldCopies(peer))["revision"]
+        self.write(ops.ReportCopies(peer, revision, tuple(map(content, labels)), (), 1_000, **more))
+
+    def hold(self, peer, label, **more):
+        self.write(join(peer, label, complete=True, lease_ms=HOUR_MS))
+        self.report(peer, label, **more)
+
+    def push(self, label, tags=(), **more):
+        """Agent a takes the one copy."""
+        push = "m", content(label), 1
+        self.write(ops.Stage(*push, 10, 100, 524_288, tags, copies=1, **more))
+        self.hold("a", label)
+        self.write(ops.CommitStage(*push, tags), ops.EndStage(*push, True))
+
+    def release(self, number):
+        """Version N has the content of the label N."""
+        if number > self.machine.counts()["versions"]:
+            self.write(publish("m", str(number), replace=True))
+        self.write(ops.Tag("m", "stable", number))
+
+    def say(self, peers, number, *steps, **more):
+        for peer in peers:
+            for step in steps:
+                runs = self.runs[peer] = number if step == "done" else self.runs.get(peer, 0)
+                said = peer, 1, STABLE, number, content(str(number)), step
+                body = ops.ReportSwitch(*said, previous=runs, runs=runs, **more).to_wire()
+                self.write(body if self.machine.version >= 6 else body | {"op": "turn"})
+                if step == "done":
+                    (file,) = self.query(ops.Lookup(f"m@v{number}"))["files"]
+                    mark = ready_mark(STABLE, ops.FileRecord.from_wire(file))
+                    self.hold(peer, str(number), ready=mark)
+
+    def serve(self, peers, at_once=1, **placement):
+        """These hosts run v1, and v2 is released."""
+        self.register(peers)
+        self.release(1)
+        self.write(ops.AddPlacement(STABLE, at_once=at_once, **placement))
+        self.say(peers, 1, "ask", "done")
+        self.release(2)
+
+    def lose(self, peer):
+        self.register(peer, lease_ms=1_000)
+        self.wait(1_000)
+
+
+def user(name):
+    return ops.Actor("publisher", name, content(name).hex(), "10.0.0.7")
+
+
+# -- formats and sessions -------------------------------------------------------------------------
+
+
+@story(1)
+def publishes(log):
+    rows = [("publish", name, content(name), 10, 100, 524_288) for name in "ab"]
+    for bodies in (rows, [publish("c", "c"), publish("d", "d")]):
+        log.entry(*[(log.session, log.seq + n, 1, one) for n, one in enumerate(bodies, 1)])
+        log.seq += 2
+    log.note(ops.NextVersions(("a",)), lambda found: found.get("meta"))
+    log.noted += (blocks := [*log.machine.snapshot()])
+    log.machine = TrackerMachine.restore(blocks)
+    log.write(ops.Remove("c"))
+
+
+@story(1, session_skip_max=10, session_reply_units_max=2)
+def session_limits(log):
+    log.write({"op": "open_session", "secret_hash": content("secret"), "by": user("ann")})
+    for seq, low in ((1, 1), (2, 1), (3, 1), (1, 1), (50, 50)):
+        log.raw(log.session, seq, low, join(f"p{seq}", "x"))
+
+
+@story(1, memberships_max=2)
+def full_swarms(log):
+    log.write(*(join("a", label) for label in "xyz"))
+
+
+@story(1)
+def many_leases_end(log):
+    log.entry(*[(log.session, n, n, join(f"p{n}", "x")) for n in range(1, 1_003)])
+    log.wait(1_000, 0)
+
+
+@story(1)
+def operations_without_fields(log):
+    """One that comes too early has another refusal."""
+    names = """publish_many tag untag set_retention add_token place bind_origin report_agent
+        register_agent report_copies release_copies keep drain bind_hash sign_publishers
+        report_failures stage renew_stage commit_stage end_stage turn retry_rollout report_switch
+        report_running skip_host preheat bind_stream set_own_retention join_many begin_backup
+        begin_job"""
+    log.write(*({"op": name} for name in names.split()))
+
+
+@story(1)
+def later_fields(log):
+    """Each has an invalid value, which only a version that reads the field refuses."""
+    x = content("x")
+    for operation, fields in (
+        (ops.Publish("m", x, 10, 100, 524_288), "meta clear_meta expected_newest gives_up"),
+        (ops.ReportSwitch("a", 1, "m", 1, x, "ask"), "no_command lagging"),
+        (ops.Stage("m", x, 1), "keep inherited job existing without_copies"),
+        (ops.CommitStage("m", x, 1), "keep guards job parent without_copies behind"),
+        (ops.EndStage("m", x, 1), "job"),
+        (ops.KeepVersion("m"), "check inherited"),
+        (ops.ReportCopies("a", 1), "can_check checked"),
+        (ops.ReleaseCopies("a", (x,)), "room_for last_resort"),
+        (ops.SetRetention(2), "trim"),
+        (ops.NoteBackup(1), "index"),
+    ):
+        if operation.declared.since <= log.machine.version:
+            log.write(*(operation.to_wire() | {field: 1.5} for field in fields.split()))
+
+
+@story(2)
+def later_values(log):
+    log.write(publish("m", "1"), ops.Tag("m", "1.0", 1))
+    log.write(ops.AddPlacement("m", "gpu=H 200"), ops.AddPlacement("m", at_once=1))
+    log.note(ops.ReadSwitches(), bool)
+    log.write(ops.AddPlacement("m"), ops.Remove("m"))
+    log.note(ops.ReadPlacements(), lambda found: [o.get("pending") for o in found["placements"]])
+
+
+@rise(8)
+def repeat_with_a_later_field(log, goal):
+    log.write(body := ops.NoteBackup(1, index=1).to_wire())
+    log.raise_to(goal)
+    log.raw(log.session, log.seq, log.seq, body)
+
+
+# -- keys -----------------------------------------------------------------------------------------
+
+
+@story(3, keys_max=3)
+def keys_expire(log):
+    log.act_as(user("ann"))
+    for name in ("ann", "bob"):
+        log.write(ops.RenewKey(user(name).key, "publisher", name))
+    log.write(ops.CreateNamespace("team"), ops.Revoke(user("ann").key))
+    for _ in range(12):
+        log.wait(100 * DAY_MS)
+        log.write(ops.RenewKey(user("eve").key, "publisher", "eve"))
+        log.write(ops.RenewKey(user("fay").key, "publisher", "fay"))
+
+
+@story(3)
+def late_renewal(log):
+    log.write(ops.RenewKey(user("ann").key, "publisher", "ann"))
+    log.wait(log.machine.key_left_ms(user("ann").key) + 2 * DAY_MS)
+    log.write(ops.RenewKey(user("bob").key, "publisher", "bob"))
+
+
+def join_by(log, name, line):
+    log.write(ops.AddToken(content(line), "publisher"))
+    log.write(ops.UseToken(content(line), user(name).key, name))
+
+
+def close_to_all_but(log, line):
+    log.act_as(user("ann"))
+    log.write(ops.CreateNamespace("m"), ops.CloseNamespace("m"))
+    log.write(ops.Grant("m", content(line).hex(), "reader"))
+
+
+@story(4)
+def role_of_a_join_line(log):
+    close_to_all_but(log, "readers")
+    log.write(publish("m", "1"), ops.KeepVersion("m"))
+    for line in ("others", "readers"):
+        log.wait(100, 100)
+        join_by(log, "bob", line)
+        log.note(ops.Lookup("m"), bool, user("bob"))
+
+
+@rise(6)
+def role_of_a_join_line_begins(log, goal):
+    """Host a runs v2. Host b lacks it, and is a member only by its line."""
+    close_to_all_but(log, "readers")
+    log.serve("a")
+    join_by(log, "bob", "readers")
+    first = log.session
+    log.write(ops.Grant("m", "bob", "reader"))
+    log.act_as(user("bob"))
+    log.register("b")
+    log.say("b", 2, "ask", "failed")
+    log.write(ops.ReportRunning("b", 1, STABLE, runs=1))
+    log.session = first
+    log.release(1)
+    log.release(2)
+    log.write(ops.Grant("m", "bob", ""))
+    log.raise_to(goal)
+
+
+# -- retention and pushes -------------------------------------------------------------------------
+
+
+@story(2)
+def retention_is_lowered(log):
+    log.write(*(publish("m", label, replace=True) for label in "12345"))
+    log.write(*(ops.Tag("m", f"t{number}", 1) for number in range(9)))
+    for operation in (ops.SetRetention(2), ops.SetRetention(2), publish("m", "6", replace=True)):
+        log.write(operation)
+        log.wait(100)
+
+
+@story(7)
+def retention_takes_two_slices(log):
+    log.write(*(publish(name, f"{name}{n}", replace=True) for name in "abcdef" for n in range(16)))
+    log.write(ops.SetRetention(1), ops.SetRetention(1))
+
+
+@story(2, versions_per_name_max=2)
+def all_versions_have_tags(log):
+    for number in (1, 2, 3):
+        log.write(publish("m", str(number), replace=True), ops.Tag("m", f"t{number}", number))
+
+
+@story(6)
+def retention_meets_a_rollout(log):
+    log.serve("a", at_once=0)
+    log.say("a", 2, "ask", "done")
+    log.write(ops.SetRetention(1))
+    for number in (3, 4):
+        log.release(number)
+
+
+@story(6)
+def last_copies_are_evicted(log):
+    """Versions 1 and 2 were good, and v3 is released."""
+    log.serve("a")
+    log.say("a", 2, "ask", "done")
+    log.release(3)
+    log.say("a", 3, "ask", "failed")
+    log.hold("a", "3")
+    log.write(ops.Stage("m", content("fix"), 1, copies=1))
+    log.write(ops.ReleaseCopies("a", tuple(map(content, "123"))))
+
+
+@story(6)
+def retention_meets_hosts_without_turns(log):
+    log.serve("ab", at_once=0)
+    log.say("a", 2, "ask", "done")
+    log.write(ops.SetRetention(1))
+    for number in (3, 4):
+        log.release(number)
+
+
+@story(3)
+def backup_is_restored(log):
+    log.write(publish("m", "1"), ops.SetRetention(1, 1_000), ops.NoteBackup(1))
+    log.write(publish("m", "2", replace=True))
+    log.restore_backup()
+    log.wait(100)
+
+
+@rise(8)
+def restored_cluster_rises(log, goal):
+    backup_is_restored(log)
+    log.raise_to(goal)
+
+
+@story(5)
+def pushes_follow_each_other(log):
+    log.register("a")
+    log.push("1", ("stable",))
+    log.push("2", ("stable",), base=content("1"))
+    log.push("2", ("stable",), began=1)
+    log.note(ops.CheckPush("m", copies=1, base=content("1")), lambda found: found.get("bases"))
+    log.write(*(ops.Stage("m", content(f"p{number}"), 1, copies=1) for number in range(17)))
+
+
+@story(4)
+def copy_is_not_served(log):
+    log.register("ab")
+    log.write(publish("m", "1"), ops.KeepVersion("m"))
+    log.report("a", "1")
+    log.hold("b", "1")
+    log.noted.append(log.machine.placements.counts_served_copies_of("a"))
+    log.write(ops.RegisterAgent("b", "b", run=2))
+
+
+@rise(4)
+def copy_ceases_to_count(log, goal):
+    copy_is_not_served(log)
+    log.wait(100, 100)
+    log.raise_to(goal)
+
+
+@rise(3)
+def placed_copies(log, goal):
+    log.write(publish("m", "1"), *(ops.ReportAgent(peer, peer) for peer in "abc"))
+    log.write(ops.AddPlacement("m", copies=2))
+    log.raise_to(goal)
+
+
+@story(4)
+def slow_and_silent_copies(log):
+    log.register("abcdefg")
+    for peer in "abcdefg":
+        log.report(peer, can_check=True)
+    for label, percents in (("1", (1, 2, 3, 99)), ("2", ()), ("3", (1, 1, 1))):
+        log.write(publish("m", label, size=10**9, replace=True), ops.KeepVersion("m"))
+        log.write(join("source", label, complete=True, lease_ms=HOUR_MS))
+        first, second, *_ = chosen(log)
+        log.wait(1_000)
+        log.hold(first, label, can_check=True)
+        for percent in percents:
+            log.register(second, reports=((content(label), "fetching", percent, 1_000, ""),))
+            log.wait(2_000)
+        log.wait(20_000)
+        for spare in sorted({*chosen(log)} - {first, second}):
+            log.hold(spare, label, can_check=True)
+    log.wait(600_000)
+
+
+def chosen(log):
+    return sorted(one["peer"] for one in log.query(ops.ReadCopies("m"))["hosts"])
+
+
+# -- rollouts -------------------------------------------------------------------------------------
+
+
+@story(5)
+def limits_of_two_placements(log):
+    log.serve("ab")
+    log.write(ops.AddPlacement(STABLE, "host=a", at_once=2))
+    log.say("a", 2, "ask", "failed")
+    log.write(ops.AddPlacement(STABLE))
+    log.release(1)
+    log.write(ops.AddPlacement(STABLE), ops.EndPlacement(STABLE, "host=a"))
+
+
+@story(6)
+def host_is_renamed_or_replaced(log):
+    log.serve("ab")
+    log.register("a", host="renamed")
+    log.register("c", host="b")
+    log.noted.append(log.machine.placements.assignments("a").get("releases"))
+    log.note(ops.ReadRollout(STABLE), lambda found: found.get("undo"))
+
+
+@story(6)
+def server_recovers(log):
+    log.serve("ab", at_once=0)
+    log.say("a", 2, "ask", "failed")
+    log.write(ops.ReportRunning("a", 1, STABLE, runs=2))
+
+
+@story(6)
+def disk_hangs_in_a_turn(log):
+    log.serve("ab")
+    log.say("a", 2, "ask")
+    log.register("a", reports=((content("2"), "failed", 0, 0, "the disk has not answered"),))
+
+
+@story(6)
+def drained_hosts(log):
+    log.serve("abcd", at_once=2)
+    log.say("ab", 2, "ask")
+    log.write(ops.Drain("a"), ops.Drain("b"))
+    log.lose("a")
+    log.say("b", 2, "failed", down=True)
+    log.release(3)
+    log.say("c", 3, "ask", "failed")
+    log.lose("d")
+    log.write(ops.Drain("c"), ops.Drain("d"))
+    log.release(4)
+
+
+@story(6)
+def new_servers(log):
+    log.serve("abc", at_once=2)
+    log.say("a", 2, "ask", "failed", down=True)
+    log.release(3)
+    log.say("b", 3, "ask", "done")
+    log.release(1)
+    log.register("def")
+    log.say("def", 1, "ask")
+    log.say("d", 1, "done")
+
+
+@story(6)
+def releases_overtake_hosts(log):
+    log.serve("ab", at_once=2)
+    log.say("ab", 2, "ask")
+    log.release(3)
+    log.say("a", 2, "done")
+    log.say("a", 3, "ask", "done")
+    log.say("b", 2, "done")
+    log.say("b", 3, "ask")
+    log.release(4)
+    log.say("b", 3, "failed", down=True)
+    log.say("b", 4, "ask", "failed", message="it crashed")
+    log.write(ops.RetryRollout(STABLE))
+    log.say("b", 4, "ask")
+
+
+@story(6)
+def superseded_version_is_loaded(log):
+    log.serve("a")
+    for number, end in ((2, "done"), (3, "failed")):
+        log.say("a", number, "ask")
+        log.release(number + 1)
+        log.say("a", number, end, message="it has ended")
+
+
+@story(6)
+def tag_moves_twice_in_one_entry(log):
+    log.serve("a")
+    log.say("a", 2, "ask", "failed")
+    log.entry(*[(log.session, 100 + n, 100, ops.Tag("m", "stable", n).to_wire()) for n in (1, 2)])
+
+
+@story(6)
+def skipped_host_is_drained(log):
+    log.serve("ab")
+    log.say("a", 2, "ask", "failed", down=True)
+    log.write(ops.SkipHost(STABLE, "a"))
+    log.lose("a")
+    log.write(ops.Drain("a"))
+
+
+@story(6)
+def failed_host_without_a_limit_is_drained(log):
+    log.serve("ab", at_once=0)
+    log.say("a", 2, "ask", "failed")
+    log.write(ops.Drain("a"))
+
+
+@story(6)
+def first_server_appears(log):
+    log.register("a")
+    log.release(1)
+    log.write(ops.AddPlacement(STABLE, at_once=1))
+    log.say("a", 1, "ask", "done", no_command=True)
+    log.release(2)
+    log.say("a", 2, "ask")
+    log.note(ops.ReadRollout(STABLE), lambda found: found.get("undo"))
+
+
+@story(5)
+def another_host_has_the_release(log):
+    log.serve("a", copies=1)
+    log.register("b")
+    log.hold("b", "2")
+    log.register("a", reports=((content("2"), "failed", 0, 0, "no room"),))
+    log.wait(100, 100)
+
+
+@rise(5)
+def halted_rollout(log, goal):
+    log.serve("abc", copies=3)
+    log.say("a", 2, "ask", "failed")
+    log.say("b", 2, "ask")
+    log.raise_to(goal)
+
+
+@rise(6)
+def undone_release(log, goal):
+    log.serve("a")
+    log.say("a", 2, "ask", "done")
+    log.release(1)
+    log.say("a", 1, "ask", "done")
+    log.raise_to(goal)
+
+
+@rise(5)
+def last_awaited_host_goes_with_the_rise(log, goal):
+    log.serve("ab")
+    log.say("a", 2, "ask", "done")
+    log.register("b", lease_ms=1_000)
+    log.raise_to(goal, after_ms=1_000)
