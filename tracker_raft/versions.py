@@ -1,4 +1,4 @@
-"""The cluster version: which operations a leader may propose.
+"""The cluster versions, and the replicated behaviours that each of them brings.
 
 Rules
 -----
@@ -10,14 +10,15 @@ Rules
 * A version above :data:`NEWEST` stops the node, because skipping an entry would make the replicas
   diverge. The header of a snapshot has the version; in the log it is the operation that raised it.
 
-**A new operation, entry or field of the state needs the next number.** Raise :data:`NEWEST` and
-:data:`SOFTWARE_SINCE` once per release. An operation names it as ``since``, which
-:func:`~tracker_raft.protocol.commands.too_early` enforces; anything else gets a constant here.
+**A new operation, entry, rule or field of the state needs the next number.** Raise :data:`NEWEST`
+and :data:`SOFTWARE_SINCE` once per release. An operation names it as ``since``, which
+:func:`~tracker_raft.protocol.commands.too_early` enforces. Anything else gets a name in
+:class:`Features`.
 """
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, Self, overload
 
 SOFTWARE: Final = "0.9.0"
 """The version number of this release."""
@@ -42,79 +43,154 @@ RAISE_VERSION: Final = "raise_version"
 """Internal log operation ``{"op": "raise_version", "version": n}``: raises the cluster version to
 n. Software that does not support n stops there."""
 
-SESSIONS_GUARDED: Final = 3
-"""The first cluster version in which request sessions may have a secret. Recorded replies then have
-a log position, are returned only to the same operation, and share a size limit."""
-SWARMS_BOUNDED: Final = 3
-"""The first cluster version in which one log entry ends a limited number of leases and swarm
-memberships, and all swarms together have a size limit."""
-
-SIGNED_SINCE: Final = 3
-"""The first cluster version in which publications may be signed. Earlier ones do not log
-signatures."""
-
-KEYS_RENEWABLE_SINCE: Final = 4
-"""The first cluster version in which a key can renew its certificate for 30 days after it expires,
-instead of one day."""
-
-COPIES_SINCE: Final = 4
-"""The first cluster version whose state records the agents chosen for a placement with a number of
-copies."""
-
-WIDE_LABELS_SINCE: Final = 4
-"""The first cluster version in which label values may have spaces and characters beyond ASCII."""
-
-CONVERGES_SINCE: Final = 5
-"""The first cluster version in which a copy counts only while it is served, and
-:mod:`~machine.placement.copies.choice` chooses the agents that keep copies."""
-
-WIDE_TAGS_SINCE: Final = 5
-"""The first cluster version in which a tag may begin with a digit, and have capitals."""
-
-PLACED_AHEAD_SINCE: Final = 5
-"""The first cluster version in which a name can be placed before it is published."""
-
-TURNS_SINCE: Final = 5
-"""The first cluster version in which hosts can take turns to switch to a new version of a name."""
-
-ROLLOUTS_SINCE: Final = 6
-"""The first cluster version in which the trackers record what each host runs, and the last good
-version."""
-
-META_SINCE: Final = 7
-"""The first cluster version in which each new version of a name records its time, its publisher and
-its metadata."""
-
-RELEASES_SINCE: Final = 7
-"""The first cluster version in which the trackers record releases, and only hosts that run a server
-prove a version good."""
-
-IMAGES_SINCE: Final = 7
-"""The first cluster version in which images can be placed, and a join line can be a reader of a
-namespace."""
-
-KEYS_REMEMBERED_SINCE: Final = 8
-"""The first cluster version that remembers revoked keys for good, so that a key which has only
-lapsed may join again."""
-
-OWN_RETENTION_SINCE: Final = 8
-"""The first cluster version in which a name can have its own retention and 1,000 tags, and a
-changed retention applies at once."""
-
-BASES_SINCE: Final = 8
-"""The cluster version from which a push can name a base, and the version that it expects."""
-
-SERVICE_SINCE: Final = 8
-"""The first cluster version in which the limit of a rollout counts only hosts that have served."""
-
-REASONS_SINCE: Final = 9
-"""The first cluster version in which one table decides what may be deleted
-(:mod:`tracker_raft.protocol.reasons`), and holders hash their copies again for a push."""
-
 MEMBERS: Final = "members"
 """An entry with the cluster's configuration (:mod:`tracker_raft.raft.membership.configuration`),
 which is not an operation."""
-MEMBERS_SINCE: Final = 2
+
+
+class Feature:
+    """A behaviour that begins with the cluster version ``since``."""
+
+    def __init__(self, since: int) -> None:
+        self.since = since
+
+    def __set_name__(self, owner: type, name: str) -> None:
+        self.name = name
+
+    @overload
+    def __get__(self, features: None, owner: type) -> Self: ...
+    @overload
+    def __get__(self, features: Features, owner: type) -> bool: ...
+    def __get__(self, features: Features | None, owner: type) -> Self | bool:
+        return self if features is None else features.version >= self.since
+
+
+class Features:
+    """The behaviours of a cluster at ``version``. All tables of a state machine share one object.
+
+    ``features.spares`` says whether a behaviour applies, and ``Features.spares.since`` is its first
+    version. Read a feature where it decides, and keep no copy: any entry may raise the version.
+    Once a feature is released, neither side of a condition on it may change.
+    """
+
+    def __init__(self, version: int = OLDEST) -> None:
+        self.version = version
+
+    versioned_state = Feature(2)
+    """The state hash and the header of a snapshot have the cluster version."""
+    logged_members = Feature(2)
+    """The log has the cluster's configuration."""
+    publish_rows = Feature(2)
+    """A publish may be logged as an array."""
+    change_runs = Feature(2)
+    """The history of changes stores consecutive publishes together."""
+
+    guarded_sessions = Feature(3)
+    """A request session may have a secret and an owner. Recorded replies have a log position, are
+    returned only to the same operation, and share a size limit."""
+    bounded_swarms = Feature(3)
+    """One entry ends a limited number of leases and memberships, and all swarms share a limit."""
+    signatures = Feature(3)
+    """The trackers log the signatures of publications."""
+
+    renewable_keys = Feature(4)
+    """A key can renew its certificate for 30 days after it expires, instead of one day."""
+    counted_copies = Feature(4)
+    """The state records the agents that are chosen for a number of copies."""
+    wide_labels = Feature(4)
+    """Label values may have spaces, and characters beyond ASCII."""
+
+    served_copies = Feature(5)
+    """A copy counts only while its agent serves it, and every demand that can be met is met."""
+    wide_tags = Feature(5)
+    """A tag may begin with a digit, and have capitals."""
+    placing_ahead = Feature(5)
+    """A name can be placed before it is published."""
+    turns = Feature(5)
+    """Hosts can take turns to switch to a new version."""
+
+    host_records = Feature(6)
+    """The trackers record what each host runs, and the last good version."""
+    reference_limits = Feature(6)
+    """The limit of a rollout belongs to its reference, and no longer to one placement."""
+
+    metadata = Feature(7)
+    """Each new version records its time, its publisher and its metadata."""
+    releases = Feature(7)
+    """The trackers record releases, and only hosts that run a server prove a version good."""
+    ended_machines = Feature(7)
+    """A failure stops counting when its machine is drained, replaced or removed."""
+    images = Feature(7)
+    """Images can be placed."""
+    line_roles = Feature(7)
+    """A key sees a namespace in which its join line has a role."""
+
+    lapsed_keys = Feature(8)
+    """The cluster remembers revoked keys for good, so a key that has only lapsed may join again."""
+    own_retention = Feature(8)
+    """A name can have its own retention and 1,000 tags. A changed retention applies at once, and
+    the trackers remember what it has dropped."""
+    bases = Feature(8)
+    """A push can name a base, and the version that it expects."""
+    serving_hosts = Feature(8)
+    """The limit of a rollout counts only hosts that have served, and a new server makes up for a
+    lost one."""
+    harmless_drains = Feature(8)
+    """A drained host neither halts a rollout nor keeps a turn after its agent has gone."""
+    passed_releases = Feature(8)
+    """A superseded release completes once every working server has loaded it."""
+    earlier_good = Feature(8)
+    """Retention keeps the good version before the last one. Its copies give way to a push, and so
+    do those of a halted version."""
+
+    reasons = Feature(9)
+    """One table decides what may be deleted (:mod:`tracker_raft.protocol.reasons`), and a version
+    beyond its retention goes when its last reason ends."""
+    requested_trims = Feature(9)
+    """The sweep drops versions only after a user has set the retention."""
+    backup_contents = Feature(9)
+    """The trackers remember the contents that the latest backup needs."""
+    lineage = Feature(9)
+    """A pushed version records its parent."""
+    jobs = Feature(9)
+    """A push with a base guards each reference that it reads or moves, and holds its base."""
+    lasting_wins = Feature(9)
+    """A commit never lowers the rank at which its content has overtaken other pushes."""
+    push_retry_hint = Feature(9)
+    """The refusal of one push too many says when to try again."""
+    copy_checks = Feature(9)
+    """Holders hash their copies again for a push."""
+    spares = Feature(9)
+    """Another agent is chosen beside one that is late with its copy."""
+    renamed_hosts = Feature(9)
+    """The rows of a rollout follow a host that comes back under another name."""
+    recovered_servers = Feature(9)
+    """Without a limit, a failure ends when the server runs the target after all."""
+    hanging_disks = Feature(9)
+    """A host whose disk hangs loses its turn."""
+
+
+# The same numbers, for code that has only a number: requests, clients and messages.
+MEMBERS_SINCE: Final = Features.logged_members.since
+SESSIONS_GUARDED: Final = Features.guarded_sessions.since
+SWARMS_BOUNDED: Final = Features.bounded_swarms.since
+SIGNED_SINCE: Final = Features.signatures.since
+KEYS_RENEWABLE_SINCE: Final = Features.renewable_keys.since
+COPIES_SINCE: Final = Features.counted_copies.since
+WIDE_LABELS_SINCE: Final = Features.wide_labels.since
+CONVERGES_SINCE: Final = Features.served_copies.since
+WIDE_TAGS_SINCE: Final = Features.wide_tags.since
+PLACED_AHEAD_SINCE: Final = Features.placing_ahead.since
+TURNS_SINCE: Final = Features.turns.since
+ROLLOUTS_SINCE: Final = Features.host_records.since
+META_SINCE: Final = Features.metadata.since
+RELEASES_SINCE: Final = Features.releases.since
+IMAGES_SINCE: Final = Features.images.since
+KEYS_REMEMBERED_SINCE: Final = Features.lapsed_keys.since
+OWN_RETENTION_SINCE: Final = Features.own_retention.since
+BASES_SINCE: Final = Features.bases.since
+SERVICE_SINCE: Final = Features.serving_hosts.since
+REASONS_SINCE: Final = Features.reasons.since
 
 
 def beyond(version: int) -> str:

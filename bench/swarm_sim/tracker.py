@@ -15,6 +15,7 @@ from tracker_raft.config import MachineLimits
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
 from tracker_raft.protocol.commands import Complete, Join, Leave, PeerRecord, Peers
+from tracker_raft.versions import Features
 
 LEASE_MS = int(LEASE_S * 1000)
 RENEW_S = LEASE_S / RENEWALS_PER_LEASE
@@ -34,7 +35,7 @@ class Tracker:
     def __init__(self, content: bytes, clock: Callable[[], float]) -> None:
         self._content = content
         self._clock = clock
-        self._table = SwarmTable(MachineLimits(), Digest())
+        self._table = SwarmTable(MachineLimits(), Digest(), Features())
         self._expired_ms = 0
         self._records: dict[tuple[str, bool], PeerRecord] = {}
         self.asked: dict[str, Counter[int]] = {

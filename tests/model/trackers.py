@@ -76,7 +76,7 @@ class Trackers:
         self.marks = {row.peer: row.ready for row in rows.get("holders", ())}
         self.rollout: Rollout = _Reads(machine).rollout(NAME)
         self.target: int = self.rollout.file.version
-        self.spared = frozenset(machine.placements.rollouts.current.spared(BARE))
+        self.spared = frozenset(dict(machine.placements.rollouts.uses(BARE)))
         self.version = machine.version
         self.kept = {one["version"] for one in machine.query(ops.Versions(BARE))["files"]}
         self.releases: tuple[ReleaseRow, ...] = rows.get("releases", ())
@@ -206,7 +206,7 @@ class Cluster:
         """Load the rows as a snapshot's are, but without their encoding and checks."""
         machine = TrackerMachine()
         machine.time_ms = NOW_MS
-        machine._is_at(rows.get("upgraded", (self.version,))[0])
+        machine.features.version = rows.get("upgraded", (self.version,))[0]
         machine._by_kind["sessions"].load([(1, 0, NOW_MS)])
         for kind, table in rows.items():
             if kind != "upgraded":

@@ -29,6 +29,9 @@ Modules, in reading order
 6. :mod:`.access` stores keys, rights and the audit trail, and :mod:`.settings` the settings of the
    cluster.
 7. :mod:`.snapshot` writes and loads snapshots, and computes the state hash.
+8. :mod:`.upgrades` migrates the state when the cluster version rises, and :mod:`.legacy` has the
+   rules of older versions. Every condition on a version reads
+   :class:`tracker_raft.versions.Features`, so a search for ``features.`` finds them all.
 
 :mod:`.wide_dict` is a dict for millions of keys that never pauses long to resize.
 """

@@ -17,7 +17,7 @@ from tracker_raft.machine.names.record import NewName
 from tracker_raft.machine.operations import parse
 from tracker_raft.protocol.commands import Operation, Publish
 from tracker_raft.protocol.entries import Body
-from tracker_raft.versions import NEWEST, REASONS_SINCE
+from tracker_raft.versions import NEWEST, Features
 
 Reply = bytes | tuple[str, str]
 """A stored reply: the msgpack of the ``ok`` map, or the pair (error code, text)."""
@@ -29,6 +29,8 @@ _PLACED: Final = 4
 UNIT_BYTES: Final = 1_024
 UNREADABLE: Final = 1
 """The value that is stored in place of the checksum when an operation is malformed."""
+_EARLIER: Final = range(Features.jobs.since - 1, NEWEST)
+"""The cluster versions at which clients send later fields, which the first run has ignored."""
 
 
 def tail_of(kept: KeptReply) -> tuple[Any, ...]:
@@ -63,7 +65,7 @@ def is_same(body: Body, mark: int, answer: dict[str, Any]) -> bool:
     except P2PError:
         return mark == UNREADABLE
     if mark:
-        return mark == mark_of(operation) or mark == _mark_at(body, REASONS_SINCE - 1)
+        return mark == mark_of(operation) or any(mark == _mark_at(body, at) for at in _EARLIER)
     file = answer["ok"]["file"]
     return isinstance(operation, Publish) and (operation.name, operation.content) == (
         file["name"],

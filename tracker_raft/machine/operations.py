@@ -9,8 +9,8 @@ from __future__ import annotations
 from typing import Any, Final
 
 from tracker_raft.errors import BadRequest
+from tracker_raft.machine.legacy import decoding
 from tracker_raft.machine.names.retention import TRIMMED_MAX
-from tracker_raft.protocol.agents import check_labels_allowed
 from tracker_raft.protocol.commands import (
     DECLARED,
     RENEW_MANY,
@@ -21,19 +21,12 @@ from tracker_raft.protocol.commands import (
     Publish,
     PublishMany,
     SetOwnRetention,
-    too_early,
 )
 from tracker_raft.protocol.entries import ROW, SIGNED_ROW, Body, Entry, operation_name
-from tracker_raft.protocol.files import UNDO_FIELDS
-from tracker_raft.protocol.meta import META_FIELDS
-from tracker_raft.protocol.releases import RELEASE_FIELDS
-from tracker_raft.protocol.wide_tags import check_logged_tags
 from tracker_raft.versions import (
-    META_SINCE,
     NEWEST,
     RAISE_VERSION,
-    REASONS_SINCE,
-    RELEASES_SINCE,
+    Features,
     beyond,
 )
 
@@ -52,17 +45,6 @@ ROW_OPERATIONS: Final = frozenset({Publish.op})
 """Names of the operations that may be arrays. Any other array stops the node."""
 WIDE: Final = (PublishMany.op, CommitStage.op, SetOwnRetention.op)
 """The names of the operations that may take several positions in an entry (:func:`width`)."""
-_FIELDS_9: Final = {
-    "stage": ("keep", "inherited", "job", "existing", "without_copies"),
-    "commit_stage": ("keep", "guards", "job", "parent", "without_copies", "behind"),
-    "end_stage": ("job",),
-    "keep": ("check", "inherited"),
-    "report_copies": ("can_check", "checked"),
-    "release_copies": ("room_for", "last_resort"),
-    "set_retention": ("trim",),
-    "note_backup": ("index",),
-}
-"""The fields that cluster version 9 adds to each operation. Earlier releases ignore them."""
 
 
 def width(body: Body) -> int:
@@ -108,19 +90,9 @@ def parse(body: Body, version: int) -> Operation:
     op = body.get("op")
     if type(op) is not str:
         raise BadRequest(f"op is {type(op).__name__}, expected text")
-    if version < NEWEST and (early := too_early(op, version)):
-        raise early
-    if version < META_SINCE:  # as the releases that may apply the same entry
-        body = {key: value for key, value in body.items() if key not in META_FIELDS}
-    if version < RELEASES_SINCE:
-        later = *RELEASE_FIELDS, *UNDO_FIELDS
-        body = {key: value for key, value in body.items() if key not in later}
-    if version < REASONS_SINCE:
-        body = {key: value for key, value in body.items() if key not in _FIELDS_9.get(op, ())}
-    operation = _LOGGED[op].from_wire(body)
-    check_logged_tags(operation, version)
-    check_labels_allowed(operation, version)
-    return operation
+    if version < NEWEST:
+        return decoding.decode(_LOGGED[op], body, Features(version))
+    return _LOGGED[op].from_wire(body)
 
 
 def _from_row(body: tuple[Any, ...]) -> Publish:

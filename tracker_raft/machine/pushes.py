@@ -36,6 +36,7 @@ from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.signatures import time_of
+from tracker_raft.versions import Features
 
 RUNNING_MAX: Final = 1_000
 """The most pushes that may run in a cluster at once."""
@@ -71,11 +72,14 @@ class StagePlan(NamedTuple):
 class PushTable(TimedPart):
     """Stages, commits and ends pushes. A method that raises has changed nothing."""
 
-    def __init__(self, registry: Registry, copies: CopyTable, jobs: Jobs) -> None:
+    def __init__(
+        self, registry: Registry, copies: CopyTable, jobs: Jobs, features: Features
+    ) -> None:
         self.jobs = jobs
         self._registry = registry
         self._attempts = registry.attempts
         self._copies = copies
+        self._features = features
 
     # -- staging ----------------------------------------------------------------------------------
 
@@ -151,7 +155,7 @@ class PushTable(TimedPart):
                 raise LimitReached(
                     f"{count} pushes {whose} are running, limit {limit}; nothing was published. "
                     f"Repeat this one when others have ended",  # 0.7.0 looks for these words
-                    retry_after_s=1.0 if self._registry.has_reasons else None,
+                    retry_after_s=1.0 if self._features.push_retry_hint else None,
                 )
 
     def stage(self, wanted: ops.Stage, actor: Actor | None, now_ms: int) -> dict[str, Any]:
@@ -192,7 +196,7 @@ class PushTable(TimedPart):
             kept=kept,
             meta=wanted.meta,
             keep=wanted.keep,
-            base=wanted.base if self._registry.has_reasons else b"",
+            base=wanted.base if self._features.jobs else b"",
         )
         try:
             if not wanted.job:
@@ -203,7 +207,7 @@ class PushTable(TimedPart):
         self._attempts.put(attempt)
         is_needed = not wanted.or_fewer and sum(one != wanted.apart for one in able) < wanted.copies
         apart = "" if is_needed else wanted.apart
-        check = self._registry.has_reasons, wanted.inherited
+        check = self._features.copy_checks, wanted.inherited
         keep = ops.KeepVersion(versioned, wanted.copies, wanted.on, apart, wanted.or_fewer, *check)
         if not wanted.without_copies:
             self._copies.demand(keep, able, wanted.base)
@@ -276,7 +280,7 @@ class PushTable(TimedPart):
             asked = registry.versions_kept(history._replace(keep=keep))
             keep = keep if asked > max(len(history.kept), registry.versions_kept(history)) else None
         parent = wanted.parent or max(map(history.tagged, wanted.tags), default=0)
-        parent *= registry.has_reasons and parent < number and history.has(parent)
+        parent *= self._features.lineage and parent < number and history.has(parent)
         registry.release(name, version if is_new else None, tags, actor, keep, parent)
         self.jobs.committed(name, wanted.job)
         self._copies.checks.settle(attempt.versioned)
@@ -296,7 +300,7 @@ class PushTable(TimedPart):
         have the tags while they exist."""
         history = self._registry.history(winner.name)
         won, step = _present((*winner.won, *taken), history), max(winner.step, Step.COMMITTED.value)
-        order = max(winner.order, winner.won_order) if self._registry.has_reasons else winner.order
+        order = max(winner.order, winner.won_order) if self._features.lasting_wins else winner.order
         self._attempts.put(winner._replace(step=step, won=won, won_order=order))
         for one in self._attempts.of_name(winner.name):
             if one.order < winner.order:

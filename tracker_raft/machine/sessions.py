@@ -15,7 +15,7 @@ Rules
 * A refusal by an operation is recorded like any reply, so that a repeat gets the same.
 * A session expires after ``session_ttl_ms`` of logical time without use, with its replies. Its
   number is never reused, so a late write gets ``session_expired`` and cannot run.
-* From cluster version 3 on (:data:`~tracker_raft.versions.SESSIONS_GUARDED`):
+* From cluster version 3 on (``guarded_sessions``):
 
   * A reply is recorded with the log position of its operation, which a repeat returns too, and with
     a mark of the operation. Another operation with the same number gets ``session_expired``.
@@ -66,6 +66,7 @@ from tracker_raft.protocol.access import Actor, check_actor
 from tracker_raft.protocol.commands import INTEGER_MAX, OpenSession
 from tracker_raft.protocol.entries import Body
 from tracker_raft.support.structs import dataclass
+from tracker_raft.versions import Features
 
 TOUCHED_MAX: Final = 1_024
 """The most changed sessions that wait to be added to the state hash. Adding them takes some
@@ -106,7 +107,9 @@ class Session:
 class SessionTable(TimedPart):
     """All open sessions."""
 
-    def __init__(self, limits: MachineLimits, digest: Digest, accounts: AccountTable) -> None:
+    def __init__(
+        self, limits: MachineLimits, digest: Digest, features: Features, accounts: AccountTable
+    ) -> None:
         self.opened = 0
         """The number of sessions ever opened, which is also the number of the newest one."""
         self._limits = limits
@@ -126,18 +129,16 @@ class SessionTable(TimedPart):
         self.repeats = 0
         """The number of retried writes that were answered with a recorded reply that has a log
         position."""
-        self._guarded = False
-        self._skip_max = INTEGER_MAX
+        self._features = features
         self.have_actors = False
         """Whether any session since the start had an :class:`Actor`."""
         self._units = 0
         """The total size of all recorded replies, in KiB."""
         digest.join(self)
 
-    def guard(self, guarded: bool) -> None:
-        """Set whether the rules of :data:`~tracker_raft.versions.SESSIONS_GUARDED` apply."""
-        self._guarded = guarded
-        self._skip_max = self._limits.session_skip_max if guarded else INTEGER_MAX
+    @property
+    def _skip_max(self) -> int:
+        return self._limits.session_skip_max if self._features.guarded_sessions else INTEGER_MAX
 
     def secret_hash(self, number: int) -> bytes | None:
         """Return the hash of a session's secret. It is empty if the session has no secret, and None
@@ -176,10 +177,10 @@ class SessionTable(TimedPart):
         """Open a session, for the actor ``by``. ``admit`` may raise a refusal. Raises
         :class:`LimitReached` when the table is full."""
         guarded = {}
-        actor = check_actor(by) if self._guarded and by is not None else None
-        if not self._guarded:
-            secret_hash = b""
-        elif secret_hash != b"":
+        if not self._features.guarded_sessions:
+            secret_hash, by = b"", None
+        actor = None if by is None else check_actor(by)
+        if secret_hash != b"":
             secret_hash = OpenSession(secret_hash).secret_hash  # type: ignore[arg-type]
             guarded = {"guarded": True}
         limit = self._limits.sessions_max
@@ -302,7 +303,7 @@ class SessionTable(TimedPart):
 
     def _require_room(self, number: int, session: Session) -> None:
         """Raise :class:`LimitReached` if no further reply may be recorded for this session."""
-        if not self._guarded:
+        if not self._features.guarded_sessions:
             return
         own, limits = len(session.replies) + session.long, self._limits
         if own >= limits.session_reply_units_max:
@@ -341,7 +342,7 @@ class SessionTable(TimedPart):
         ok = reply.get("ok")
         kept: Reply = self._pack(ok) if ok is not None else (reply["error"], reply["message"])
         placed: PlacedReply = (self.index, position, mark, kept)
-        self._keep(session, seq, placed if self._guarded else kept)
+        self._keep(session, seq, placed if self._features.guarded_sessions else kept)
 
     def recall_many(
         self,
@@ -387,7 +388,7 @@ class SessionTable(TimedPart):
     ) -> None:
         """Record the replies to publishes of new names. A reply below the session's ``low`` is
         skipped, as a later write of the same entry may have raised it."""
-        sessions, index, guarded = self._sessions, self.index, self._guarded
+        sessions, index, guarded = self._sessions, self.index, self._features.guarded_sessions
         for number, seq, file, at in zip(numbers, seqs, files, positions, strict=True):
             session = sessions[number]
             if seq >= session.low:

@@ -26,39 +26,42 @@ from tracker_raft.machine.swarm.swarm_table import SwarmTable
 from tracker_raft.machine.swarm.sweep import Sweep
 from tracker_raft.machine.swarm.unseeded import UnseededContents
 from tracker_raft.protocol.records import FileRecord
-from tracker_raft.versions import OLDEST
+from tracker_raft.versions import Features
 
 
 class Tables:
     """All parts of the state. A new one is made here, and appended to :attr:`parts`."""
 
     def __init__(self, limits: MachineLimits, digest: Digest) -> None:
-        self.version = OLDEST
-        """The cluster version."""
-        self.changes = ChangeHistory(limits, digest)
+        self.features = features = Features()
+        self.changes = ChangeHistory(limits, digest, features)
         self.settings = ReplicatedSettings(digest)
         self.unseeded = UnseededContents(digest)
         self.accounts = AccountTable(limits, digest)
         self.registry = Registry(
-            limits, digest, self.changes, self.settings, self.unseeded, self.accounts
+            limits, digest, features, self.changes, self.settings, self.unseeded, self.accounts
         )
         self.backed_up = self.registry.backed_up
-        self.swarm = SwarmTable(limits, digest)
-        self.sweep = Sweep(self.settings, self.unseeded, self.registry, self.swarm, digest)
-        self.sessions = SessionTable(limits, digest, self.accounts)
-        self.access = AccessTable(limits, digest, self.accounts)
+        self.swarm = SwarmTable(limits, digest, features)
+        self.sweep = Sweep(
+            self.settings, self.unseeded, self.registry, self.swarm, digest, features
+        )
+        self.sessions = SessionTable(limits, digest, features, self.accounts)
+        self.access = AccessTable(limits, digest, features, self.accounts)
         self.rollover = RolloverTable(self.access, digest)
         self.audit = AuditTrail(limits, digest)
-        self.namespaces = NamespaceTable(limits, digest)
+        self.namespaces = NamespaceTable(limits, digest, features)
         self.access.has_role = self.namespaces.has_role
+        self.access.on_other_line = self.namespaces.line_changed
+        self.namespaces.line_of = self.access.line_of
         self.publishers = PublisherTable(digest)
         self.requests = RoleRequestTable(limits, digest)
         sources = self.changes, self.registry, self.swarm, self.namespaces, self.shown
-        self.placements = PlacementTable(limits, digest, *sources, self.access.is_revoked)
+        self.placements = PlacementTable(limits, digest, features, *sources, self.access.is_revoked)
         self.origins = OriginTable(limits, digest)
         self.placements.is_bound = self.origins.__contains__
         self.placements.bound_to = self.origins.url_of
-        self.pushes = PushTable(self.registry, self.placements.copies, Jobs(digest))
+        self.pushes = PushTable(self.registry, self.placements.copies, Jobs(digest), features)
         self.parts: tuple[StatePart, ...] = (
             self.changes,  # first: they are written soon, and later ones then need not be tracked
             self.registry,

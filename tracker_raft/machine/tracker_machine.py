@@ -38,7 +38,6 @@ from tracker_raft.errors import (
 from tracker_raft.machine.applied import Applied, Outcome
 from tracker_raft.machine.handlers import HANDLERS, Call
 from tracker_raft.machine.kept_reply import UNREADABLE, mark_of
-from tracker_raft.machine.names.history import RUNS_SINCE
 from tracker_raft.machine.names.publishing import are_alike, kind_of, run_together
 from tracker_raft.machine.operations import OUTSIDE_SESSIONS, WIDE, parse, unknown, width
 from tracker_raft.machine.part import TimedPart
@@ -49,6 +48,7 @@ from tracker_raft.machine.snapshot.loader import SnapshotLoader
 from tracker_raft.machine.swarm.overview import Overview
 from tracker_raft.machine.swarm.swarm_table import SwarmCapacity
 from tracker_raft.machine.tables import Tables
+from tracker_raft.machine.upgrades import raise_version
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.commands import (
     RENEW_MANY,
@@ -59,27 +59,10 @@ from tracker_raft.protocol.commands import (
     Publish,
     check_int,
 )
-from tracker_raft.protocol.entries import ROWS_SINCE, LoggedOperation, operation_name, unpack_entry
+from tracker_raft.protocol.entries import LoggedOperation, operation_name, unpack_entry
 from tracker_raft.protocol.operation import Kind, names_written
 from tracker_raft.protocol.quotas import UNLIMITED
-from tracker_raft.versions import (
-    CONVERGES_SINCE,
-    COPIES_SINCE,
-    IMAGES_SINCE,
-    KEYS_REMEMBERED_SINCE,
-    KEYS_RENEWABLE_SINCE,
-    META_SINCE,
-    NEWEST,
-    OLDEST,
-    OWN_RETENTION_SINCE,
-    RAISE_VERSION,
-    REASONS_SINCE,
-    RELEASES_SINCE,
-    ROLLOUTS_SINCE,
-    SERVICE_SINCE,
-    SESSIONS_GUARDED,
-    SWARMS_BOUNDED,
-)
+from tracker_raft.versions import NEWEST, OLDEST, RAISE_VERSION
 
 _LIMITS: Final = MachineLimits()
 _READ: Final = Kind.READ
@@ -104,10 +87,10 @@ class TrackerMachine:
         """Logical time: the newest time of any entry."""
         self.applied = 0
         """Index of the newest entry applied."""
-        self.version = OLDEST
-        """The cluster version (:mod:`tracker_raft.versions`)."""
         self._digest = Digest()
         self._tables = tables = Tables(limits, self._digest)
+        self.features = tables.features
+        """The behaviours of the cluster version. Callers only read them."""
         self.changes = tables.changes
         """The recent changes of names, for watches. Callers only read it."""
         self.placements = tables.placements
@@ -126,6 +109,11 @@ class TrackerMachine:
         self._changed: Callable[[], None] | None = None
         self._assigned: Callable[[], None] | None = None
 
+    @property
+    def version(self) -> int:
+        """The cluster version (:mod:`tracker_raft.versions`)."""
+        return self.features.version
+
     # -- writes -----------------------------------------------------------------------------------
 
     def apply(self, index: int, entry: bytes) -> Applied:
@@ -134,7 +122,7 @@ class TrackerMachine:
         A malformed entry has no effect on any replica, and no replies.
         """
         try:
-            decoded = unpack_entry(entry, rows=self.version >= ROWS_SINCE)
+            decoded = unpack_entry(entry, rows=self.features.publish_rows)
         except Unsupported as error:
             return Applied((), f"entry {index}: {error}; a newer version of this program wrote it")
         except BadRequest:
@@ -149,7 +137,7 @@ class TrackerMachine:
         self.applied = sessions.index = index
         repeats = sessions.repeats
         self.time_ms = time_ms = max(decoded.time_ms, self.time_ms)
-        self._registry.wall_ms = decoded.wall_ms if self.version >= META_SINCE else 0
+        self._registry.wall_ms = decoded.wall_ms if self.features.metadata else 0
         for part in self._expiring:
             part.expire(time_ms)
         horizon, kept = changes.horizon, len(changes)
@@ -235,7 +223,7 @@ class TrackerMachine:
         mark, actor = UNREADABLE, self._sessions.actor(session)
         try:
             operation = parse(body, self.version)
-            mark = 0 if self.version < SESSIONS_GUARDED else mark_of(operation)
+            mark = mark_of(operation)
             self._tables.access.require_valid(actor)
             self.namespaces.check(actor, names_written(operation))
             call = Call(actor, self.time_ms, self.time_ms, position)
@@ -261,7 +249,9 @@ class TrackerMachine:
             secret_hash, by = body.get("secret_hash", b""), body.get("by")
             return self._sessions.open(self.time_ms, secret_hash, by, self._admit)
         if op == RAISE_VERSION:
-            return self._raise_version(body)
+            asked = check_int("version", body.get("version"), OLDEST, NEWEST)
+            raise_version(self._tables, asked, self.time_ms)
+            return {"version": self.version}
         operation = parse(body, self.version)
         call = Call(None, self.time_ms, self.time_ms, position)
         return HANDLERS[type(operation)](operation, self._tables, call)
@@ -276,43 +266,6 @@ class TrackerMachine:
                 f"you have {account.sessions} open request sessions, your quota is {most}; none "
                 f"opened. Each ends an hour after its last use, or when its client closes"
             )
-
-    def _raise_version(self, body: dict[str, Any]) -> dict[str, Any]:
-        asked = check_int("version", body.get("version"), OLDEST, NEWEST)
-        before = self.version
-        self._is_at(max(before, asked))
-        if before < CONVERGES_SINCE <= asked:
-            self.placements.copies.reconsider(self.time_ms)
-        if before < SERVICE_SINCE <= asked:
-            self.placements.rollouts.current.review_after_upgrade()
-        if before < REASONS_SINCE <= asked:
-            self._tables.sweep.begin(self.time_ms)
-            self.placements.copies.ask_for_reports(self.time_ms)
-        return {"version": self.version}
-
-    def _is_at(self, version: int) -> None:
-        self.version = self._tables.version = version
-        self.changes.in_runs = version >= RUNS_SINCE
-        self._sessions.guard(version >= SESSIONS_GUARDED)
-        self._tables.swarm.bounded = version >= SWARMS_BOUNDED
-        if version >= COPIES_SINCE:
-            self.placements.count_copies()
-        if version >= CONVERGES_SINCE:
-            self.placements.copies.converge()
-            self.placements.shows_pending = True
-        if version >= ROLLOUTS_SINCE:
-            self.placements.know_hosts(self.time_ms)
-        if version >= RELEASES_SINCE:
-            self.placements.rollouts.current.keep_releases()
-        if version >= SERVICE_SINCE:
-            self.placements.rollouts.current.count_service()
-        self._registry.trims = version >= OWN_RETENTION_SINCE
-        self._registry.has_reasons = version >= REASONS_SINCE
-        if version >= IMAGES_SINCE:
-            self._tables.namespaces.line_of = self._tables.access.line_of
-            self._tables.access.on_other_line = self._tables.namespaces.line_changed
-        self._tables.access.keeps_long = version >= KEYS_RENEWABLE_SINCE
-        self._tables.access.remembers = version >= KEYS_REMEMBERED_SINCE
 
     def on_changes(self, changed: Callable[[], None] | None) -> None:
         """Call ``changed`` after each entry that changed files. It must return quickly and not
@@ -342,16 +295,16 @@ class TrackerMachine:
         """
         machine = TrackerMachine(self._limits)
         machine.time_ms, machine.applied = self.time_ms, index
-        machine._is_at(self.version)
+        machine.features.version = self.version
         machine._sessions.opened = index
         machine.changes.horizon = index, 0
         for kind, table in self._by_kind.items():
             if table.carried is not None:
                 rows = (row for _, row in table.after(None) if row is not None)
                 machine._by_kind[kind].load(table.carried(rows))
-        if self.version >= REASONS_SINCE:
+        if self.features.backup_contents:
             machine._registry.backed_up.note(index)
-        if self.version != OWN_RETENTION_SINCE:  # its sweep drops versions, and waits for the rise
+        if not machine._tables.sweep.always_trims:  # a restore must drop no version
             machine._tables.sweep.begin(machine.time_ms)
         return machine
 
@@ -477,7 +430,7 @@ class TrackerMachine:
         recorded refusals. The cost does not depend on the size of the state.
         """
         scalars = (self.time_ms, self._sessions.opened, *self.changes.horizon)
-        if self.version == OLDEST:  # equal to the hash of the release before cluster versions
+        if not self.features.versioned_state:
             return self._digest.hex(*scalars)
         return self._digest.hex(*scalars, self.version)
 
@@ -530,7 +483,7 @@ class TrackerMachine:
     def _cursor(self, *, tracked: bool) -> SnapshotCursor:
         numbers = self.applied, self.time_ms, self._sessions.opened, *self.changes.horizon
         head = dict(zip(_HEAD, numbers, strict=True))
-        if self.version > OLDEST:
+        if self.features.versioned_state:
             head["cluster_version"] = self.version
         tables = [*self._by_kind.values()]
         return SnapshotCursor(head, self.state_hash, tables, self._digest, tracked=tracked)
@@ -573,7 +526,7 @@ class TrackerMachine:
             self.applied, self.time_ms = body["applied"], body["time_ms"]
             self._sessions.opened = body["sessions_opened"]
             self.changes.horizon = body["horizon_index"], body["horizon_position"]
-            self._is_at(body.get("cluster_version", OLDEST))
+            self.features.version = body.get("cluster_version", OLDEST)
         elif kind != "end":
             raise Damaged(f"snapshot has a block of unknown kind {kind!a}")
         elif body["state_hash"] != self.state_hash:

@@ -30,9 +30,10 @@ from tracker_raft.errors import BadRequest, Unsupported
 from tracker_raft.protocol import wire
 from tracker_raft.protocol.files import Publish, PublishRow
 from tracker_raft.protocol.records import PUBLISHED_MS_MAX
+from tracker_raft.versions import Features
 
 ENTRY_VERSION = 1
-ROWS_SINCE: Final = 2
+ROWS_SINCE: Final = Features.publish_rows.since
 """The cluster version from which on a publish is logged as an array."""
 ROW, SIGNED_ROW = 6, 7
 """The number of items in a publish that is logged as an array with the default owner, group and

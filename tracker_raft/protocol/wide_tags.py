@@ -52,14 +52,11 @@ def _too_early(cause: str, tag: str) -> Unsupported:
     )
 
 
-def check_logged_tags(operation: Operation, version: int) -> None:
-    """Check a logged operation as :func:`check_tags_allowed` checks a request: refuse tags that the
-    cluster ``version`` does not allow. Raises the :class:`BadRequest` that older replicas
-    record."""
-    try:
-        check_tags_allowed(operation, version)
-    except Unsupported as error:
-        raise BadRequest(error.message) from None
+def refuse_logged_tags(operation: Operation, version: int) -> None:
+    """Refuse a wide tag in the log of a cluster whose ``version`` is too old for it. Raises the
+    :class:`BadRequest` that older replicas record."""
+    if tag := _wide_tag_of(operation):
+        raise BadRequest(_too_early(f"the cluster is at version {version}", tag).message)
 
 
 def may_have_wide_tags(packed: bytes) -> bool:

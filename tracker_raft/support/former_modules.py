@@ -20,6 +20,11 @@ def _moved(names: str, *, out_of: str, into: str) -> dict[str, str]:
 
 
 SUCCESSORS: Final = {
+    # The paths of 0.8.0.
+    "peer.transfer.download.last_resort": "peer.transfer.origin.last_resort",
+    "tracker_raft.machine.placement.copies.eviction8": "tracker_raft.machine.legacy.eviction8",
+    "tracker_raft.machine.placement.copies.legacy": "tracker_raft.machine.legacy.copies4",
+    "tracker_raft.machine.placement.rollouts.version5": "tracker_raft.machine.legacy.rollouts5",
     # The paths of 0.6.0.
     "peer.gateways.s3.holds": "peer.gateways.holds",
     "peer.pushing.artifacts": "peer.api.publishing",

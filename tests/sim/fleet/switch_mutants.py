@@ -14,8 +14,8 @@ from tests.sim.fleet.mutants import Mutant, returns
 from tests.sim.fleet.promises import Promise
 from tests.sim.fleet.servers import SwitchFleet
 from tracker_raft.errors import LocalError
-from tracker_raft.machine.placement.rollouts.version5.rows import Line, TurnRow
-from tracker_raft.machine.placement.rollouts.version5.turns import TurnTable
+from tracker_raft.machine.legacy.rollouts5.rows import Line, TurnRow
+from tracker_raft.machine.legacy.rollouts5.turns import TurnTable
 
 
 def one_place_more(real, line, pace, limit, rank):

@@ -112,7 +112,7 @@ class RolloutRow:
                 unassigned += due.unassigned
         if due is None:
             return None
-        unknown = 0 if self._machine().placements.rollouts.knows_hosts else None
+        unknown = 0 if self._machine().features.host_records else None
         history = self._releases(name)
         every = list(peers)
         for start in range(0, len(every), SLICE):

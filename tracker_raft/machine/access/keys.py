@@ -53,6 +53,7 @@ from tracker_raft.protocol.access import (
 from tracker_raft.protocol.fields import parse_content_hex
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.signatures import Signature
+from tracker_raft.versions import Features
 
 DAY_MS: Final = 86_400_000
 KEPT_MS: Final = DAY_MS
@@ -111,7 +112,9 @@ class AccessTable(StatePart):
     """The join tokens and the known keys. A method that raises has changed nothing, apart from
     removing expired rows."""
 
-    def __init__(self, limits: MachineLimits, digest: Digest, accounts: AccountTable) -> None:
+    def __init__(
+        self, limits: MachineLimits, digest: Digest, features: Features, accounts: AccountTable
+    ) -> None:
         self._limits = limits
         self._accounts = accounts
         self._digest = digest
@@ -123,10 +126,7 @@ class AccessTable(StatePart):
         """Keys of trackers that are not revoked."""
         self._ends: SortedList[tuple[int, str]] = SortedList()
         """A pair (ends_ms, key) for each key, in order of expiry."""
-        self.keeps_long = False
-        """Whether the cluster version keeps expired keys for :data:`RENEWABLE_MS`."""
-        self.remembers = False
-        """Whether the cluster version keeps lapsed keys."""
+        self._features = features
         self.has_role: Callable[[str], bool] = lambda key: False
         """A callback that returns whether a key has a role in any namespace."""
         self.on_other_line: Callable[[str, str], None] = lambda before, after: None
@@ -405,21 +405,21 @@ class AccessTable(StatePart):
     def _kept_ms(self) -> int:
         """Return how long a key is kept after its last certificate ends."""
         has_room = len(self._keys) < self._limits.keys_max
-        return RENEWABLE_MS if self.keeps_long and has_room else KEPT_MS
+        return RENEWABLE_MS if self._features.renewable_keys and has_room else KEPT_MS
 
     def _remove_ended(self, now_ms: int) -> None:
         for token in [one.token for one in self._tokens.values() if one.ends_ms <= now_ms]:
             self._drop_token(token)
         first_kept = now_ms - self._kept_ms() + 1, ""
-        if self.remembers and len(self._keys) >= self._limits.keys_max:
+        if len(self._keys) >= self._limits.keys_max:
             lapsed = (key for _, key in self._ends.irange(None, _FIRST_ALIVE))
             for key in list(islice(filterfalse(self.has_role, lapsed), ENDED_MAX)):
                 self._drop_key(key)
         for _, key in list(islice(self._ends.irange(_FIRST_ALIVE, first_kept), ENDED_MAX)):
             known = self._keys[key]
-            if self.remembers and self._matters(known):
+            if self._features.lapsed_keys and self._matters(known):
                 self._put_key(known._replace(ends_ms=0))
-            elif known.revoked and self.keeps_long and self.has_role(key):
+            elif known.revoked and self._features.renewable_keys and self.has_role(key):
                 self._put_key(known._replace(ends_ms=now_ms))
             else:
                 self._drop_key(key)

@@ -38,6 +38,7 @@ from tracker_raft.protocol.commands import (
 )
 from tracker_raft.protocol.entries import LoggedOperation
 from tracker_raft.protocol.namespaces import check_namespace
+from tracker_raft.versions import Features
 
 View = Callable[[str], bool]
 """A function that returns whether one particular caller may see a name."""
@@ -75,9 +76,10 @@ def unpack(packed: bytes) -> dict[str, str]:
 class NamespaceTable(StatePart):
     """All namespaces that somebody created. A method that raises has changed nothing."""
 
-    def __init__(self, limits: MachineLimits, digest: Digest) -> None:
+    def __init__(self, limits: MachineLimits, digest: Digest, features: Features) -> None:
         self._limits = limits
         self._digest = digest
+        self._features = features
         self._spaces: SortedDict[str, Space] = SortedDict()
         self._closed = 0
         """The number of closed namespaces, which only their members see."""
@@ -85,7 +87,7 @@ class NamespaceTable(StatePart):
         """A counter that rises with each change to a namespace."""
         self.line_of: Callable[[str], str] = lambda key: ""
         """A callback that returns the id of the join line that a key used. The id is empty if the
-        key used none, or if join lines cannot have roles yet."""
+        key used none."""
 
     def __len__(self) -> int:
         return len(self._spaces)
@@ -127,12 +129,15 @@ class NamespaceTable(StatePart):
     def _is_admitted(self, roles: Mapping[str, str], actor: Actor | None) -> bool:
         if actor is None or actor.is_operator:
             return True
-        return actor.key in roles or self.line_of(actor.key) in roles
+        return actor.key in roles or (
+            self._features.line_roles and self.line_of(actor.key) in roles
+        )
 
     def line_changed(self, before: str, after: str) -> None:
         """Record that a known key has joined again with another join line, which may change its
         rights."""
-        self.generation += self.has_role(before) or self.has_role(after)
+        if self._features.line_roles:
+            self.generation += self.has_role(before) or self.has_role(after)
 
     def readers(self, name: str) -> Callable[[Actor | None], bool] | None:
         """Return a function that says whether an actor may see ``name``, or None if everybody

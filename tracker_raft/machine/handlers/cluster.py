@@ -23,7 +23,8 @@ def begin_backup(op: ops.BeginBackup, tables: Tables, call: Call) -> Reply:
 @handler
 def note_backup(op: ops.NoteBackup, tables: Tables, call: Call) -> Reply:
     tables.settings.note_backup(op.made_s)
-    if (registry := tables.registry).has_reasons:
+    if tables.features.backup_contents:
+        registry = tables.registry
         registry.backed_up.note(min(op.index or registry.index, registry.index - 1))
     return {}
 

@@ -7,7 +7,6 @@ from tracker_raft.machine.placement.rooms import rooms_for
 from tracker_raft.machine.tables import Tables
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.operation import Reply
-from tracker_raft.versions import META_SINCE
 
 
 @handler
@@ -59,9 +58,9 @@ def set_retention(op: ops.SetRetention, tables: Tables, call: Call) -> Reply:
     shown = tables.settings.change(op)
     tables.sweep.begin(call.time_ms)
     if (
-        tables.registry.trims
+        tables.features.own_retention
         and op.versions_kept
-        and not (is_repeat and tables.registry.has_reasons)
+        and not (is_repeat and tables.features.requested_trims)
     ):
         shown |= tables.sweep.trim_all(call.time_ms)
     return shown
@@ -119,7 +118,7 @@ def next_versions(op: ops.NextVersions, tables: Tables, call: Call) -> Reply:
     sees = tables.namespaces.view(call.actor)
     shown = [name if sees is None or sees(name) else "" for name in op.names]
     found = {"next": [tables.registry.next_version(name) for name in shown]}
-    return {**found, "meta": True} if tables.version >= META_SINCE else found
+    return {**found, "meta": True} if tables.features.metadata else found
 
 
 @handler

@@ -5,13 +5,18 @@ from tracker_raft.machine.handlers.names import require_seen
 from tracker_raft.machine.tables import Tables
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.operation import Reply
-from tracker_raft.protocol.turns import require_turns
+from tracker_raft.protocol.turns import turns_too_early
+
+
+def _require_turns(tables: Tables) -> None:
+    if not tables.features.turns:
+        raise turns_too_early(f"the cluster is at version {tables.features.version}")
 
 
 @handler
 def place(op: ops.AddPlacement, tables: Tables, call: Call) -> Reply:
     if op.is_paced:
-        require_turns(tables.version)
+        _require_turns(tables)
     return tables.placements.place(op, call.actor, call.time_ms)
 
 
@@ -79,7 +84,7 @@ def retry_rollout(op: ops.RetryRollout, tables: Tables, call: Call) -> Reply:
 
 @handler
 def switches(op: ops.ReadSwitches, tables: Tables, call: Call) -> Reply:
-    require_turns(tables.version)
+    _require_turns(tables)
     return tables.placements.rollouts.page(op, tables.namespaces.view(call.actor), call.now_ms)
 
 

@@ -5,18 +5,17 @@ from tracker_raft.machine.names import lineage
 from tracker_raft.machine.tables import Tables
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.operation import Reply
-from tracker_raft.versions import BASES_SINCE
 
 
 @handler
 def check_push(op: ops.CheckPush, tables: Tables, call: Call) -> Reply:
-    if early := ops.too_early(ops.Stage.op, tables.version):
+    if early := ops.too_early(ops.Stage.op, tables.features.version):
         raise early
     tables.namespaces.check(call.actor, (op.name,))
     version = tables.pushes.check(op, call.actor, call.now_ms).version
     found = {"version": version, "began": tables.pushes.next_order(op.name, call.now_ms)}
-    if op.base and tables.version >= BASES_SINCE:
-        found |= {"bases": True, "cluster_version": tables.version}
+    if op.base and tables.features.bases:
+        found |= {"bases": True, "cluster_version": tables.features.version}
     return found
 
 

@@ -49,6 +49,7 @@ from tracker_raft.protocol.changes import (
 )
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.meta import meta_text
+from tracker_raft.versions import Features
 
 RawChange = tuple[int, int, str, bytes | tuple[bytes]]
 """One undecoded change: (log index, position, name, packed details). For a new name, the details
@@ -61,8 +62,6 @@ run has the position of its first change and an empty name."""
 
 RUN_MAX: Final = 128
 """The most publishes of new names that are stored together as one run."""
-RUNS_SINCE: Final = 2
-"""The first cluster version that stores consecutive publishes together, as runs."""
 LOOKS_MAX: Final = 2_048
 """The most changes that one request examines, which takes about 1 ms."""
 READ_BYTES_MAX: Final = 256 * 1024
@@ -78,14 +77,12 @@ _place = itemgetter(0, 1)
 class ChangeHistory(StatePart):
     """The newest changes to names, in log order, from which watches are served."""
 
-    def __init__(self, limits: MachineLimits, digest: Digest) -> None:
+    def __init__(self, limits: MachineLimits, digest: Digest, features: Features) -> None:
         self.place: Place = (0, 0)
         """The log position of the current operation."""
         self.horizon: Place = (0, 0)
         """The log position from which all changes are still kept."""
-        self.in_runs = False
-        """Whether consecutive publishes are stored together, as they are from cluster version
-        :data:`RUNS_SINCE` on."""
+        self._features = features
         self.named: Callable[[Iterable[str]], None] | None = None
         """A callback that receives the names that each change affects."""
         self._kept_max = limits.changes_kept_max
@@ -187,7 +184,7 @@ class ChangeHistory(StatePart):
 
     def _end_run(self) -> None:
         bound, self._bound = self._bound, []
-        if not self.in_runs:
+        if not self._features.change_runs:
             for position, name, packed in bound:
                 (version,) = naming.unpack(packed).kept
                 alone = self._packed((PUBLISHED, version.version, 0), version)

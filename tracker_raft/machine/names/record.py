@@ -20,14 +20,14 @@ Rules
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
 import msgpack
 
-from tracker_raft.errors import BadRequest, Conflict, LimitReached, NotFound, Outdated
+from tracker_raft.errors import BadRequest, Conflict, NotFound, Outdated
 from tracker_raft.machine.names import about as described
 from tracker_raft.machine.names.about import About, meta_in
 from tracker_raft.protocol.commands import FileRecord, NewFile, Publish, Tag, Untag
@@ -253,34 +253,6 @@ def to_pack(history: VersionHistory) -> tuple[object, ...]:
     if pointers:
         return highest, rows, tags, pointers
     return (highest, rows, tags) if tags else (highest, rows)
-
-
-def versions_to_keep(
-    name: str, history: VersionHistory, kept_max: int, wanted: int, spared: Collection[int] = ()
-) -> Sequence[Version]:
-    """Return the existing versions that stay when a new one is published, up to cluster version 7.
-
-    ``wanted`` is the number of untagged versions that the retention policy keeps, including the new
-    one; 0 keeps all. At ``kept_max`` versions, the oldest untagged one is dropped. Raises
-    :class:`LimitReached` if all have tags. The ``spared`` versions stay as if they had tags.
-    """
-    kept = history.kept
-    if len(kept) < (wanted or kept_max):
-        return kept
-    tagged = {*spared, *(version for _, version in history.tags)}
-    if wanted:
-        newest = len(kept) + 1 - wanted
-        kept = [one for at, one in enumerate(kept) if at >= newest or one.version in tagged]
-        if len(kept) < kept_max:
-            return kept
-    for at, record in enumerate(kept):
-        if record.version not in tagged:
-            return [*kept[:at], *kept[at + 1 :]]
-    running = " or run on hosts" if spared else ""
-    raise LimitReached(
-        f"{name!r} has {len(kept)} versions, limit {kept_max}, and all of them have tags{running}; "
-        f"nothing was changed. Remove a tag or a version first"
-    )
 
 
 def not_found(name: str, wanted: int | str | None, history: VersionHistory) -> NotFound:

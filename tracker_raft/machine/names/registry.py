@@ -36,6 +36,7 @@ from tracker_raft.config import MachineLimits
 from tracker_raft.errors import BadRequest, Conflict, LimitReached, NotFound
 from tracker_raft.machine.access.accounts import Account, AccountTable
 from tracker_raft.machine.access.namespaces import View
+from tracker_raft.machine.legacy import retention7
 from tracker_raft.machine.names import lineage
 from tracker_raft.machine.names import record as naming
 from tracker_raft.machine.names.about import About, about_of, meta_in, with_parent
@@ -57,7 +58,6 @@ from tracker_raft.machine.names.record import (
     bound,
     not_found,
     row_of,
-    versions_to_keep,
 )
 from tracker_raft.machine.names.retention import TRIMMED_MAX, DroppedContents
 from tracker_raft.machine.part import StatePart
@@ -84,6 +84,7 @@ from tracker_raft.protocol.commands import (
 from tracker_raft.protocol.reasons import Pressure, Reason, standing
 from tracker_raft.protocol.records import TAGS_MAX
 from tracker_raft.protocol.signatures import are_for_first_versions, time_of
+from tracker_raft.versions import Features
 
 Homes = list[dict[str, bytes]]
 """The shard of the name table in which each of several names belongs (:meth:`WideDict.homes`)."""
@@ -114,6 +115,7 @@ class Registry(StatePart):
         self,
         limits: MachineLimits,
         digest: Digest,
+        features: Features,
         changes: ChangeHistory,
         settings: ReplicatedSettings,
         unseeded: UnseededContents,
@@ -125,12 +127,9 @@ class Registry(StatePart):
         """The Unix time of the current entry. If it is 0, new versions record no time or
         publisher."""
         self.used_by_rollouts: Callable[[str], Uses] = lambda name: ()
-        self.has_reasons = False
-        """Whether deletions follow the rules of cluster version 9."""
         self.overdue = Overdue(digest)
         self.backed_up = BackedUp(digest, settings)
-        self.trims = False
-        """Whether retention follows the rules of cluster version 8."""
+        self._features = features
         self._dropped = DroppedContents(digest)
         self._limits = limits
         self._digest = digest
@@ -178,7 +177,7 @@ class Registry(StatePart):
             return {"file": newest.record(wanted.name, history.tags).to_wire(), "created": False}
         version = Version.of(history.highest + 1, file, account.id)
         stay = self._staying(wanted.name, history, version.version)
-        self._replace(wanted.name, history, version.version, [*stay, version], drops=self.trims)
+        self._replace(wanted.name, history, version.version, [*stay, version], drops=True)
         self._note_overdue(wanted.name)
         return {"file": version.record(wanted.name, history.tags).to_wire(), "created": True}
 
@@ -197,7 +196,7 @@ class Registry(StatePart):
 
     @property
     def _tags_max(self) -> int:
-        return TAGS_MAX if self.trims else self._limits.tags_per_name_max
+        return TAGS_MAX if self._features.own_retention else self._limits.tags_per_name_max
 
     def versions_kept(self, history: VersionHistory) -> int:
         return history.keep or self._settings.versions_kept or self.versions_max
@@ -228,7 +227,7 @@ class Registry(StatePart):
         return {version for version, why in version_reasons(history, newest, ()).items() if not why}
 
     def _note_overdue(self, name: str) -> None:
-        if self.has_reasons:
+        if self._features.reasons:
             self.overdue.put(name, self._outdated(name))
             self.overdue.review(name)
 
@@ -370,23 +369,16 @@ class Registry(StatePart):
 
     def _staying(self, name: str, history: VersionHistory, version: int) -> Sequence[Version]:
         """Return the versions that stay when ``version`` is added. If it is not the newest, it
-        displaces another only at the limit, and never the newest."""
-        kept_max, wanted = self.versions_max, self._settings.versions_kept
+        displaces none."""
+        if not self._features.own_retention:
+            limits = self.versions_max, self._settings.versions_kept
+            return retention7.staying(name, history, version, *limits, self.uses(name))
         is_newest = not history.kept or history.kept[-1].version < version
-        if self.trims:
-            newest = self.versions_kept(history) - 1 if is_newest else len(history.kept)
-            if len(history.kept) <= newest:
-                return history.kept
-            going = self._may_go(name, Pressure.RETENTION, newest)
-            return [one for one in history.kept if one.version not in going]
-        spared = {version for version, _ in self.uses(name)}
-        if is_newest:
-            return versions_to_keep(name, history, kept_max, wanted, spared)
-        older = history._replace(kept=history.kept[:-1])
-        return [
-            *versions_to_keep(name, older, kept_max - 1, 0, spared),
-            history.kept[-1],
-        ]
+        newest = self.versions_kept(history) - 1 if is_newest else len(history.kept)
+        if len(history.kept) <= newest:
+            return history.kept
+        going = self._may_go(name, Pressure.RETENTION, newest)
+        return [one for one in history.kept if one.version not in going]
 
     def _add(self, name: str, version: Version) -> None:
         """Add a version with a number that was reserved."""
@@ -398,7 +390,7 @@ class Registry(StatePart):
             self._digest.add("file", name, b"")
             self._names.add(name)
             self._count += 1
-        self._replace(name, history, max(history.highest, version.version), after, drops=self.trims)
+        self._replace(name, history, max(history.highest, version.version), after, drops=True)
         if after[-1] is version:
             self._note_overdue(name)
 
@@ -597,7 +589,7 @@ class Registry(StatePart):
         naming.require_signed(f"{name}@{tag}", wanted.pointer, record.version, after_ms)
         tags = tuple(sorted({**dict(history.tags), tag: record.version}.items()))
         left = history._replace(tags=tags).with_pointers({tag: wanted.pointer})
-        if self.has_reasons and record.version < before:
+        if record.version < before:
             left = left._replace(kept=lineage.rolled_back(history, before, record.version))
         self._pack_again(name, left)
         self._note_move(f"{name}@{tag}", history.find(before))
@@ -618,7 +610,7 @@ class Registry(StatePart):
         return {"file": replace(record, tags=tags).to_wire()}
 
     def _note_move(self, reference: str, former: Version | None) -> None:
-        if self.has_reasons and former is not None:
+        if self._features.backup_contents and former is not None:
             self.backed_up.moved(reference, former.content, self.index)
 
     def _pack_again(self, name: str, history: VersionHistory) -> None:
@@ -644,7 +636,7 @@ class Registry(StatePart):
         if after:
             numbers = {record.version: None for record in after}
             tags = tuple(pair for pair in history.tags if pair[1] in numbers)
-            kept = lineage.adopted(before, after) if self.has_reasons else after
+            kept = lineage.adopted(before, after)
             left = VersionHistory(highest, kept, tags, history.pointers, history.keep)
             if pointer or history.pointers:
                 if after[-1].version == before[-1].version:
@@ -670,7 +662,8 @@ class Registry(StatePart):
         for content in contents_before:
             if content not in contents_after and self._contents.remove(content, name):
                 self._unseeded.forget(content)
-                (self._dropped.add if drops else self._dropped.forget)(content)
+                is_noted = drops and self._features.own_retention
+                (self._dropped.add if is_noted else self._dropped.forget)(content)
         for content in contents_after:
             if content not in contents_before:
                 self._contents.add(content, name)

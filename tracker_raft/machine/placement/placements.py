@@ -62,6 +62,7 @@ from tracker_raft.protocol.placements import (
     ReadRollout,
 )
 from tracker_raft.protocol.rollouts import Preheat, SkipHost
+from tracker_raft.versions import Features
 
 REVISION_BYTES: Final = 8
 ASSIGNMENTS_BYTES_MAX: Final = 900_000
@@ -92,6 +93,7 @@ class PlacementTable(TimedPart):
         self,
         limits: MachineLimits,
         digest: Digest,
+        features: Features,
         changes: ChangeHistory,
         registry: Registry,
         swarm: SwarmTable,
@@ -103,25 +105,25 @@ class PlacementTable(TimedPart):
         """Whether a name that is not published is bound to an origin. It may then be placed, and is
         assigned without a record."""
         self.bound_to: Callable[[str], str] = lambda name: ""
-        self.shows_pending = False
-        """Whether replies flag placements whose version does not exist yet, as they do from cluster
-        version 5 on."""
+        self._features = features
         self._limits = limits
         self._digest = digest
-        self._changes = changes
         self._registry = registry
         self._namespaces = namespaces
         self._show = show
         self._agents = AgentTable(limits, digest)
         self._agents.is_revoked = is_revoked
         sources = registry, swarm, namespaces, self._agents
-        self.copies = CopyTable(digest, *sources, self._placed, self._placed_on, self._reassign)
+        self.copies = CopyTable(
+            digest, features, *sources, self._placed, self._placed_on, self._reassign
+        )
         self._chosen = ChosenAgents(self._who_may_have)
         members = Members(
             digest, self._agents, self._chosen, self.copies.demands, namespaces, self._ons
         )
         self.rollouts = Rollouts(
             digest,
+            features,
             registry,
             namespaces,
             self._agents,
@@ -131,10 +133,10 @@ class PlacementTable(TimedPart):
             wake_placed=self._wake_placed,
         )
         self._agents.on_forgotten = self._forgotten
+        changes.named = self.names_changed
         self.progress = AgentProgress(
             self._agents, swarm, self.copies.holders, self.copies.failures
         )
-        self._counts_copies = False
         self._entry_rights = namespaces.generation
         """The namespaces' change counter at the start of the current entry, to detect changed
         rights."""
@@ -169,14 +171,13 @@ class PlacementTable(TimedPart):
             self.rollouts.table.agent_changed(agent.peer)
         if before is None:
             self.rollouts.current.agent_is_new(agent.peer, said.host)
-        if self._registry.has_reasons and (before is None or before.about.host != said.host):
+        if self._features.renamed_hosts and (before is None or before.about.host != said.host):
             self.rollouts.current.agent_is_named(agent.peer, said.host)
         if isinstance(said, RegisterAgent):
             self.rollouts.table.agent_registers(said.peer, said.run)
             self.copies.register(said.peer, said.run, now_ms)
-        if self._counts_copies:
-            self.copies.agent_reported(before, agent, now_ms)
-        if self._registry.has_reasons:
+        self.copies.agent_reported(before, agent, now_ms)
+        if self._features.hanging_disks:
             self.rollouts.current.agent_reported(agent)
         return {"lease_ms": agent.ttl_ms}
 
@@ -185,7 +186,7 @@ class PlacementTable(TimedPart):
         :class:`NotFound` or :class:`Conflict`."""
         before = self.copies.holders.require(said.peer).ready
         reply = self.copies.report(said, now_ms)
-        if self.rollouts.knows_hosts and said.ready != before:
+        if said.ready != before:
             self.rollouts.current.marks_changed(said.peer, before, said.ready)
         return reply
 
@@ -197,14 +198,13 @@ class PlacementTable(TimedPart):
 
     def _forgotten(self, peer: str) -> None:
         self.copies.spares.forget(peer)
-        if self.rollouts.knows_hosts:
-            self.rollouts.current.agent_changed(peer)
+        self.rollouts.table.agent_changed(peer)
 
     def counts_served_copies_of(self, peer: str) -> bool:
         """Whether ``peer`` is an agent that reports copies, which count only while it serves them.
         An agent that has gone may be starting again."""
         agent = self._agents.get(peer)
-        if agent is None or not self.copies.demands.must_be_served:
+        if agent is None or not self._features.served_copies:
             return False
         return agent.gone or self.copies.holders.get(peer) is not None
 
@@ -220,8 +220,7 @@ class PlacementTable(TimedPart):
     def expire(self, now_ms: int) -> None:
         """End the agent leases and the placements that have expired."""
         self._entry_rights, self.copies.spares.now_ms = self._namespaces.generation, now_ms
-        if self.rollouts.knows_hosts:
-            self.rollouts.current.begin_entry(now_ms)
+        self.rollouts.current.begin_entry(now_ms)
         for peer in self._agents.expire(now_ms):
             self._chosen.leave(peer)
             self.copies.agent_gone(peer, now_ms)
@@ -240,23 +239,12 @@ class PlacementTable(TimedPart):
 
     # -- copies -----------------------------------------------------------------------------------
 
-    def count_copies(self) -> None:
-        """Switch to the counted copies of cluster version 4. Each placement keeps the agents that
-        it has."""
-        if self._counts_copies:
-            return
+    def make_demand(self, row: PlacementRow) -> None:
+        """Turn a placement into a demand, with the agents that their weights have chosen."""
         self._update()
-        self._counts_copies = True
-        self._changes.named = self.names_changed
-        for row in self.rows():
-            if row.copies:
-                peers = self._chosen.of(row[:2])
-                self._chosen.unplace(row[:2])
-                self.copies.demands.choose(self._demand(row), peers)
-
-    def know_hosts(self, now_ms: int) -> None:
-        """Switch to the rollouts of cluster version 6, which record what each host runs."""
-        self.rollouts.upgrade({name for name, _ in self._rows}, now_ms)
+        peers = self._chosen.of(row[:2])
+        self._chosen.unplace(row[:2])
+        self.copies.demands.choose(self._demand(row), peers)
 
     def _demand(self, row: PlacementRow) -> Demand:
         self._chosen.watch(row[:2])
@@ -264,12 +252,11 @@ class PlacementTable(TimedPart):
 
     def end_entry(self, now_ms: int) -> None:
         """Bring copies and rollouts up to date, after the operations of each entry."""
-        if self._counts_copies:
-            self.copies.follow_names(now_ms)
-            if self._entry_rights != self._namespaces.generation:
-                self.copies.rights_changed(now_ms)
-            self.copies.end_entry(now_ms)
-            self.rollouts.table.settle()
+        self.copies.follow_names(now_ms)
+        if self._entry_rights != self._namespaces.generation:
+            self.copies.rights_changed(now_ms)
+        self.copies.end_entry(now_ms)
+        self.rollouts.table.settle()
 
     def _placed(self, name: str) -> list[str]:
         return [reference for reference, _ in self._by_name.get(name, ())]
@@ -403,13 +390,12 @@ class PlacementTable(TimedPart):
         self._by_name.setdefault(split_reference(row.name)[0], {})[key] = None
         if row.ends_ms:
             self._note_ends()
-        if row.copies and self._counts_copies:
+        if row.copies and self._features.counted_copies:
             self._demand(row)
         else:
             self._chosen.place(key, row.copies)
         self._digest.add("placement", *row)
         self.rollouts.table.placements_changed(row.name)
-        self._changes.named = self.names_changed
 
     def _end(self, key: PlacementKey) -> None:
         """Drop a placement whose hosts leave the rollout."""
@@ -435,8 +421,6 @@ class PlacementTable(TimedPart):
         self._files.pop(row.name, None)
         self._assignments.pop(row.name, None)
         self._digest.remove("placement", *row)
-        if not self._rows and not self._counts_copies:
-            self._changes.named = None
 
     def _note_ends(self) -> None:
         ends_ms = (row.ends_ms for row in self._rows.values() if row.ends_ms)
@@ -544,7 +528,7 @@ class PlacementTable(TimedPart):
         reply = {"assignments": found, "kept": kept, "run": holder.run}
         if held:
             reply["held"] = held
-        if found and self.rollouts.current.keeps_releases:
+        if found and self._features.releases:
             reply["releases"] = True
         return {"revision": _revision(reply), **reply, "copies": holder.revision}
 
@@ -630,7 +614,7 @@ class PlacementTable(TimedPart):
             hosts = min(possible[alike], row.copies or COPIES_MAX)
             rows.append({**self._shown(row, now_ms), "hosts": hosts})
             is_pending = self._file(row.name) is None and not self._is_fetched_unpublished(row.name)
-            if self.shows_pending and is_pending:
+            if self._features.placing_ahead and is_pending:
                 rows[-1]["pending"] = True
         return {"placements": rows, "more": len(found) > len(rows)}
 
@@ -712,9 +696,7 @@ class PlacementTable(TimedPart):
 
     def _gone_from(self, row: PlacementRow) -> Iterable[str]:
         """The gone agents of a placement, without those whose hosts were set up again."""
-        gone, replies = self.progress.gone_from(row.on), self.rollouts.current_replies
-        if not self.rollouts.knows_hosts:
-            return gone
+        gone, replies = self.progress.gone_from(row.on), self.rollouts.replies
         return (peer for peer in gone if not replies.is_replaced(row.name, peer))
 
     def _silent_in_turn(self, reference: str) -> list[str]:

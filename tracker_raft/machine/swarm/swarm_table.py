@@ -47,6 +47,7 @@ from tracker_raft.protocol.commands import (
 )
 from tracker_raft.protocol.fields import LABEL_BYTES_MAX, check_peer, check_text
 from tracker_raft.support.structs import dataclass
+from tracker_raft.versions import Features
 
 _COMPLETE: Final = b"\x00"
 _PARTIAL: Final = b"\x01"
@@ -94,11 +95,9 @@ class SwarmSize(NamedTuple):
 class SwarmTable(TimedPart):
     """All leases and swarms. A method that raises has changed nothing."""
 
-    def __init__(self, limits: MachineLimits, digest: Digest) -> None:
+    def __init__(self, limits: MachineLimits, digest: Digest, features: Features) -> None:
         self.memberships = 0
-        self.bounded = False
-        """Whether the limits on expiries per entry (:data:`ENDED_MAX`) and on all memberships
-        (``memberships_max``) apply."""
+        self._features = features
         self.on_seeder: Callable[[str, bytes], None] | None = None
         """A callback that receives a peer and a content when the peer begins or ceases to serve the
         whole content."""
@@ -220,7 +219,7 @@ class SwarmTable(TimedPart):
             found, limit = f"{len(lease.contents)} contents", limits.contents_per_lease_max
         elif size >= limits.peers_per_content_max:
             found, limit = f"{size} peers of this content", limits.peers_per_content_max
-        elif self.bounded and self.memberships >= limits.memberships_max:
+        elif self._features.bounded_swarms and self.memberships >= limits.memberships_max:
             found, limit = f"{self.memberships} contents of all peers", limits.memberships_max
         else:
             return
@@ -239,7 +238,7 @@ class SwarmTable(TimedPart):
     def _end(self, lease: Lease) -> None:
         """End the memberships of a lease, and with the last one the lease."""
         ending = list(lease.contents)
-        if self.bounded:
+        if self._features.bounded_swarms:
             if len(ending) > self._may_end:  # sorted: the order of the dict is not replicated
                 ending = heapq.nsmallest(self._may_end, ending)
             self._may_end -= len(ending) + 1

@@ -31,6 +31,7 @@ from tracker_raft.machine.swarm.swarm_table import SwarmTable
 from tracker_raft.machine.swarm.unseeded import UnseededContents
 from tracker_raft.protocol.changes import Place
 from tracker_raft.protocol.fields import NAME_BYTES_MAX, check_text
+from tracker_raft.versions import Features
 
 SLICE_NAMES: Final = 512
 """The number of names that one slice of the sweep checks, which takes 2 ms."""
@@ -53,6 +54,7 @@ class Sweep(TimedPart):
         registry: Registry,
         swarm: SwarmTable,
         digest: Digest,
+        features: Features,
     ) -> None:
         self.due_ms: int | None = None
         """Logical time of the next slice; None if none is needed."""
@@ -63,6 +65,7 @@ class Sweep(TimedPart):
         self._registry = registry
         self._swarm = swarm
         self._digest = digest
+        self._features = features
 
     def begin(self, now_ms: int) -> None:
         """Schedule a slice of the sweep, because the settings have changed."""
@@ -72,7 +75,7 @@ class Sweep(TimedPart):
     def trim_all(self, now_ms: int) -> dict[str, Any]:
         """Begin a pass at the first name. Return the first versions that it drops, for a reply."""
         self._move("", now_ms)
-        self._settings.put(_TRIMMING, int(self._registry.has_reasons))
+        self._settings.put(_TRIMMING, int(self._features.requested_trims))
         names = self._registry.names_after("", SLICE_NAMES)
         going = (f"{name}@v{one.version}" for name in names for one in self._registry.surplus(name))
         dropped = [*islice(going, SLICE_REMOVALS)]
@@ -84,9 +87,13 @@ class Sweep(TimedPart):
         return bool(self._settings.unseeded_after_ms or self._settings.remove_unseeded_after_ms)
 
     @property
+    def always_trims(self) -> bool:
+        """Whether every pass drops versions, as only at cluster version 8."""
+        return self._features.own_retention and not self._features.requested_trims
+
+    @property
     def _trims(self) -> bool:
-        registry = self._registry
-        return bool(self._settings.get(_TRIMMING)) if registry.has_reasons else registry.trims
+        return bool(self._settings.get(_TRIMMING)) or self.always_trims
 
     def run(self, now_ms: int, place: Place) -> None:
         """Run a slice of the sweep if it is due. ``place`` is the log position of its first

@@ -42,5 +42,4 @@ Modules, in reading order
 * :mod:`.checks` has the holders hash their copies again for a push.
 * :mod:`.hosts_for` checks before a push that enough hosts can take the version.
 * :mod:`.replies` and :mod:`.fetching` build the replies that show copies and their progress.
-* :mod:`.legacy` and :mod:`.eviction8` have earlier rules, by which old logs replay.
 """

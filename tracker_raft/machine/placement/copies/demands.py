@@ -27,6 +27,7 @@ from tracker_raft.machine.swarm.swarm_table import SwarmTable
 from tracker_raft.protocol.copies import KeepVersion
 from tracker_raft.protocol.fields import check_int, split_reference
 from tracker_raft.support.structs import dataclass
+from tracker_raft.versions import Features
 
 KEPT: Final = "*"
 """The stand-in for a selector in the key of a kept version, (``NAME@vN``, ``KEPT``). It is not a
@@ -103,13 +104,12 @@ class DemandTable:
     def __init__(
         self,
         digest: Digest,
+        features: Features,
         registry: Registry,
         holders: HolderTable,
         swarm: SwarmTable,
         wake: Callable[[str], None],
     ) -> None:
-        self.must_be_served = False
-        """Whether a copy counts only while the swarm lists it, and lost ones are marked."""
         self.on_gained: Callable[[Demand, str], None] = lambda demand, peer: None
         self.on_dismissed: Callable[[Demand, str], None] = lambda demand, peer: None
         self.all: SortedDict[PlacementKey, Demand] = SortedDict()
@@ -122,6 +122,7 @@ class DemandTable:
         self.leaving_bytes: Counter[str] = Counter()
         """The total size of the kept versions that are moving away from each agent."""
         self._digest = digest
+        self._features = features
         self._swarm = swarm
         self._marks = KeyedRows[int]("choice_marks", digest)
         self._registry = registry
@@ -162,7 +163,9 @@ class DemandTable:
         """Return whether an agent has reported a copy of ``content`` and, if that is required,
         serves it."""
         is_held = peer in self._holders.of(content)
-        return is_held and (not self.must_be_served or bool(self._swarm.has_all(peer, content)))
+        return is_held and (
+            not self._features.served_copies or bool(self._swarm.has_all(peer, content))
+        )
 
     def counted(self, content: bytes) -> Iterator[str]:
         """Return the agents whose copy counts, in no order."""
@@ -306,20 +309,12 @@ class DemandTable:
         self.on_gained(demand, peer)
 
     def _lose(self, demand: Demand, peer: str) -> None:
-        if self.must_be_served:
+        if self._features.served_copies:
             had_all = len(demand.holding) + demand.missed >= demand.copies
             self.mark(demand, peer, Mark.MISSED if had_all else Mark.LOST)
         del demand.holding[peer]
         if demand.is_kept:
             self._lacking.setdefault(peer, {})[demand.key] = None
-
-    def count_only_served(self) -> None:
-        """Count a copy only while its agent serves it, as cluster version 5 requires."""
-        self.must_be_served = True
-        for demand in self.all.values():
-            for peer in sorted(demand.holding):
-                if not self._swarm.has_all(peer, demand.content):
-                    self.recount(peer, demand.content)
 
     def _index(self, demand: Demand) -> None:
         (self.unmet.discard if demand.is_met else self.unmet.add)(demand.key)

@@ -2,7 +2,7 @@
 
 To repair every demand after every change would cost too much, so each event repairs only what it
 can affect. :class:`Rules` names the events. :class:`CurrentRules` handles them from cluster version
-5 on, and :mod:`.legacy` handles them before that.
+5 on, and :mod:`~machine.legacy.copies4` handles them before that.
 """
 
 from __future__ import annotations
@@ -52,6 +52,9 @@ class Rules(Protocol):
     def copies_reported(self, said: ReportCopies, before: Holder, now_ms: int) -> None:
         """Handle an agent's report of its copies and its room."""
 
+    def seeder_changed(self, peer: str, content: bytes) -> None:
+        """Handle a peer that has begun or ceased to serve a whole content."""
+
     def keeping_ended(self, now_ms: int) -> None:
         """Handle a user's request to stop keeping a version."""
 
@@ -60,10 +63,8 @@ class Rules(Protocol):
 
 
 class CurrentRules:
-    """The rules from cluster version 5 on. Once faults end, they meet every demand that can be met.
-
-    They take effect on construction: from then on, a copy counts only while its agent serves it.
-    """
+    """The rules from cluster version 5 on. Once faults end, they meet every demand that can be
+    met."""
 
     def __init__(self, state: CopyState) -> None:
         self._state = state
@@ -72,8 +73,6 @@ class CurrentRules:
         """The contents for which this entry has changed who holds, serves or fails to get them."""
         self._withdrawn: dict[str, None] = {}
         """The agents that have ceased to serve a copy in this entry, as one does when it stops."""
-        state.demands.count_only_served()
-        state.swarm.on_seeder = self._seeder_changed
 
     def repair(self, demand: Demand) -> int:
         return self._choice.repair(demand)
@@ -150,7 +149,7 @@ class CurrentRules:
             self._choice.has_dismissed = False
             self.reconsider(now_ms)
 
-    def _seeder_changed(self, peer: str, content: bytes) -> None:
+    def seeder_changed(self, peer: str, content: bytes) -> None:
         state = self._state
         self._base_changed(content)
         if state.demands.recount(peer, content):

@@ -1,13 +1,10 @@
 """Defines what the choice of copies needs to know about the servers on the hosts. Pure.
 
 A copy of a placed version is more than files when a server has loaded it: to move or evict it takes
-that server out of service. The rollouts know which host runs what, and answer these questions from
-cluster version 6 on. Until then :class:`Servers` itself answers, and knows of no server.
+that server out of service. The rollouts know which host runs what, and answer these questions.
 """
 
 from __future__ import annotations
-
-from collections.abc import Collection, Mapping
 
 
 class Servers:
@@ -43,19 +40,3 @@ class Servers:
     def has_halted(self, name: str, version: int) -> bool:
         """Whether the release of a version has halted, and no other reference is at it."""
         return False
-
-    # -- only for the rules up to cluster version 8 -----------------------------------------------
-
-    def spared(self, name: str) -> Collection[int]:
-        """The numbers of the running and the last good versions of a name."""
-        return ()
-
-    def halted(self, name: str, content: bytes) -> Collection[str]:
-        """Return the references of ``name`` that have halted at this content, if no host runs
-        it."""
-        return ()
-
-    def only_ways_back(self, name: str) -> Mapping[int, bool]:
-        """Return the versions that are spared only because they were good before the last good one.
-        Each maps to whether an undo would go there now."""
-        return {}

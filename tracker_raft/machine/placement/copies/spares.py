@@ -102,7 +102,7 @@ class Spares:
 
     def expect(self, demand: Demand) -> None:
         """Start the clocks of a demand's racers, unless they run."""
-        if not (self._state.registry.has_reasons and demand.is_kept):
+        if not (self._state.features.spares and demand.is_kept):
             return
         for peer in self._racing(demand):
             if not self._awaited.get(peer) and not self._racers.get(demand.name, peer):
@@ -129,9 +129,7 @@ class Spares:
         """Take an agent's report, and return the contents that need a spare now."""
         fetches = [one for one in agent.about.reports if one.state == FetchState.FETCHING]
         moves = self._state.checks.is_able(agent.peer) or agent.reports != before.reports
-        if not (
-            self._state.registry.has_reasons and moves and any(o.rate_bytes_s for o in fetches)
-        ):
+        if not (moves and any(o.rate_bytes_s for o in fetches)):
             return []
         self.progressed(agent.peer, sum(one.rate_bytes_s for one in fetches))
         due, of_content = list[bytes](), self._state.demands.of_content
@@ -145,7 +143,7 @@ class Spares:
         return due
 
     def progressed(self, peer: str, bytes_s: float = math.inf) -> None:
-        owes = self._state.registry.has_reasons and any(self._owed_by(peer))
+        owes = self._state.features.spares and any(self._owed_by(peer))
         self._awaited.put(peer, self._end_of_patience(peer, bytes_s) if owes else None)
 
     def gained(self, demand: Demand, peer: str) -> None:

@@ -23,6 +23,7 @@ from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
 from tracker_raft.protocol.agents import FetchState
 from tracker_raft.protocol.records import FileRecord
+from tracker_raft.versions import Features
 
 
 class CopyState:
@@ -35,6 +36,7 @@ class CopyState:
     def __init__(
         self,
         digest: Digest,
+        features: Features,
         registry: Registry,
         swarm: SwarmTable,
         namespaces: NamespaceTable,
@@ -42,13 +44,14 @@ class CopyState:
         placed_on: Callable[[str], Iterable[str]],
         wake: Callable[[str], None],
     ) -> None:
+        self.features = features
         self.registry = registry
         self.swarm = swarm
         self.agents = agents
         self.wake = wake
         self.servers = Servers()
         self.holders = HolderTable(digest)
-        self.demands = DemandTable(digest, registry, self.holders, swarm, wake)
+        self.demands = DemandTable(digest, features, registry, self.holders, swarm, wake)
         self.eligibility = Eligibility(agents, self.holders, self.demands, swarm, namespaces)
         self.checks = Checks(digest, self.demands, wake)
         self._namespaces = namespaces

@@ -1,7 +1,7 @@
 """Applies the operations on copies: the reports of agents, drains, and kept versions. Pure.
 
 The table records each change, and then passes it to the rules of the cluster's version, which
-decide what to repair. :meth:`CopyTable.converge` is the only place that chooses those rules.
+decide what to repair.
 """
 
 from __future__ import annotations
@@ -15,6 +15,8 @@ from typing import Any, Final
 
 from tracker_raft.errors import Conflict, LimitReached, NotFound
 from tracker_raft.machine.access.namespaces import NamespaceTable, View
+from tracker_raft.machine.legacy.copies4 import LegacyRules
+from tracker_raft.machine.legacy.eviction8 import Eviction8
 from tracker_raft.machine.names.attempts import Kept
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.placement.agents.holders import Holder
@@ -28,9 +30,7 @@ from tracker_raft.machine.placement.copies.eviction import (
     Need,
     Purpose,
 )
-from tracker_raft.machine.placement.copies.eviction8 import Eviction8
 from tracker_raft.machine.placement.copies.hosts_for import HostsFor
-from tracker_raft.machine.placement.copies.legacy import LegacyRules
 from tracker_raft.machine.placement.copies.passes import ALL
 from tracker_raft.machine.placement.copies.rules import CurrentRules, Rules
 from tracker_raft.machine.placement.copies.servers import Servers
@@ -40,6 +40,7 @@ from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
 from tracker_raft.protocol import copies as ops
 from tracker_raft.protocol.reasons import in_order
+from tracker_raft.versions import Features
 
 KEPT_MAX: Final = 100_000
 """A cluster keeps up to this many versions."""
@@ -59,6 +60,7 @@ class CopyTable:
     def __init__(
         self,
         digest: Digest,
+        features: Features,
         registry: Registry,
         swarm: SwarmTable,
         namespaces: NamespaceTable,
@@ -68,15 +70,17 @@ class CopyTable:
         wake: Callable[[str], None],
     ) -> None:
         self._state = state = CopyState(
-            digest, registry, swarm, namespaces, agents, placed_on, wake
+            digest, features, registry, swarm, namespaces, agents, placed_on, wake
         )
         self.holders = state.holders
         self.demands = state.demands
         self.failures = state.failures
         self.hosts_for = HostsFor(agents, self.holders, namespaces)
-        self._rules: Rules = LegacyRules(state)
+        self._features = features
+        self._current, self._rules4 = CurrentRules(state), LegacyRules(state)
+        swarm.on_seeder = self._seeder_changed
         self.checks, self.spares = state.checks, state.spares
-        self._eviction, self._eviction8 = Eviction(state), Eviction8(state, placed)
+        self._eviction, self.eviction8 = Eviction(state), Eviction8(state, placed)
         self._registry = registry
         self._agents = agents
         self._touched: dict[str, None] = {}
@@ -87,15 +91,17 @@ class CopyTable:
 
     # -- choosing ---------------------------------------------------------------------------------
 
-    def converge(self) -> None:
-        """Change to the rules of cluster version 5, unless they apply already."""
-        if isinstance(self._rules, LegacyRules):
-            self._rules = CurrentRules(self._state)
+    @property
+    def _rules(self) -> Rules:
+        return self._current if self._features.served_copies else self._rules4
+
+    def _seeder_changed(self, peer: str, content: bytes) -> None:
+        self._rules.seeder_changed(peer, content)
 
     @property
     def servers(self) -> Servers:
-        """The object to ask which version the server on each host has loaded. From cluster version
-        6 on, the rollouts install their own object here."""
+        """The object to ask which version the server on each host has loaded. The rollouts
+        install their own object here."""
         return self._state.servers
 
     @servers.setter
@@ -259,7 +265,7 @@ class CopyTable:
 
     def need(self, peer: str, content: bytes, purpose: Purpose = ANY_PURPOSE) -> Need | None:
         """Return why ``peer`` must keep its copy, or None if it may evict it."""
-        rules = self._eviction if self._registry.has_reasons else self._eviction8
+        rules = self._eviction if self._features.reasons else self.eviction8
         return rules.need(peer, content, purpose)
 
     def reasons(self, wanted: ops.ReadReasons, sees: View | None) -> dict[str, Any]:

@@ -36,5 +36,5 @@ Modules, in the order to read them
 * :mod:`table`: applies operations and events to all rollouts; :mod:`stored` stores their rows
 * :mod:`members` finds the members, and :mod:`limits` stores the limits
 * :mod:`replies`, :mod:`progress` and :mod:`events`: what agents and people are told
-* :mod:`cluster`: chooses between these rules and those of :mod:`version5`
+* :mod:`cluster`: chooses between these rules and those of cluster version 5
 """

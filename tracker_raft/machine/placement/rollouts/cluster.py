@@ -1,7 +1,6 @@
 """The rollouts of a cluster, by the rules of its version. Pure.
 
-This is the one place that chooses between the rules of cluster version 5 and the present ones, and
-that moves the rows from one to the other.
+This is the one place that chooses between the rules of cluster version 5 and the present ones.
 """
 
 from __future__ import annotations
@@ -10,6 +9,9 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from tracker_raft.machine.access.namespaces import NamespaceTable, View
+from tracker_raft.machine.legacy import uses8
+from tracker_raft.machine.legacy.rollouts5.turns import TurnTable
+from tracker_raft.machine.names.reasons import Uses
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.placement.agents.rendezvous import PlacementKey
 from tracker_raft.machine.placement.agents.table import AgentTable
@@ -17,14 +19,12 @@ from tracker_raft.machine.placement.copies.table import CopyTable
 from tracker_raft.machine.placement.rollouts.limits import Limit, LimitTable
 from tracker_raft.machine.placement.rollouts.members import Members
 from tracker_raft.machine.placement.rollouts.replies import RolloutReplies
-from tracker_raft.machine.placement.rollouts.rows import QUEUED, GoodRow, HostRow
 from tracker_raft.machine.placement.rollouts.table import RolloutTable, Signals
-from tracker_raft.machine.placement.rollouts.version5.rows import TurnRow
-from tracker_raft.machine.placement.rollouts.version5.turns import TurnTable
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.protocol.rollouts import ReportRunning
 from tracker_raft.protocol.turns import ReadSwitches, ReportTurn
+from tracker_raft.versions import Features
 
 
 class Rollouts:
@@ -35,6 +35,7 @@ class Rollouts:
     def __init__(
         self,
         digest: Digest,
+        features: Features,
         registry: Registry,
         namespaces: NamespaceTable,
         agents: AgentTable,
@@ -45,6 +46,7 @@ class Rollouts:
     ) -> None:
         self.members = members
         self.limits = limits = LimitTable(digest, members.selectors)
+        self._features = features
         self._registry = registry
         self._copies = copies
         self.version5 = TurnTable(
@@ -52,14 +54,28 @@ class Rollouts:
         )
         signals = Signals(wake, wake_placed, self._servers_changed)
         self.current = RolloutTable(
-            digest, registry, namespaces, agents, copies.holders, limits, members, signals
+            digest, features, registry, namespaces, agents, copies.holders, limits, members, signals
         )
         """The rollouts under the current rules. The table is empty before cluster version 6."""
         self.current_replies = RolloutReplies(
             self.current, registry, agents, copies.failures, members
         )
-        self.table: TurnTable | RolloutTable = self.version5
-        self.replies: TurnTable | RolloutReplies = self.version5
+        copies.servers, copies.eviction8.rollouts_of = self.current, self.current.of_name
+        registry.used_by_rollouts = self.uses
+
+    @property
+    def table(self) -> TurnTable | RolloutTable:
+        return self.current if self._features.host_records else self.version5
+
+    @property
+    def replies(self) -> TurnTable | RolloutReplies:
+        return self.current_replies if self._features.host_records else self.version5
+
+    def uses(self, name: str) -> Uses:
+        """Return the versions of ``name`` that its rollouts keep from retention."""
+        if not self._features.reasons:
+            return uses8.uses(name, self.current, self._registry, self._features)
+        return self.current.uses(name)
 
     def tables(self) -> tuple[Table, ...]:
         former = self.limits.table(), self.version5.table()
@@ -70,82 +86,25 @@ class Rollouts:
         if has_copies and self.current.is_limited(name):
             self._copies.servers_changed(self.current.now_ms)
 
-    # -- cluster version 6 ------------------------------------------------------------------------
-
-    @property
-    def knows_hosts(self) -> bool:
-        """Whether the trackers record what each host runs, as they do from cluster version 6 on."""
-        return self.table is self.current
-
-    def upgrade(self, references: Iterable[str], now_ms: int) -> None:
-        """Move the rollouts of the placed ``references`` to the rules of cluster version 6."""
-        if self.knows_hosts:
-            return
-        turns = self.version5.take_all()
-        self.table, self.replies = self.current, self.current_replies
-        self._copies.servers = self.current
-        self._registry.used_by_rollouts = self.current.uses
-        self.current.now_ms = now_ms
-        for reference in (placed := sorted(references)):
-            self.current.placements_changed(reference)
-        if placed:  # else the state may be about to be loaded
-            rows = [self._adopted(one, now_ms) for one in turns]
-            self.current.adopt(rows, self._returned_to(turns))
-
-    def _adopted(self, turn: TurnRow, now_ms: int) -> HostRow:
-        """Convert a host's row from cluster version 5 to the current form. Version 5 does not know
-        whether a rollback has worked; the agent may report that later."""
-        holder = self._copies.holders.get(turn.peer)
-        is_limited = bool(self.limits.of(turn.name))
-        return HostRow(
-            turn.name,
-            turn.peer,
-            turn.host,
-            runs=turn.previous,
-            is_down=turn.is_failure and not turn.has_turn and is_limited,
-            state=turn.state,
-            version=turn.version,
-            content=turn.content,
-            order=turn.order if turn.state == QUEUED else 0,
-            asks=turn.asks,
-            run=holder.run if holder is not None and turn.has_turn else 0,
-            since_ms=now_ms if turn.has_turn else 0,
-            verdict=turn.order if turn.is_failure else 0,
-            message=turn.message,
-            previous=turn.previous,
-            is_cleared=turn.is_cleared,
-            serial=turn.serial,
-        )
-
-    def _returned_to(self, turns: Iterable[TurnRow]) -> list[GoodRow]:
-        """Derive the last good versions from rows of cluster version 5: use the version that a
-        failed host rolled back to."""
-        found = dict[str, GoodRow]()
-        for turn in turns:
-            for one in self._registry.versions_of(turn.name.partition("@")[0]):
-                if turn.is_failure and one.version == turn.previous and one.content != turn.content:
-                    found.setdefault(turn.name, GoodRow(turn.name, one.version, one.content))
-        return [*found.values()]
-
     # -- limits -----------------------------------------------------------------------------------
 
     def before_removing_limit(self, key: PlacementKey) -> None:
         """Raise :class:`Conflict` if replacing this placement by one without a limit would end a
         halt."""
-        others_keep_it = self.knows_hosts and len(self.limits.of(key[0])) > 1
+        others_keep_it = self._features.reference_limits and len(self.limits.of(key[0])) > 1
         if self.limits.get(key) is not None and not others_keep_it:
             self.table.require_running(key[0])
 
     def placement_ended(self, limit: Limit | None) -> None:
         """Pass an ended placement's ``--at-once`` limit to the reference's other placements, if it
         was the last limit. The limit belongs to the reference."""
-        if self.knows_hosts and limit is not None and not self.limits.of(limit.name):
+        if self._features.reference_limits and limit is not None and not self.limits.of(limit.name):
             for _, on in self.members.placements(limit.name):
                 self.limits.put(limit._replace(on=on))
 
     def limit_of(self, key: PlacementKey) -> Limit | None:
         """The limit that applies to the hosts of a placement."""
-        if not self.knows_hosts or self.members.is_preheat(key):
+        if not self._features.reference_limits or self.members.is_preheat(key):
             return self.limits.get(key)
         return self.current.all[key[0]].strictest()
 

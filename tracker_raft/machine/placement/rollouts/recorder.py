@@ -13,14 +13,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from tracker_raft.machine.names.about import meta_in
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.placement.rollouts import releases
 from tracker_raft.machine.placement.rollouts.releases import (
     COMPLETE,
     HALTED,
     IN_PROGRESS,
-    UNDONE,
     History,
     ReleaseRow,
 )
@@ -43,45 +41,17 @@ class Recorder:
         self._stored = stored
         self._review = review
 
-    def adopt(self, rollout: Rollout) -> None:
-        """Begin the history with the good versions of cluster version 6, and trust them."""
-        history: History = ()
-        if (good := rollout.good) is not None:
-            kept = {one.version: one for one in self._registry.versions_of(rollout.bare)}
-            for version, pointer in (
-                (good.before, good.before_pointer),
-                (good.version, good.pointer),
-            ):
-                if (one := kept.get(version)) is not None:
-                    likeness = releases.likeness_of(one.content, meta_in(one.about))
-                    about = len(history) + 1, version, one.content, likeness, pointer, COMPLETE
-                    history += (ReleaseRow(rollout.name, *about, is_proven=True),)
-        self._put(rollout, history)
-        if rollout.target and not (history and rollout.is_target(history[-1][2:4])):
-            self.moved(rollout, by="", time_ms=0)
-
-    def doubt_adopted(self, rollout: Rollout) -> None:
-        """Mark the older good version of cluster version 6 as undone, if the newer one went back to
-        earlier files. That version did not record undos."""
-        adopted = [one for one in rollout.history if one.number <= 2 and not one.time_ms]
-        if len(adopted) == 2 and adopted[0].state == COMPLETE:
-            first, second = adopted
-            kept = self._registry.versions_of(rollout.bare)
-            alike = [second.version, *(o.version for o in kept if o.content == second.content)]
-            if min(alike) < first.version and first.likeness != second.likeness:
-                self._put(rollout, releases.with_state(rollout.history, first, UNDONE))
-
     def moved(self, rollout: Rollout, by: str | None, time_ms: int) -> None:
         """Record that the reference now names another version, or none. ``by`` is who moved it, and
         None means the version's publisher."""
         if (target := rollout.target) is None:
-            self._put(rollout, releases.ended(rollout.history))
+            self.put(rollout, releases.ended(rollout.history))
             return
         content = bytes(target.content)
         likeness = releases.likeness_of(content, meta_text(target.meta))
         new = ReleaseRow(rollout.name, 0, target.version, content, likeness, target.pointer)
         new = new._replace(time_ms=time_ms, by=target.publisher if by is None else by)
-        self._put(rollout, releases.begun(rollout.history, new, self._good_ones(rollout)[:2]))
+        self.put(rollout, releases.begun(rollout.history, new, self._good_ones(rollout)[:2]))
 
     def host_changed(self, rollout: Rollout, before: HostRow, changed: HostRow) -> None:
         """Note a switch that has failed on a superseded version. ``changed`` is not yet reviewed,
@@ -90,17 +60,17 @@ class Recorder:
         if has_failed and not before.verdict and not rollout.is_target(before.target):
             halts = rollout.is_limited and not changed.is_skipped
             failure = before.version, changed.host, changed.message
-            self._put(rollout, releases.failed_late(rollout.history, *failure, halts=halts))
+            self.put(rollout, releases.failed_late(rollout.history, *failure, halts=halts))
 
     def host_stored(self, rollout: Rollout, row: HostRow) -> None:
         """Note that a server has loaded a version."""
         release = releases.latest_of(rollout.history, row.runs) if _proves(row) else None
         if release is not None and not release.is_proven:
-            self._put(rollout, releases.proven(rollout.history, row.runs))
+            self.put(rollout, releases.proven(rollout.history, row.runs))
 
     def conclude(self, rollout: Rollout, now_ms: int) -> bool:
         """Bring the present release up to date, and return whether it has just completed."""
-        self._put(rollout, _with_loaded(rollout))  # servers and versions may have come or gone
+        self.put(rollout, _with_loaded(rollout))  # servers and versions may have come or gone
         release, target = rollout.release, rollout.target
         if release is None or target is None:
             return False
@@ -117,7 +87,7 @@ class Recorder:
             release = self._with_servers(rollout, release, now_ms)
         history = *rollout.history[:-1], release
         is_complete &= not (release.awaits_ms or release.lacks_proof)
-        self._put(rollout, releases.completed(history, target.pointer) if is_complete else history)
+        self.put(rollout, releases.completed(history, target.pointer) if is_complete else history)
         return is_complete and not was_complete
 
     def _with_servers(self, rollout: Rollout, release: ReleaseRow, now_ms: int) -> ReleaseRow:
@@ -145,7 +115,8 @@ class Recorder:
         ways = self._ways_back(rollout)
         return releases.distinct(one for one in ways if one.is_proven or not rollout.servers)
 
-    def _put(self, rollout: Rollout, history: History) -> None:
+    def put(self, rollout: Rollout, history: History) -> None:
+        """Store a history, and the last good version that follows from it."""
         self._stored.put_history(rollout, history)
         good = None
         for one in reversed(self._good_ones(rollout)[:2]):
@@ -166,7 +137,7 @@ def with_passed(rollout: Rollout, before: HostRow, row: HostRow) -> HostRow:
 
 def _with_loaded(rollout: Rollout) -> History:
     """Complete the newest superseded release that every working server has loaded at some time."""
-    if rollout.counts_service and rollout.working:
+    if rollout.features.passed_releases and rollout.working:
         for one in releases.overtaken(rollout.history):
             servers = (row for row in rollout.rows.values() if row.has_command)
             working = (row for row in servers if not (row.is_down or row.is_skipped))

@@ -71,7 +71,7 @@ class RolloutReplies:
         if row is None and not self._members.is_placed(name, peer):
             return {}
         hint: dict[str, Any] = {"paced": True} if rollout.is_limited else {}
-        if rollout.keeps_releases and not self._members.only_fetches(name, peer):
+        if not self._members.only_fetches(name, peer):
             floor = rollout.history[-1].floor if rollout.history else 0
             hint |= {key: one for key, one in (("good", rollout.to_keep), ("floor", floor)) if one}
         if row is None:
@@ -195,7 +195,7 @@ class RolloutReplies:
                 "last_good": good.version,
                 "undo": good.before if rollout.repeats_good else good.version,
             }
-        if rollout.keeps_releases:
+        if rollout.features.releases:
             found["undo"] = self._table.recorder.way_back(rollout)
         if self._members.placements(name):  # a preheat releases nothing
             found |= _of_release(rollout)

@@ -42,13 +42,17 @@ class Review:
         record."""
         if row.verdict and rollout.is_limited and _is_excused(rollout, row):
             row = row._replace(verdict=0)
-        if rollout.counts_service and row.has_turn and self._agents.has_left(row.peer, row.host):
+        if (
+            rollout.features.harmless_drains
+            and row.has_turn
+            and self._agents.has_left(row.peer, row.host)
+        ):
             row = row.in_state(IDLE)
         if row.has_turn:
             return row._replace(is_leaving=False)
         if row.has_successor and not row.is_down:
             row = row._replace(has_successor=False)
-        if rollout.keeps_releases:
+        if rollout.features.ended_machines:
             row = self.machines.row(rollout, row)
         is_member = self._members.is_member(row.name, row.peer)
         if is_member:

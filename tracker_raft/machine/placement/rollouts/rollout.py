@@ -18,10 +18,11 @@ from sortedcontainers import SortedList
 
 from tracker_raft.machine.placement.rollouts.limits import Limit, LimitTable
 from tracker_raft.machine.placement.rollouts.members import Members
-from tracker_raft.machine.placement.rollouts.releases import History, ReleaseRow, may_pass
+from tracker_raft.machine.placement.rollouts.releases import COMPLETE, History, ReleaseRow, may_pass
 from tracker_raft.machine.placement.rollouts.rows import QUEUED, GoodRow, HostRow, Version
 from tracker_raft.protocol.copies import ready_mark
 from tracker_raft.protocol.records import FileRecord
+from tracker_raft.versions import Features
 
 Rank = tuple[int, str]
 """A position in a queue, and the peer that has it."""
@@ -32,14 +33,11 @@ class Rollout:
     """The rollout of one reference: its target version, the state of each host, and which hosts may
     switch. :class:`~.table.RolloutTable` changes it, and keeps ``target`` up to date."""
 
-    def __init__(self, name: str, limits: LimitTable, members: Members) -> None:
+    def __init__(self, name: str, features: Features, limits: LimitTable, members: Members) -> None:
         self.name = name
         self.bare = name.partition("@")[0]
         """The name without its tag or version."""
-        self.keeps_releases = False
-        """Whether a history of releases is recorded, as it is from cluster version 7 on."""
-        self.counts_service = False
-        """Whether the limit counts only hosts that have served, as from cluster version 8 on."""
+        self.features = features
         self.lost = 0
         """The number of hosts that have served, are down, and have no successor."""
         self.starting: Counter[Version] = Counter()
@@ -131,6 +129,16 @@ class Rollout:
         """The history entry for the version that the reference names now, if there is one."""
         return self.history[-1] if self.history and self.target is not None else None
 
+    @property
+    def is_open(self) -> bool:
+        """Whether the release is unfinished, or the target is not the last good version."""
+        target, good = self.target, self.good
+        if self.release is not None and self.release.state != COMPLETE:
+            return True
+        if target is None or good is None:
+            return target is not None
+        return not self.is_target((good.version, good.content)) or target.pointer != good.pointer
+
     def is_target(self, version: Version) -> bool:
         return self.target is not None and version == (self.target.version, self.target.content)
 
@@ -162,7 +170,7 @@ class Rollout:
     @property
     def to_keep(self) -> bytes:
         """The content of the last good version while hosts must keep it beside the target."""
-        if not self.keeps_releases or self.good is None or self.repeats_good:
+        if not self.features.releases or self.good is None or self.repeats_good:
             return b""
         return self.good.content
 
@@ -224,13 +232,13 @@ class Rollout:
     @property
     def has_judges(self) -> bool:
         """Whether a working server may try the target, so that hosts that are down have no say."""
-        if not self.counts_service or self.good is None:
+        if not self.features.serving_hosts or self.good is None:
             return False
         return self.working > 0 and self.lost < self.limit
 
     def _is_safe(self, version: Version) -> bool:
         """Whether any number of new hosts may load this version at once."""
-        return self.counts_service and self.is_good(version)
+        return self.features.serving_hosts and self.is_good(version)
 
     def room(self) -> int:
         """Return how many more healthy hosts may begin to switch to the target, in a rollout with a

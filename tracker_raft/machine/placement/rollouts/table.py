@@ -12,11 +12,12 @@ changes, and rows must be changed in an order that does not depend on a set or a
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final, NamedTuple
 
 from tracker_raft.errors import Conflict, LimitReached, NotFound
 from tracker_raft.machine.access.namespaces import NamespaceTable
+from tracker_raft.machine.legacy import completion6
 from tracker_raft.machine.names.about import meta_in
 from tracker_raft.machine.names.reasons import Uses
 from tracker_raft.machine.names.registry import Registry
@@ -34,14 +35,12 @@ from tracker_raft.machine.placement.rollouts.events import (
 from tracker_raft.machine.placement.rollouts.limits import LimitTable, halted_keeps_limit
 from tracker_raft.machine.placement.rollouts.members import Members
 from tracker_raft.machine.placement.rollouts.recorder import Recorder, with_passed
-from tracker_raft.machine.placement.rollouts.releases import COMPLETE
 from tracker_raft.machine.placement.rollouts.review import Review
 from tracker_raft.machine.placement.rollouts.rollout import Rollout
 from tracker_raft.machine.placement.rollouts.rows import (
     QUEUED,
     RESTORED_MS,
     SWITCHING,
-    GoodRow,
     HostRow,
 )
 from tracker_raft.machine.placement.rollouts.stored import StoredRows
@@ -58,6 +57,7 @@ from tracker_raft.protocol.releases import ReleaseState
 from tracker_raft.protocol.rollouts import ReportRunning, SkipHost
 from tracker_raft.protocol.turns import ReportTurn, TurnStep
 from tracker_raft.support.output.units import first_few
+from tracker_raft.versions import Features
 
 SPECIAL_MAX: Final = 100_000
 """The limit on rows that record more than a running version, such as queued or failed hosts. Beyond
@@ -81,6 +81,7 @@ class RolloutTable(Servers):
     def __init__(
         self,
         digest: Digest,
+        features: Features,
         registry: Registry,
         namespaces: NamespaceTable,
         agents: AgentTable,
@@ -102,9 +103,7 @@ class RolloutTable(Servers):
         self._limits = limits
         self._members = members
         self._signals = signals
-        self.keeps_releases = False
-        """Whether a history of releases is recorded, as it is from cluster version 7 on."""
-        self._counts_service = False
+        self._features = features
         self.review = Review(agents, holders, members)
         self.recorder = Recorder(registry, self.stored, self.review)
         self._by: str | None = None
@@ -147,13 +146,13 @@ class RolloutTable(Servers):
             return False
         row = transitions.with_kind(rollout, before._replace(serial=said.serial), said)
         row, is_granted = self._after(rollout, row, said)
-        if self._counts_service and row.verdict and not before.verdict:
+        if self._features.harmless_drains and row.verdict and not before.verdict:
             row = self.review.machines.skipped_if_drained(row)
         if before.is_plain and not row.is_plain:
             self._require_room(rollout, row)
         if said.peer in rollout.rows or self._members.is_placed(said.name, said.peer):
             self._put(rollout, row)
-            if self._counts_service and _has_served(row) and not _has_served(before):
+            if self._features.serving_hosts and _has_served(row) and not _has_served(before):
                 self._make_up_for_one(rollout, row)
             self.settle()
         return is_granted
@@ -170,7 +169,9 @@ class RolloutTable(Servers):
     ) -> tuple[HostRow, bool]:
         if isinstance(said, ReportRunning):
             row = transitions.with_facts(row, said)
-            return transitions.recovered(rollout, row) if self._registry.has_reasons else row, False
+            if self._features.recovered_servers:
+                row = transitions.recovered(rollout, row)
+            return row, False
         is_member = self._members.is_member(row.name, row.peer)
         if said.step != TurnStep.ASK:
             row = transitions.reported(rollout, row, said, self.now_ms, is_member=is_member)
@@ -245,58 +246,20 @@ class RolloutTable(Servers):
         if history[-1].state == ReleaseState.COMPLETE:
             raise Conflict(f"release {number} of {name} has completed; nothing was changed")
 
-    def adopt(self, rows: Iterable[HostRow], goods: Iterable[GoodRow]) -> None:
-        """Take over the hosts and good versions from cluster version 5, once all placements are
-        known."""
-        for good in goods:
-            self.stored.put_good(self.all[good.name], good)
-        for row in rows:
-            self.stored.put(self.all[row.name], row.peer, row)
-        self._is_new = False
-        self._dirty_names.update(self.all)
-        for name, rollout in sorted(self.all.items()):  # the choice of copies needs these rows
-            for key in filter(self._members.copies_of, self._members.placements(name)):
-                for peer in sorted(self._members.of(key)):
-                    self._put(rollout, self._row(rollout, peer))
-        self.settle()
+    def amend(self, rollout: Rollout, peer: str, **fields: Any) -> None:
+        """Set fields of a host's row for a migration, and review the row."""
+        self._put(rollout, self._row(rollout, peer)._replace(**fields))
 
-    def keep_releases(self) -> None:
-        """Start recording release histories, because the cluster has reached version 7."""
-        if self.keeps_releases or not self.all:  # an empty table may be about to load a snapshot
-            self.keeps_releases = True
-            return
-        self.settle()
-        self.keeps_releases = True
-        for name, rollout in sorted(self.all.items()):
-            rollout.keeps_releases = True
-            self.recorder.adopt(rollout)
-            self._dirty_placements.add(name)
-            self._signals.wake_placed(name)
-        self.settle()
-
-    def count_service(self) -> None:
-        """Apply the rules of cluster version 8 from now on."""
-        self._counts_service = True
-        for rollout in self.all.values():
-            rollout.counts_service = True
-
-    def review_after_upgrade(self) -> None:
-        """Assume the cautious answer where cluster version 6 has recorded none: a host that has
-        taken turns is a server until its agent says otherwise."""
-        self.settle()
-        for name, rollout in sorted(self.all.items()):
-            self.recorder.doubt_adopted(rollout)
-            if not any(one.time_ms for one in rollout.history):
-                for _, row in sorted(rollout.rows.items()):
-                    if row.runs and (rollout.is_limited or row.is_exact):
-                        self._put(rollout, row._replace(has_command=True))
+    def rules_changed(self) -> None:
+        """Review all rollouts after a migration, and wake their agents."""
+        for name in sorted(self.all):
             self._dirty_placements.add(name)
             self._signals.wake_placed(name)
         self.settle()
 
     def written_by(self, actor: Actor | None) -> None:
         """Attribute to ``actor`` any release that its write has begun. Call it after each write."""
-        if self.keeps_releases and (self._dirty_names or self._dirty_placements):
+        if self._features.releases and (self._dirty_names or self._dirty_placements):
             self._by = "" if actor is None else actor.name
             self.settle()
             self._by = None
@@ -329,7 +292,7 @@ class RolloutTable(Servers):
             if until_ms <= self.now_ms:
                 rollout = self.all[name]
                 assert rollout.good is not None  # the deadline came from this row
-                must_wait = until_ms == RESTORED_MS and _is_open(rollout)
+                must_wait = until_ms == RESTORED_MS and rollout.is_open
                 awaits_ms = self.now_ms + AWAY_MS if must_wait else 0
                 self.stored.put_good(rollout, rollout.good._replace(awaits_ms=awaits_ms))
                 self._dirty.add(name)
@@ -384,7 +347,7 @@ class RolloutTable(Servers):
     def agent_is_new(self, peer: str, host: str) -> None:
         """Record that a new agent replaces the agents with the same host name, if they stay
         silent."""
-        if self.keeps_releases:
+        if self._features.ended_machines:
             for row in self.stored.of_host(host):
                 if row.peer != peer:
                     self._put(self.all[row.name], row._replace(replaced_ms=self.now_ms))
@@ -415,8 +378,10 @@ class RolloutTable(Servers):
         """Mark rows for review after a host was drained or revoked. If that host is down and gone,
         it no longer counts against the limit."""
         for rollout in self.all.values():
-            self._dirty_peers.update(rollout.special if self.keeps_releases else rollout.down)
-        if self.keeps_releases:
+            self._dirty_peers.update(
+                rollout.special if self._features.ended_machines else rollout.down
+            )
+        if self._features.ended_machines:
             self._dirty_peers.update(agent.peer for agent in self._agents.gone())
 
     def marks_changed(self, peer: str, before: bytes, after: bytes) -> None:
@@ -433,9 +398,9 @@ class RolloutTable(Servers):
 
     def placements_changed(self, reference: str) -> None:
         if reference not in self.all:
-            self.all[reference] = rollout = Rollout(reference, self._limits, self._members)
-            rollout.keeps_releases = self.keeps_releases
-            rollout.counts_service = self._counts_service
+            self.all[reference] = rollout = Rollout(
+                reference, self._features, self._limits, self._members
+            )
             self._by_name.setdefault(reference.partition("@")[0], set()).add(reference)
             self._aim(rollout, self._lookup(reference))
         self._members.changed()
@@ -470,11 +435,11 @@ class RolloutTable(Servers):
         if good is not None and not is_same:
             good = good._replace(awaits_ms=0)
         self.stored.put_good(rollout, good)
-        if self.keeps_releases and not is_same:
+        if self._features.releases and not is_same:
             self.recorder.moved(rollout, self._by, self._registry.wall_ms)
         self._dirty.add(rollout.name)
         for row in _special(rollout):
-            if self.keeps_releases and row.has_failed and not is_same:
+            if self._features.ended_machines and row.has_failed and not is_same:
                 row = self.review.machines.skipped_if_drained(row)
             if not _only_waits(row) or row.is_lagging:
                 self._put(rollout, row if is_same else transitions.cleared(row))
@@ -533,18 +498,11 @@ class RolloutTable(Servers):
 
     def _completes(self, rollout: Rollout) -> bool:
         """Record the last good version, and return whether the target has just become that."""
-        target, good = rollout.target, rollout.good
-        if self.keeps_releases:
-            if target is not None and not rollout.history:  # it has just been placed
-                self.recorder.moved(rollout, self._by, self._registry.wall_ms)
-            return self.recorder.conclude(rollout, self.now_ms)
-        if target is None or not _is_open(rollout) or not self.review.is_complete(rollout):
-            return False
-        newer = GoodRow(rollout.name, *_version(target), target.pointer)
-        if good is not None:
-            newer = good.followed_by(newer, is_repeat=rollout.repeats_good)
-        self.stored.put_good(rollout, newer)
-        return good is None or good.version != target.version
+        if not self._features.releases:
+            return completion6.completes(rollout, self.review, self.stored)
+        if rollout.target is not None and not rollout.history:  # it has just been placed
+            self.recorder.moved(rollout, self._by, self._registry.wall_ms)
+        return self.recorder.conclude(rollout, self.now_ms)
 
     def _wake_for_gates(self, rollout: Rollout) -> None:
         """Wake the agents whose assignments change with the rollout's overall state. Assignments
@@ -560,7 +518,7 @@ class RolloutTable(Servers):
 
     def _note(self, rollout: Rollout) -> None:
         self._gates[rollout.name] = _gates(rollout)
-        if _is_open(rollout):
+        if rollout.is_open:
             self._open.add(rollout.name)
         else:
             self._open.discard(rollout.name)
@@ -580,15 +538,15 @@ class RolloutTable(Servers):
         """Bring a host's changed row in line with the rest of the state, store it, and signal the
         change."""
         peer, before = changed.peer, rollout.rows.get(changed.peer)
-        if self.keeps_releases and before is not None:
+        if self._features.releases and before is not None:
             history = rollout.history
             self.recorder.host_changed(rollout, before, changed)
             if rollout.history is not history:  # lagging hosts may be queued for the failed version
                 self._signals.wake_placed(rollout.name)
         row = self.review.row(rollout, changed, self.now_ms)
-        if self._counts_service and before and row and before.runs != row.runs:
+        if self._features.passed_releases and before and row and before.runs != row.runs:
             row = with_passed(rollout, before, row)
-        if self.keeps_releases and row is not None:
+        if row is not None:
             self.recorder.host_stored(rollout, row)
         is_added = before is None or not before.is_plain
         if row is not None and row.is_plain and is_added and self.stored.is_full:
@@ -640,7 +598,7 @@ class RolloutTable(Servers):
     # -- what retention and the choice of copies ask ----------------------------------------------
 
     def is_limited(self, reference: str) -> bool:
-        return bool(self._limits.of(reference))
+        return self._features.host_records and bool(self._limits.of(reference))
 
     def runs(self, reference: str, peer: str) -> bool:
         if (rollout := self.all.get(reference)) is None:
@@ -658,27 +616,24 @@ class RolloutTable(Servers):
                         return f"{row.name.partition('@')[0]}@v{version}"
         return ""
 
-    def _of_name(self, name: str) -> list[Rollout]:
+    def of_name(self, name: str) -> list[Rollout]:
         return [self.all[reference] for reference in sorted(self._by_name.get(name, ()))]
 
     def is_placed_on(self, name: str, peer: str) -> bool:
-        return any(self._members.is_member(one.name, peer) for one in self._of_name(name))
+        return any(self._members.is_member(one.name, peer) for one in self.of_name(name))
 
     def is_released(self, name: str, content: bytes) -> bool:
-        going = (one for one in self._of_name(name) if not one.is_halted)
+        going = (one for one in self.of_name(name) if not one.is_halted)
         return any(one.target and one.target.content == content for one in going)
 
     def has_halted(self, name: str, version: int) -> bool:
-        at_it = [o for o in self._of_name(name) if o.target and o.target.version == version]
+        at_it = [o for o in self.of_name(name) if o.target and o.target.version == version]
         return bool(at_it) and all(one.is_halted for one in at_it)
 
     def uses(self, name: str) -> Uses:
         """Yield the versions of ``name`` that its rollouts use. Each host of a large fleet may run
         another one, so only the newest of those are listed."""
-        if not self._registry.has_reasons:
-            yield from ((version, Reason.RUNNING) for version in self.spared(name))
-            return
-        if not (rollouts := self._of_name(name)):
+        if not (rollouts := self.of_name(name)):
             return
         for one in rollouts:
             target, undo = one.target.version if one.target else 0, self.recorder.way_back(one)
@@ -690,78 +645,25 @@ class RolloutTable(Servers):
             if one.good is not None and one.good.before != undo:
                 yield one.good.before, Reason.EARLIER_GOOD
         history = self._registry.history(name)
-        coming = self._coming(name) - {one.target.version for one in rollouts if one.target}
+        coming = self.coming(name) - {one.target.version for one in rollouts if one.target}
         running = coming.union(*map(self.review.machines.running, rollouts))
         tagged = running & {version for _, version in history.tags}
         others = sorted(filter(history.has, running - tagged))[-self._registry.versions_max :]
         yield from ((version, Reason.RUNNING) for version in (*sorted(tagged), *others))
 
-    def _coming(self, name: str) -> set[int]:
+    def coming(self, name: str) -> set[int]:
         """Return the versions of ``name`` that hosts are fetching, or waiting to switch to."""
-        rollouts, kept = self._of_name(name), self._registry.versions_of(name)
+        rollouts, kept = self.of_name(name), self._registry.versions_of(name)
         fetched = {content for one in rollouts for content in self._fetched(one)}
         queued = {row.version for one in rollouts for row in _special(one) if _is_coming(row)}
         return queued.union(one.version for one in kept if one.content in fetched)
 
     def _fetched(self, rollout: Rollout) -> Iterator[bytes]:
         """Yield the contents that the members of an unfinished rollout are fetching."""
-        for peer in self._members.all(rollout.name) if _is_open(rollout) else ():
+        for peer in self._members.all(rollout.name) if rollout.is_open else ():
             agent = self._agents.get(peer)
             reports = () if agent is None else agent.about.reports
             yield from (one.content for one in reports if one.state == FetchState.FETCHING)
-
-    # -- the same up to cluster version 8, by which old logs replay -------------------------------
-
-    def halted(self, name: str, content: bytes) -> Collection[str]:
-        references = self._by_name.get(name, ()) if self._counts_service else ()
-        return [
-            one.name
-            for one in map(self.all.__getitem__, references)
-            if one.is_halted and one.target and one.target.content == content
-            if not any(row.runs == one.target.version for row in one.rows.values())
-        ]
-
-    def only_ways_back(self, name: str) -> Mapping[int, bool]:
-        found, used = dict[int, bool](), set[int]()
-        for reference in self._by_name.get(name, ()) if self._counts_service else ():
-            rollout = self.all[reference]
-            target = rollout.target.version if rollout.target else 0
-            used.update(rollout.versions, [target])
-            if (good := rollout.good) is not None:
-                used.add(good.version)
-                found[good.before] = found.get(good.before, False) or target in (0, good.version)
-        return {version: is_next for version, is_next in found.items() if version not in used}
-
-    def spared(self, name: str) -> Collection[int]:
-        if self.keeps_releases:
-            return self._spared_for_releases(name)
-        found = set[int]()
-        for reference in self._by_name.get(name, ()):
-            if (rollout := self.all[reference]).is_limited:
-                found.update(rollout.versions)
-                if rollout.good is not None:
-                    found.add(rollout.good.version)
-        return found
-
-    def _spared_for_releases(self, name: str) -> Collection[int]:
-        """Return the versions of ``name`` that retention must keep: good ones, running ones, and
-        those that slow hosts are fetching.
-
-        The result leaves room for the next version. Each host of a large fleet may run a different
-        one, and that must not stop a publisher.
-        """
-        if not (rollouts := self._of_name(name)):
-            return ()
-        good = [one.good.version for one in rollouts if one.good is not None]
-        running = {version for one in rollouts if one.is_limited for version in one.versions}
-        coming, history = self._coming(name), self._registry.history(name)
-        untagged = {one.version for one in history.kept} - {version for _, version in history.tags}
-        room = self._registry.versions_max - 1 - (len(history.kept) - len(untagged))
-        if self._counts_service:
-            good += [one.good.before for one in rollouts if one.good and one.good.before]
-            room = self._registry.versions_max
-        by_need = dict.fromkeys([*good, *sorted(coming | running, reverse=True)])
-        return {*good, *[version for version in by_need if version in untagged][: max(room, 0)]}
 
 
 def _gates(rollout: Rollout) -> tuple[object, ...]:
@@ -785,15 +687,6 @@ def _only_waits(row: HostRow) -> bool:
     agent, its placement or another target can change such a row."""
     is_troubled = row.is_down or row.is_skipped or row.verdict
     return row.state == QUEUED and bool(row.runs) and not is_troubled
-
-
-def _is_open(rollout: Rollout) -> bool:
-    target, good = rollout.target, rollout.good
-    if rollout.release is not None and rollout.release.state != COMPLETE:
-        return True
-    if target is None or good is None:
-        return target is not None
-    return (*_version(target), target.pointer) != (good.version, good.content, good.pointer)
 
 
 def _special(rollout: Rollout) -> list[HostRow]:

@@ -42,7 +42,7 @@ def with_facts(row: HostRow, said: ReportTurn | ReportRunning) -> HostRow:
 def with_kind(rollout: Rollout, row: HostRow, said: ReportTurn | ReportRunning) -> HostRow:
     """Return the row with whether the host has a switch command, and whether it lags. Agents before
     release 0.6.0 do not report the first, and count as having one."""
-    if not rollout.keeps_releases:
+    if not rollout.features.releases:
         return row
     only_links = isinstance(said, (ReportSwitch, ReportRunning)) and said.no_command
     if isinstance(said, ReportTurn) and said.step == TurnStep.ASK:
@@ -69,7 +69,7 @@ def asked(rollout: Rollout, row: HostRow, said: ReportTurn, now_ms: int) -> tupl
     if row.state != QUEUED:
         row = _about(row, said).in_state(QUEUED)._replace(order=rollout.next_order())
     if rollout.may_begin(row):
-        if rollout.keeps_releases and not row.verdict:
+        if rollout.features.releases and not row.verdict:
             row = _explained(row, "", 0)
         return row.in_state(SWITCHING)._replace(run=said.run, since_ms=now_ms), True
     return row._replace(asks=row.asks + 1), False
@@ -155,8 +155,8 @@ def cleared(row: HostRow) -> HostRow:
 
 
 def recovered(rollout: Rollout, row: HostRow) -> HostRow:
-    """Return the row without its failure if the server runs the target after all. A halt stands.
-    This applies from cluster version 9 on."""
+    """Return the row without its failure if the server runs the target after all. A halt
+    stands."""
     is_up = row.state == FAILED and not row.is_down and row.runs == row.version
     return cleared(row) if is_up and not rollout.is_limited else row
 
@@ -193,7 +193,7 @@ def _returning(rollout: Rollout, row: HostRow, message: str, previous: int) -> H
     row = row._replace(state=RETURNING)
     if not rollout.is_target(row.target):
         row = row._replace(is_cleared=not rollout.is_fallback(row, row.target))
-        if rollout.keeps_releases:
+        if rollout.features.releases:
             message = message or NO_REASON
         return row if row.verdict else _explained(row, message, previous)
     was_sick = row.is_down and rollout.is_limited

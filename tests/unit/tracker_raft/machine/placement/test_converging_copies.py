@@ -16,6 +16,7 @@ from tracker_raft.machine.placement.copies.servers import Servers
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.tables import Tables
 from tracker_raft.protocol import commands as ops
+from tracker_raft.protocol.reasons import Reason
 
 
 @pytest.fixture
@@ -371,7 +372,7 @@ class FakeServers(Servers):
 
     def __init__(self, *running):
         self.limited, self.running = {"m"}, {*running}
-        self.handed_over, self.spared_versions = {}, {}
+        self.handed_over = {}
 
     def is_limited(self, reference):
         return reference in self.limited
@@ -381,9 +382,6 @@ class FakeServers(Servers):
 
     def handing_over(self, peer, content):
         return self.handed_over.get((peer, content), "")
-
-    def spared(self, name):
-        return self.spared_versions.get(name, ())
 
 
 class ServingFleet(Fleet):
@@ -524,8 +522,9 @@ def test_a_drained_host_is_needed_until_it_has_handed_over(serving):
 
 def test_the_last_copy_of_a_spared_version_is_needed(serving):
     serving.add("m", "two")
-    serving.servers.spared_versions["m"] = [1]
+    uses = [(1, Reason.RUNNING)]
+    serving.machine._registry.used_by_rollouts = lambda name: uses
     assert serving.may_evict("a")
     assert serving.needed("b") == [{"name": "m@v1", "planned": False}]
-    serving.servers.spared_versions.clear()
+    uses.clear()
     assert serving.may_evict("b")

@@ -8,8 +8,8 @@ from machine_driver import Driver, content, publish
 
 from tracker_raft.errors import BadRequest, Damaged, Unsupported
 from tracker_raft.machine import TrackerMachine
-from tracker_raft.machine.placement.rollouts.version5 import turns
-from tracker_raft.machine.placement.rollouts.version5.rows import TurnRow
+from tracker_raft.machine.legacy.rollouts5 import turns
+from tracker_raft.machine.legacy.rollouts5.rows import TurnRow
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.placed_repos import repo_name
 from tracker_raft.protocol.turns import parse_at_once

@@ -43,7 +43,7 @@ class Desk:
         self.log = Log()
         self.queue = ProposalQueue(pending_max=10_000, operation_bytes_max=10_000)
         machine = TrackerMachine()
-        machine.version = NEWEST  # as far as it goes, so no entry says so
+        machine.features.version = NEWEST  # as far as it goes, so no entry says so
         engine, links = cast(Engine, self.log), cast(Links, None)
         self.now_s = 0.0
         host: Any = SimpleNamespace(machine=machine)

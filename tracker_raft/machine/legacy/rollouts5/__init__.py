@@ -1,7 +1,6 @@
 """The rollouts of cluster version 5, in which the trackers know only who has a turn. Pure.
 
-Old logs replay by these rules, and a cluster follows them until all its trackers are upgraded, so
-they must not change. The step to version 6 moves their rows to :mod:`..table`.
+:mod:`tracker_raft.machine.upgrades` converts their rows at the rise to version 6.
 
 * :mod:`turns`: who is queued, switches or has failed
 * :mod:`rows`: the rows of that table, and their indexes

@@ -1,7 +1,4 @@
-"""The rules of cluster version 4. Pure.
-
-Old logs replay by these rules, so they must not change. :mod:`.rules` and :mod:`.choice` have the
-current ones.
+"""Chooses the agents that keep copies, at cluster version 4. Pure.
 
 * A demand that is met is left alone, so an agent that joins moves no copy.
 * An agent that fails stays chosen and tries again, and another one is chosen beside it. Once enough
@@ -30,7 +27,7 @@ CANDIDATES_MAX: Final = 128
 
 
 class LegacyRules:
-    """Implements :class:`~.rules.Rules` for cluster version 4."""
+    """Implements :class:`~machine.placement.copies.rules.Rules` for cluster version 4."""
 
     def __init__(self, state: CopyState) -> None:
         self._state = state
@@ -66,6 +63,9 @@ class LegacyRules:
 
     def copies_reported(self, said: ReportCopies, before: Holder, now_ms: int) -> None:
         self.reconsider(now_ms)
+
+    def seeder_changed(self, peer: str, content: bytes) -> None:
+        """Do nothing, because cluster version 4 counts a copy whether or not it is served."""
 
     def keeping_ended(self, now_ms: int) -> None:
         """Do nothing, because cluster version 4 finds the freed room with the next report."""

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from tracker_raft.machine.legacy.rollouts5.rows import pace_id
 from tracker_raft.machine.placement.agents.rendezvous import PlacementKey
 from tracker_raft.machine.placement.rollouts.limits import Limit, LimitTable
 from tracker_raft.machine.placement.rollouts.members import Members, selector_of
-from tracker_raft.machine.placement.rollouts.version5.rows import pace_id
 
 
 class Paces:

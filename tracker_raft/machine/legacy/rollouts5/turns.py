@@ -26,14 +26,8 @@ from sortedcontainers import SortedDict
 
 from tracker_raft.errors import Conflict, LimitReached, NotFound
 from tracker_raft.machine.access.namespaces import NamespaceTable
-from tracker_raft.machine.names.registry import Registry
-from tracker_raft.machine.placement.agents.holders import HolderTable
-from tracker_raft.machine.placement.agents.table import AgentTable
-from tracker_raft.machine.placement.rollouts.limits import LimitTable, halted_keeps_limit
-from tracker_raft.machine.placement.rollouts.members import Members
-from tracker_raft.machine.placement.rollouts.progress import HostView
-from tracker_raft.machine.placement.rollouts.version5.paces import Paces
-from tracker_raft.machine.placement.rollouts.version5.rows import (
+from tracker_raft.machine.legacy.rollouts5.paces import Paces
+from tracker_raft.machine.legacy.rollouts5.rows import (
     FAILED,
     QUEUED,
     RETURNING,
@@ -46,6 +40,12 @@ from tracker_raft.machine.placement.rollouts.version5.rows import (
     next_order,
     pace_id,
 )
+from tracker_raft.machine.names.registry import Registry
+from tracker_raft.machine.placement.agents.holders import HolderTable
+from tracker_raft.machine.placement.agents.table import AgentTable
+from tracker_raft.machine.placement.rollouts.limits import LimitTable, halted_keeps_limit
+from tracker_raft.machine.placement.rollouts.members import Members
+from tracker_raft.machine.placement.rollouts.progress import HostView
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Row, Table
@@ -407,6 +407,9 @@ class TurnTable:
 
     def fallback(self, name: str, peer: str) -> None:
         """Return None, because cluster version 5 has no last good version to fall back to."""
+
+    def is_replaced(self, name: str, peer: str) -> bool:
+        return False
 
     def held(self, peer: str, placed: list[str]) -> list[str]:
         """Return no references, because under cluster version 5 an agent keeps no link without an
