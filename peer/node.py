@@ -53,9 +53,9 @@ from peer.transfer.announce.publishing import (
 from peer.transfer.announce.service import SharingService
 from peer.transfer.announce.tracker_location import TrackerLocation
 from peer.transfer.download.downloader import Download, DownloadOptions
-from peer.transfer.download.last_resort import KnownOrigins
 from peer.transfer.download.pool import PeerPool
 from peer.transfer.download.request import FetchRequest
+from peer.transfer.origin.known import KnownOrigins
 from peer.transfer.protocol.replies import asked_text
 from peer.transfer.protocol.tls import PeerTls
 from tracker_raft.client import TrackerClient

@@ -1,7 +1,7 @@
 """Finds the content of a name that is bound to an origin, so that every call can read it.
 
 The agent reads the origin if one runs, so the host takes the files once. Otherwise this process
-hashes them, and sets them aside for its downloads (:mod:`peer.transfer.download.last_resort`).
+hashes them, and sets them aside for its downloads (:mod:`peer.transfer.origin.known`).
 """
 
 from __future__ import annotations

@@ -23,12 +23,13 @@ from peer.transfer.announce.trackers import PeerFinder, may_read
 from peer.transfer.download.arriving import Demand
 from peer.transfer.download.downloader import TICK_S, Download
 from peer.transfer.download.interfaces import FindPeers, PieceSource, TrackerView
-from peer.transfer.download.last_resort import KnownOrigins, LastResort
 from peer.transfer.download.neighbours import Neighbours
 from peer.transfer.download.partial_service import PartialService
 from peer.transfer.download.pool import PeerPool
 from peer.transfer.download.request import FetchRequest, ResolvedRequest
 from peer.transfer.download.time_limits import carried_over, for_agent
+from peer.transfer.origin.known import KnownOrigins
+from peer.transfer.origin.last_resort import LastResort
 from peer.transfer.protocol.tls import PeerTls
 from tracker_raft.errors import BadRequest, Unavailable
 from tracker_raft.protocol.commands import PeerRecord

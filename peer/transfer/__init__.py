@@ -17,7 +17,7 @@ Read the parts in this order:
 * :mod:`.upload` serves pieces.
 * :mod:`.announce` makes this peer and its contents known to the trackers.
 * :mod:`.delta` sends only what differs from an older version.
-* :mod:`.origin` reads files at a URL, together with other peers.
+* :mod:`.origin` reads files at a URL, together with other peers. It builds on :mod:`.download`.
 * :mod:`.monitoring` reports the metrics and the health of a long-running peer over HTTP.
 
 :mod:`peer.fetching`, one layer above, takes a request from its name to its destination.

@@ -5,13 +5,15 @@ wanted pieces of one content. It borrows each *connection* from the *pool*, whic
 if none is idle. A thread receives the pieces and has :meth:`peer.files.store.PieceFiles.put` verify
 and write them. A *neighbour* is another fetch of the same content on this machine.
 
+This package does not import :mod:`peer.transfer.origin`. A download gets the pieces of an origin
+through a :class:`.interfaces.PieceSource` or a :class:`.downloader.FallbackSource`.
+
 * :mod:`.request` describes what a caller asks for.
 * :mod:`.downloader` runs one download. Read it first.
 * :mod:`.connections` starts and ends the connections, and :mod:`.connection` runs one of them.
 * :mod:`.pool` keeps the connections that all downloads of one peer share.
 * :mod:`.outcome` says what the end of a connection shows about its peer.
 * :mod:`.peer_table` chooses the peers to dial, and :mod:`.peer_search` asks the trackers for more.
-* :mod:`.last_resort` turns to a version's origin when no peer has it.
 * :mod:`.inviting` asks peers behind a router to connect to this one.
 * :mod:`.neighbours` lets only one of several neighbours use the network.
 * :mod:`.equal_pieces` requests one of several equal pieces, and copies it.

@@ -28,7 +28,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol
 
 from peer.content.manifest import Manifest, content_id, decode
 from peer.content.pieces import Run, Span
@@ -75,7 +75,6 @@ from tracker_raft.support.system import real_time as time
 
 if TYPE_CHECKING:
     from peer.transfer.delta.receiving import DeltaReceiver
-    from peer.transfer.download.last_resort import LastResort
 
 TICK_S = 0.1
 """The interval at which a download checks its time limits and reports progress."""
@@ -157,6 +156,22 @@ class DownloadOptions:
 DEFAULTS = DownloadOptions()
 
 
+class FallbackSource(Protocol):
+    """Brings a download the pieces that no peer has."""
+
+    @property
+    def works(self) -> bool:
+        """Whether the source is trying to get pieces now."""
+
+    @property
+    def trouble(self) -> str:
+        """Why the source has failed, for the download's error message, or empty text."""
+
+    def look(self, download: Download, scope: Scope, silent_s: float) -> None:
+        """Begin to work in ``scope`` if that is due after ``silent_s`` without progress. The
+        download calls this at each of its checks, so it must not block."""
+
+
 class Download:
     """The download of one content from other peers. Call :meth:`run` once."""
 
@@ -166,7 +181,7 @@ class Download:
     expects_data = True
     """Whether the download has a source or may soon have one, however slow the fleet is."""
     deltas: DeltaReceiver | None = None
-    last_resort: LastResort | None = None
+    last_resort: FallbackSource | None = None
     _copies: Copies | None = None
     _failure: P2PError | None = None
     _manifest_alone: Manifest | None = None

@@ -19,6 +19,8 @@ reading it.
 * :mod:`session`: HTTP requests; :mod:`connections`: pools, proxies and the address guard;
   :mod:`address`: keeps a signed address; :mod:`waking`: cancels a request;
   :mod:`credentials`: passwords and tokens of this user.
+* :mod:`last_resort`: turns to a version's origin when no peer has it; :mod:`known`: keeps what this
+  peer has learned by hashing origins. Every peer imports these two, so they load no HTTP library.
 * :mod:`whole`: reads without the swarm; :mod:`rereading`: reads a version whose copies are gone;
   :mod:`spool`: keeps the pieces that were hashed for that.
 * :mod:`redirects`: tells apart the files to which a redirect leads. Pure.

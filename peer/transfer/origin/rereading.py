@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import itertools
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -16,9 +16,9 @@ from typing import Final
 
 from peer.content.manifest import content_id
 from peer.transfer.download.downloader import Cancelled, Download
-from peer.transfer.download.last_resort import LastResort
 from peer.transfer.origin.draft import draft_of, listing_id
 from peer.transfer.origin.files import OriginChanged, OriginFile, describe_all
+from peer.transfer.origin.known import KnownOrigins
 from peer.transfer.origin.spool import Spool
 from peer.transfer.origin.turns import turn
 from peer.transfer.origin.whole import LoneReader, reading_alone
@@ -31,13 +31,19 @@ ANNOUNCED_S: Final = 3.0
 
 
 class Rereading:
-    """Brings ``download`` what it lacks of ``record``. It may set bytes aside in ``place``."""
+    """Brings ``download`` what it lacks of ``record``. It may set bytes aside in ``place``.
+    ``is_needed`` returns whether the download still lacks what no peer can send."""
 
     def __init__(
-        self, resort: LastResort, download: Download, record: FileRecord, place: Path | None
+        self,
+        known: KnownOrigins,
+        download: Download,
+        record: FileRecord,
+        place: Path | None,
+        is_needed: Callable[[Download], bool],
     ) -> None:
-        self._resort, self._download, self._record, self._place = resort, download, record, place
-        self._known = resort.known
+        self._known, self._download, self._record, self._place = known, download, record, place
+        self._is_needed = is_needed
 
     def run(self) -> None:
         self._bring_known()
@@ -58,7 +64,7 @@ class Rereading:
 
     def _is_needed_after(self, seconds: float) -> bool:
         self._pause(seconds)
-        return self._resort.is_needed(self._download)
+        return self._is_needed(self._download)
 
     def _read(self, reader: LoneReader, files: Sequence[OriginFile]) -> None:
         download, draft = self._download, draft_of(files)

@@ -9,8 +9,7 @@ from origin_world import NAME, quick_world
 from peer import NoSource
 from peer.pushing.request import PushRequest
 from peer.pushing.urls import UrlPublication
-from peer.transfer.download import last_resort
-from peer.transfer.origin import rereading, spool
+from peer.transfer.origin import last_resort, rereading, spool
 from tracker_raft import Conflict, LocalError, P2PError
 
 DATA = random.Random(3).randbytes(1_200_000)

@@ -13,7 +13,7 @@ from peer.pushing import run, served
 from peer.pushing.request import NotPushed, PushRequest
 from peer.pushing.restarts import takers
 from peer.pushing.urls import UrlPublication
-from peer.transfer.download import last_resort
+from peer.transfer.origin import last_resort
 
 DATA, STABLE = b"weights", f"{NAME}@stable"
 each_scheme = pytest.mark.parametrize("world", ["http", "hf", "oci"], indirect=True)

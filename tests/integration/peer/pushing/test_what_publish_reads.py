@@ -22,9 +22,8 @@ from peer import Peer
 from peer.pushing.request import NotPushed, PushRequest
 from peer.pushing.urls import UrlPublication
 from peer.tasks import Cancel, interrupted_by
-from peer.transfer.download import last_resort
 from peer.transfer.download.downloader import Cancelled
-from peer.transfer.origin import session
+from peer.transfer.origin import last_resort, session
 from peer.transfer.origin.draft import draft_of
 from peer.transfer.origin.files import (
     ATTEMPTS_MAX,

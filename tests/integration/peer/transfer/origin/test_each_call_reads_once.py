@@ -10,7 +10,7 @@ from origin_server import OriginServer
 from peer_limits import be_patient
 
 import peer
-from peer.transfer.download import last_resort
+from peer.transfer.origin import last_resort
 from tracker_raft import TrackerClient
 from tracker_raft.testing import ChaosCluster
 

@@ -2,64 +2,26 @@
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from peer.tasks.scope import Scope
-from peer.trackers import Trackers
 from peer.transfer.download.downloader import Download, NoSource
 from peer.transfer.download.interfaces import FindPeers
+from peer.transfer.origin.known import KnownOrigins
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import FileRecord, PeerRecord
 
-if TYPE_CHECKING:
-    from peer.transfer.origin.spool import Spool
-
-IDLE_S: Final = 300.0
-"""Pieces that were set aside are dropped after this time without use."""
 QUIET_S: Final = 1.0
 """The origin is first read after this time without a byte from a peer."""
 
 
-class KnownOrigins:
-    """What one peer has lately learned by hashing origins. ``allowed`` is its setting
-    ``origins``."""
-
-    def __init__(self, trackers: Trackers, allowed: Sequence[str], scope: Scope) -> None:
-        self.trackers, self.allowed, self._scope = trackers, allowed, scope
-        self.spools: dict[bytes, Spool] = {}
-        self.changed: deque[bytes] = deque(maxlen=256)
-        """The pairs of a draft id and a content id that have proved to differ."""
-        self._expiry: object = None
-        self._hashed: deque[tuple[FileRecord, bytes]] = deque(maxlen=8)
-
-    def add(self, record: FileRecord, encoded: bytes, spool: Spool) -> None:
-        self._hashed.appendleft((record, encoded))
-        self.spools[record.content] = spool
-        for content in self.spools.keys() - {one.content for one in self.records()}:
-            self.spools.pop(content, None)
-        with suppress(P2PError):  # the peer is closing
-            self._expiry = self._expiry or self._scope.every("origin-spools", self._expire)
-
-    def _expire(self, _now_s: float) -> float:
-        for content, spool in self.spools.copy().items():
-            if spool.idle_s > IDLE_S:
-                self.spools.pop(content, None)
-        return IDLE_S / 5
-
-    def records(self) -> list[FileRecord]:
-        return [record for record, _ in self._hashed.copy()]
-
-    def manifest_of(self, content: bytes) -> bytes:
-        return next((data for one, data in self._hashed.copy() if one.content == content), b"")
-
-
 class LastResort:
-    """Watches one download, which must ask :meth:`find_peers`. Without a ``record``, it looks one
-    up when it is needed. ``place`` is a directory for bytes that cannot be verified yet."""
+    """The :class:`~peer.transfer.download.downloader.FallbackSource` of one download, which must
+    ask :meth:`find_peers`. Without a ``record``, it looks one up when it is needed. ``place`` is a
+    directory for bytes that cannot be verified yet."""
 
     def __init__(
         self, known: KnownOrigins, record: FileRecord | None, find: FindPeers, place: Path | None
@@ -104,7 +66,7 @@ class LastResort:
         assert self._record is not None
         self._is_spent = True
         try:
-            Rereading(self, download, self._record, self._place).run()
+            Rereading(self.known, download, self._record, self._place, self.is_needed).run()
             self._has_read, self._is_spent = True, False
         except (P2PError, OSError) as error:
             self.trouble = f"its origin: {error}"
