@@ -103,6 +103,15 @@ def test_each_tag_is_guarded_until_the_commit(world):
     assert "d@stable" in refusal(slow)
 
 
+@each_version
+def test_a_new_first_tag_leaves_the_existing_tag_guarded(world):
+    done(world, "p3/a=poison")
+    slow = job(world, "p4/a=4", tags="run latest", stands_at="commit_stage")
+    world.operator.tag("d", "latest", 1)
+    slow.go_on()
+    assert world.files_of("latest") == files("p1/a=1 p2/a=1 p4/a=4")
+
+
 def test_the_oracle_notices_a_commit_without_guards(world, monkeypatch):
     monkeypatch.setattr(pushes, "_require_unmoved", lambda *_: None)
     with pytest.raises(NotSerial, match="lost the work"):
@@ -117,6 +126,18 @@ def test_a_base_of_another_name_may_change_files_but_drops_none(world):
     done(world, "p1/a=2")
     assert derive("own=2").pushed
     assert "'own'" in refusal(derive("other=3"))
+
+
+def test_a_base_of_another_name_makes_no_version_of_this_name_an_ancestor(world):
+    assert world.start(files("own=1"), "e", tag="side").pushed.version == 1
+    assert world.start(files("p3/a=3"), "e", base="d@v1", tag="t").pushed
+    assert "e@side" in refusal(world.start(files("p4/a=4"), "e", base="e@t", tag=["t", "side"]))
+
+
+@each_version
+def test_a_job_needs_no_tag_on_a_pinned_base(world):
+    assert world.start(files("p3/a=3"), "d", base="d@v1").pushed
+    assert newest(world) == files("p1/a=1 p2/a=1 p3/a=3")
 
 
 def test_a_tag_that_is_rolled_back_during_the_job_is_no_longer_merely_behind(world):
@@ -146,6 +167,18 @@ def test_a_job_whose_expectation_fails_at_the_commit_ends(world):
     terms = {"base": "d@v1", "tag": "latest", "expect": 1}
     assert world.start(files("p3/a=3"), "d", meta={"run": 1}, **terms).pushed
     assert "expected v1" in refusal(world.start(files("p3/a=3"), "d", meta={"run": 2}, **terms))
+
+
+@each_version
+@pytest.mark.parametrize("own", ["p3/a=3", "p4/a=4"], ids=["existing-result", "new-result"])
+def test_a_job_with_a_wrong_expectation_moves_no_tag(world, own):
+    done(world, "p3/a=3")
+    world.operator.tag("d", "stable", 1)
+    terms = {"base": "d@latest", "tag": "stable"}
+    assert "expected v2" in refusal(world.start(files(own), "d", expect=2, **terms))
+    assert world.operator.lookup("d@stable").version == 1
+    pushed = world.start(files(own), "d", expect=1, **terms).pushed
+    assert world.operator.lookup("d@stable").version == pushed.version
 
 
 # -- paths ----------------------------------------------------------------------------------------
@@ -275,6 +308,14 @@ def test_a_repeat_moves_all_its_tags_in_one_entry_and_makes_no_version(world):
     done(world, "p3/a=3", tags="side")
     assert done(world, "p1/a=1", tags="one latest two").version == 1
     assert commands.Tag.op not in world.jobs[-1].client.calls
+
+
+@pytest.mark.parametrize("world", [8], indirect=True)
+def test_a_repeat_on_older_trackers_makes_no_version_and_moves_only_the_other_tags(world):
+    done(world, "p3/a=3", tags="side")
+    repeat = world.start(files("p1/a=1"), "d", base="d@latest", tag=["latest", "run"])
+    assert repeat.pushed.version == world.operator.lookup("d@run").version == 1
+    assert repeat.client.calls.count(commands.Tag.op) == 1
 
 
 @pytest.mark.parametrize("is_later", [False, True])
