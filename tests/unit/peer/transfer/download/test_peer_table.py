@@ -96,6 +96,27 @@ def test_waiting_for_the_pool_is_not_held_against_the_peer(table):
     assert table.outlook(3600.0) is Outlook.BUSY
 
 
+@pytest.mark.parametrize("give_up", [Swarm.ban, Swarm.refused])
+def test_a_download_does_not_wait_for_a_busy_peer_that_it_has_given_up(table, give_up):
+    table.leave_busy(table["seeder0"], 0.0)
+    assert table.outlook(0.0) is Outlook.BUSY
+    give_up(table.swarm, "seeder0", "has failed")
+    assert table.outlook(0.0) is Outlook.NOTHING
+
+
+def test_a_connected_peer_is_a_source_unless_it_is_busy(table):
+    table.greet("seeder0")
+    table.swarm.busy("seeder0", until_s=1.0)
+    assert (table.outlook(0.0), table.outlook(1.0)) == (Outlook.BUSY, Outlook.SOURCE)
+
+
+@pytest.mark.parametrize(("answered", "is_held_back"), [(False, True), (True, False)])
+def test_a_retry_counts_only_if_the_pool_delays_a_peer_that_answered(table, answered, is_held_back):
+    table["seeder0"].answered, table["seeder0"].failures = answered, 1
+    table["seeder0"].connections.add(Dialled(LoanState.WAITING, is_held_back=is_held_back))
+    assert table.outlook(0.0) is Outlook.NOTHING
+
+
 def lag(table, seconds):
     for _ in range(30):
         table.swarm.lagged(seconds)
