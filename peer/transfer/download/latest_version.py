@@ -6,11 +6,13 @@ long fetch are skipped, and a missed notification does no harm.
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing
 from dataclasses import replace
 
 from peer.tasks import Cancel
+from peer.tasks.foreign import cancelled_by
 from tracker_raft.client import TrackerClient, Watch
 from tracker_raft.errors import BadRequest, Compacted, NotFound
 from tracker_raft.protocol.changes import Place
@@ -91,6 +93,8 @@ class Follow:
     It waits while the name does not exist, or its version is the last one :meth:`fetched`. Raises
     :class:`~tracker_raft.errors.Unavailable` when no tracker answered for ``deadline_s`` seconds,
     and :class:`BadRequest` for an invalid name.
+
+    The library no longer uses this class. It stays because earlier releases documented its module.
     """
 
     def __init__(
@@ -101,7 +105,7 @@ class Follow:
         deadline_s: float | None = None,
         retry_s: float = RETRY_S,
         on_wait: Callable[[FileRecord | None], object] | None = None,
-        cancel: Cancel | None = None,
+        cancel: threading.Event | None = None,
         on_answer: Callable[[], object] = lambda: None,
     ) -> None:
         """Prepare to follow ``name``.
@@ -151,8 +155,11 @@ class Follow:
         return self._follow(polls=True)
 
     def _follow(self, *, polls: bool) -> Iterator[FileRecord | None]:
-        limits = self._retry_s, self._deadline_s, self._cancel
-        with closing(Changes(self._client, self.name, *limits, self._on_answer)) as changes:
+        limits = self._retry_s, self._deadline_s
+        with (
+            cancelled_by(self._cancel) as cancel,
+            closing(Changes(self._client, self.name, *limits, cancel, self._on_answer)) as changes,
+        ):
             while not self._cancel.is_set():
                 changes.begin()
                 self.place = changes.place
