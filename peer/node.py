@@ -1201,7 +1201,7 @@ class Peer:
 
     def verify_staged(self, record: FileRecord) -> None:
         """Internal: check the signature of a staged version, as :meth:`verify` does, but record
-        nothing."""
+        nothing. The library no longer calls this method, which stays because it was released."""
         self._resolver.check_staged(record)
 
     def verify_earlier(self, record: FileRecord, asked: str) -> None:

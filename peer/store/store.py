@@ -274,6 +274,8 @@ class ContentStore:
 
         Raises :class:`NotFound`, :class:`BadRequest`, :class:`LocalError`, and :class:`DamagedFile`
         for a file that is out of use from now on; then the destination is as it was.
+
+        The library does not call this method, which stays because it was released.
         """
         with self.hold(content) as scanned:
             try:
