@@ -155,6 +155,7 @@ if TYPE_CHECKING:
     from tracker_raft.protocol.commands import RotateMode as RotateMode
     from tracker_raft.protocol.commands import SwitchState as SwitchState
     from tracker_raft.protocol.commands import TurnStep as TurnStep
+    from tracker_raft.protocol.failure_codes import FailureCode as FailureCode
     from tracker_raft.protocol.meta import Meta as Meta
     from tracker_raft.protocol.operation import Operation as Operation
     from tracker_raft.protocol.publishers import PublisherList as PublisherList
@@ -179,6 +180,7 @@ else:
             "Refused Removed SessionExpired ShuttingDown TooFewHosts TooLarge Unavailable "
             "UnknownOperation Unsupported",
             "protocol.changes": "Change",
+            "protocol.failure_codes": "FailureCode",
             "protocol.commands": "AccessRole AgentReport AgentState ContentId FetchState "
             "FileRecord Level NamespaceRole NewFile PeerRecord RequestState RolloutState "
             "RotateMode SwitchState TurnStep",

@@ -169,6 +169,9 @@ class Features:
     hanging_disks = Feature(9)
     """A host whose disk hangs loses its turn."""
 
+    failure_codes = Feature(10)
+    """An agent's failure carries a code (:mod:`tracker_raft.protocol.failure_codes`)."""
+
 
 # The same numbers, for code that has only a number: requests, clients and messages.
 MEMBERS_SINCE: Final = Features.logged_members.since

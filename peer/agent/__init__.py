@@ -58,6 +58,7 @@ A host reports:
 * :mod:`heartbeat` renews the lease, and reports progress and failures.
 * :mod:`copy_reports` reports the stored copies, and the references that are ready.
 * :mod:`reports` fits both kinds of report into their size limits. It is pure.
+* :mod:`causes` gives each error the code under which it is reported.
 * :mod:`stalls` reports the duties that wait for a hanging disk.
 * :mod:`labels_file` follows a file of labels that may change.
 * :mod:`signers` sets the label that says which signers this host accepts.

@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from peer.agent.causes import code_of
 from peer.agent.heartbeat import CALL_S, RETRY_S, Heartbeat
 from peer.agent.interfaces import Transfers
 from peer.agent.plan import Duty, is_staged
@@ -223,7 +224,7 @@ class AssignmentWatch:
     def _verdict(self, duty: Duty, now_s: float, *, is_earlier: bool = False) -> _Verdict:
         name, record = duty.reference, duty.record
         before = self._verdicts.get((name, duty.is_placed))
-        if before is not None and before.duty._replace(refusal="") != duty:
+        if before and before.duty._replace(refusal="", refusal_code=duty.refusal_code) != duty:
             before = None
         accepted = None if before is None or before.duty.refusal else before
         if accepted is not None and now_s - accepted.at_s < VERIFIED_S:
@@ -240,7 +241,7 @@ class AssignmentWatch:
             why = error if isinstance(error, P2PError) else BOUNDARY.met("verifying a name", error)
             if before is None or not before.duty.refusal:  # warn once, not at each check
                 _log.warning("%s is placed here, but cannot be fetched: %s", name, why)
-            duty = duty._replace(refusal=str(why))
+            duty = duty._replace(refusal=str(why), refusal_code=code_of(why))
         else:
             if is_staged(record):
                 self._staged.add(record.versioned)

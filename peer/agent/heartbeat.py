@@ -14,7 +14,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
-from peer.agent.reports import failures_of, in_turn
+from peer.agent.reports import codes_of, failures_of, in_turn
 from peer.tasks import Scope, interrupted_by
 from peer.trackers import Trackers
 from tracker_raft.client.features import if_supported, is_too_old
@@ -251,7 +251,9 @@ class Heartbeat:
         # If the outcome stays unknown, the next list is sent whatever it has.
         self._listed = dict.fromkeys(self._listed | wanted, "")
         with if_supported(), suppress(NotFound):
-            self._trackers.report_failures(self._peer, wanted, deadline_s=CALL_S)
+            self._trackers.report_failures(
+                self._peer, wanted, codes=codes_of(rest), deadline_s=CALL_S
+            )
             self._listed = wanted
             return True
         self._listed = {}
@@ -268,6 +270,7 @@ class Heartbeat:
             store_limit_bytes=self._limit_bytes,
             lease_s=lease_s,
             reports=reports,
+            codes=codes_of(reports),
             run=run,
             deadline_s=deadline_s,
         )

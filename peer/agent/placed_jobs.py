@@ -12,11 +12,13 @@ from concurrent.futures import Future
 from functools import partial
 from typing import Final
 
-from peer.agent.reports import cut_message
+from peer.agent.causes import code_of
+from peer.agent.reports import failure_report
 from peer.tasks import Cancel, Job, Jobs, Scope
 from peer.trackers import is_outage
 from tracker_raft.errors import P2PError
-from tracker_raft.protocol.agents import AgentReport, FetchState
+from tracker_raft.protocol.agents import AgentReport
+from tracker_raft.protocol.failure_codes import FailureCode
 from tracker_raft.protocol.placed_repos import mark_of
 from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.structs import dataclass
@@ -42,6 +44,7 @@ class _Placed:
     due_s: float = 0.0
     retries: int = 0
     failure: str = ""
+    code: FailureCode = FailureCode.OTHER
     percent: int | None = 0
     """How much of the name has been read, in percent. None means that it is done."""
     is_outdated: bool = False
@@ -112,7 +115,7 @@ class PlacedJobs:
         """Return a report of progress or failure for each name that is not done."""
         with self._lock:
             return [
-                AgentReport(mark_of(name), FetchState.FAILED, message=one.failure)
+                failure_report(mark_of(name), one.failure, code=one.code)
                 if one.failure
                 else AgentReport(mark_of(name), percent=one.percent)
                 for name, one in self._placed.items()
@@ -163,7 +166,8 @@ class PlacedJobs:
             if (error := done.exception()) is not None and is_outage(error):
                 pause_s = RETRY_S  # late trackers are no failure of the name
             elif isinstance(error, P2PError):
-                placed.failure, placed.percent = cut_message(error.message or error.code), 0
+                placed.failure, placed.percent = error.message or error.code, 0
+                placed.code = code_of(error)
                 pause_s = backoff_s(placed.retries, RETRY_S, RETRY_MAX_S)
                 placed.retries += 1
             elif placed.is_outdated:

@@ -33,6 +33,7 @@ from typing import Final, NamedTuple, Protocol
 from peer.agent.reports import failure_report, progress_report
 from peer.progress import Progress
 from tracker_raft.protocol.agents import WORKS, AgentReport, FetchState
+from tracker_raft.protocol.failure_codes import FailureCode
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.signatures import time_of
 from tracker_raft.protocol.staging import STAGED_AT_MS
@@ -88,6 +89,7 @@ class Duty(NamedTuple):
     a paced rollout, because no link may run ahead of that rollout."""
     check: int = 0
     """The number under which a push wants the stored files hashed again, or 0."""
+    refusal_code: FailureCode = FailureCode.OTHER
 
 
 class Action(Enum):
@@ -114,14 +116,17 @@ class Failure:
     retry_at_s: float
     is_delay: bool = False
     """If this is true, only the trackers were late, and the agent reports no failure."""
+    code: FailureCode = FailureCode.OTHER
 
     def report(self, content: bytes) -> AgentReport:
-        return failure_report(content, self.reason, self.retries)
+        return failure_report(content, self.reason, self.retries, code=self.code)
 
 
-def failure_after(before: Failure | None, reason: str, now_s: float) -> Failure:
+def failure_after(
+    before: Failure | None, reason: str, now_s: float, code: FailureCode = FailureCode.OTHER
+) -> Failure:
     retries = 0 if before is None or before.is_delay else before.retries + 1
-    return Failure(reason, retries, now_s + backoff_s(retries, RETRY_MIN_S, RETRY_MAX_S))
+    return Failure(reason, retries, now_s + backoff_s(retries, RETRY_MIN_S, RETRY_MAX_S), code=code)
 
 
 def delay_after(before: Failure | None, now_s: float) -> Failure:
@@ -320,7 +325,9 @@ def plan(seen: Observed) -> PassPlan:
     for duty in seen.duties:
         content = duty.record.content
         if duty.refusal:
-            failed.setdefault(content, failure_report(content, duty.refusal))
+            failed.setdefault(
+                content, failure_report(content, duty.refusal, code=duty.refusal_code)
+            )
         elif task := _task_for(
             duty, seen, prepared=memory.prepared, switched=switched, unchecked=unchecked
         ):

@@ -21,6 +21,7 @@ from functools import partial
 from typing import Any, Final
 
 from peer.agent.assignments import Assigned
+from peer.agent.causes import code_of
 from peer.agent.copy_reports import UNLISTED, UNLISTED_S, CopyReports
 from peer.agent.courses import Contents, Courses
 from peer.agent.fetches import ContentFetch, Fetches
@@ -56,6 +57,7 @@ from peer.trackers import Trackers, had_outage, is_outage
 from peer.transfer.download.downloader import NoSource
 from tracker_raft.errors import LocalError, NotFound, P2PError
 from tracker_raft.protocol.commands import AgentReport, FileRecord
+from tracker_raft.protocol.failure_codes import FailureCode
 from tracker_raft.protocol.failure_phrases import NO_PEER
 from tracker_raft.protocol.placed_repos import mark_of, no_mirror_for
 from tracker_raft.support.structs import dataclass
@@ -168,10 +170,9 @@ class Reconciler:
         except P2PError as error:
             self._warn("read the store", error)
             parts.switches.step(assigned, Versions(), now_s)  # other hosts may wait behind this one
-            failed = {one.record.content: str(error) for one in duties}
-            self._report(
-                assigned, PassPlan(reports=[*map(failure_report, failed, failed.values())])
-            )
+            contents = dict.fromkeys(one.record.content for one in duties)
+            failed = [failure_report(one, str(error), code=code_of(error)) for one in contents]
+            self._report(assigned, PassPlan(reports=[*failed]))
             return RETRY_S
         self._problems.pop("read the store", None)
         self._look_at_room(now_s)
@@ -232,7 +233,7 @@ class Reconciler:
 
     def _fail(self, task: Task, error: BaseException, now_s: float) -> None:
         before, memory = self._failures.get(task), self._memory
-        failure = failure_after(before, str(error), now_s)
+        failure = failure_after(before, str(error), now_s, code_of(error))
         if isinstance(error, LocalError):  # others may make room, or mend the disk, at any time
             failure = replace(failure, retry_at_s=min(failure.retry_at_s, now_s + LOCAL_RETRY_S))
         if task.action is not Action.FETCH:  # a fetch logs its own failure
@@ -370,7 +371,9 @@ class Reconciler:
             if self._is_delayed(task, NoSource(NO_SOURCE), now_s):
                 self._failures[task] = delay_after(before, now_s)
             else:
-                self._failures[task] = failure_after(before, NO_SOURCE, now_s)
+                self._failures[task] = failure_after(
+                    before, NO_SOURCE, now_s, FailureCode.NO_SOURCE
+                )
             self._drop(task)
         for task in decided.begin:
             try:
@@ -431,7 +434,10 @@ class Reconciler:
                 reports += origins.reports()
                 complete += origins.complete()
         if assigned is not None and parts.repos is None:
-            reports += (failure_report(mark_of(one), no_mirror_for(one)) for one in assigned.repos)
+            reports += (
+                failure_report(mark_of(one), no_mirror_for(one), code=FailureCode.NO_MIRROR)
+                for one in assigned.repos
+            )
         awaited = {one.record.content for one in (assigned.duties if assigned else ())}
         parts.serving.prefer(awaited)
         begun_s = max((one.at_s for one in self._begun.values()), default=-math.inf)

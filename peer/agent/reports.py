@@ -15,6 +15,7 @@ from tracker_raft.protocol.agents import (
     FetchState,
 )
 from tracker_raft.protocol.copies import CONTENTS_MAX
+from tracker_raft.protocol.failure_codes import FailureCode
 from tracker_raft.support.system.user_dirs import APP
 
 _CAUSE_BYTES: Final = 70
@@ -23,18 +24,33 @@ _CUT: Final = "..."
 _NOT_PRINTABLE: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 
 
+class FailureReport(AgentReport):
+    """The report of a failure. Its code is no field of the tuple, which older trackers read."""
+
+    code = FailureCode.OTHER
+
+
 def progress_report(content: bytes, moment: Progress) -> AgentReport:
     percent = 100 * moment.bytes_done // moment.bytes_total if moment.bytes_total else 0
     rate = round(moment.rate_bytes_s)
     return AgentReport(content, FetchState.FETCHING, min(percent, 100), rate)
 
 
-def failure_report(content: bytes, reason: str, retries: int = 0) -> AgentReport:
+def failure_report(
+    content: bytes, reason: str, retries: int = 0, *, code: FailureCode = FailureCode.OTHER
+) -> FailureReport:
     """Build the report that ``content`` has failed. Its text counts the attempts, so that a waiting
     client sees each new one."""
     count = f" (attempt {retries + 1})" if retries else ""
     message = cut_message(reason, MESSAGE_BYTES_MAX - len(count)) + count
-    return AgentReport(content, FetchState.FAILED, message=message)
+    report = FailureReport(content, FetchState.FAILED, message=message)
+    report.code = code
+    return report
+
+
+def codes_of(reports: Sequence[AgentReport]) -> dict[bytes, str]:
+    """Return the code of each failed content. The trackers show a content's first report."""
+    return {one.content: one.code for one in reversed(reports) if isinstance(one, FailureReport)}
 
 
 def cut_message(message: str, bytes_max: int = MESSAGE_BYTES_MAX) -> str:

@@ -23,6 +23,7 @@ from tracker_raft.client.transport.outages import reporting_outages
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.agents import AgentReport, FetchState
 from tracker_raft.protocol.commands import ready_mark
+from tracker_raft.protocol.failure_codes import FailureCode
 from tracker_raft.protocol.failure_phrases import DISK_HANGS
 from tracker_raft.protocol.placed_repos import mark_of
 
@@ -86,7 +87,7 @@ class Stalls:
         if age_s >= HANG_S:
             reason = f"{DISK_HANGS} for {HANG_S:.0f} s: {calls[oldest]}. Check it"
             stuck = (one for one in self._awaited_s if now_s - still_s[one] >= STILL_S)
-            failed += (failure_report(one, reason) for one in stuck)
+            failed += (failure_report(one, reason, code=FailureCode.DISK_HANGS) for one in stuck)
         self._heartbeat.overrule(failed)
         last_s = max(min(self._progress_s.values(), default=now_s), self._probed_s)
         if now_s - last_s >= PROBE_S and (self._probing is None or self._probing.done()):

@@ -22,6 +22,7 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from peer.agent.assignments import Assigned
+from peer.agent.causes import code_of
 from peer.agent.heartbeat import RETRY_S
 from peer.agent.paths import PlacedPaths
 from peer.agent.plan import LOCAL_RETRY_S, WRITES_MAX, Duty, Failure, failure_after
@@ -43,6 +44,7 @@ from peer.tasks import Cancel, Scope
 from tracker_raft.client.results import Turn
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.agents import AgentReport
+from tracker_raft.protocol.failure_codes import FailureCode
 from tracker_raft.protocol.turns import SwitchState
 
 START_S: Final = 2.0
@@ -170,7 +172,7 @@ class Switches:
             pauses[step] = _Pause(name, now_s + (FUTILE_S if is_futile else RETRY_S))
             return
         before = pauses[step].fault if step in pauses else None
-        fault = failure_after(before, str(error), now_s)
+        fault = failure_after(before, str(error), now_s, code_of(error))
         fault = replace(fault, retry_at_s=min(fault.retry_at_s, now_s + LOCAL_RETRY_S))
         if before is None or before.reason != fault.reason:
             self._on_event(f"{name.reference}: {error}")
@@ -271,7 +273,8 @@ class Switches:
     def _failure(self, name: Name, content: bytes) -> list[AgentReport]:
         if name.entry is not None and has_failed(name):
             is_final = name.entry.phase is not Phase.RETURNING and not self._steps.has_turns
-            return [failure_report(content, name.entry.failure)] if is_final else []
+            report = failure_report(content, name.entry.failure, code=FailureCode.SWITCH_FAILED)
+            return [report] if is_final else []
         is_switching = name.entry is not None and name.entry.phase is Phase.SWITCHING
         fault = None if is_switching and name.reference in self._running else self._fault(name)
         return [] if fault is None else [fault.report(content)]

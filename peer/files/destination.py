@@ -50,6 +50,10 @@ FreeBytes = Callable[[Path], int]
 _INTO = "To write below it, under the version's name: end the path with '/'. "
 
 
+class NoSpace(LocalError):
+    """The files of a fetch do not fit on the disk of its destination."""
+
+
 def free_bytes(directory: Path) -> int:
     """Return the bytes that an unprivileged user may still write to the file system of
     ``directory``."""

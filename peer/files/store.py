@@ -35,6 +35,7 @@ from peer.files import failpoints
 from peer.files.delivery import Delivery
 from peer.files.destination import (
     FreeBytes,
+    NoSpace,
     check_destination,
     check_kind,
     check_names,
@@ -481,7 +482,7 @@ class PieceFiles:
         have = make_room(self.destination, self.part, need, self._partial.entries, free)
         if have < need:
             more = f", {need} of them are still needed" if allocated or self.zeros else ""
-            raise LocalError(
+            raise NoSpace(
                 f"{NO_SPACE} for {self.destination}: it has {self.selected.size} bytes{more}, "
                 f"{have} are free in {self.part.parent}; nothing was fetched. Free some space, or "
                 f"name another place{room_taken(self.destination, self.part)}"

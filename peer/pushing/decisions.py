@@ -22,9 +22,8 @@ from peer.pushing.restarts import has_labels, takers
 from tracker_raft.client import AgentRecord, RolloutHost
 from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.old_failures import OldFailures
-from tracker_raft.client.trust.decision import is_refusal
 from tracker_raft.protocol.agents import AgentState
-from tracker_raft.protocol.failure_phrases import NO_PEER, lacks_room
+from tracker_raft.protocol.failure_codes import FailureCode
 from tracker_raft.protocol.placements import RolloutState
 
 RENEWALS_PER_LEASE: Final = 4
@@ -116,16 +115,16 @@ def is_held(found: VersionCopies) -> bool:
 
 def cures_for(hosts: Iterable[RolloutHost]) -> list[str]:
     """Return one piece of advice for each kind of failure among ``hosts``."""
-    failures = (one.message for one in hosts if one.state is RolloutState.FAILED)
+    failures = (one for one in hosts if one.state is RolloutState.FAILED)
     return [*dict.fromkeys(map(_cure_for, failures))]
 
 
-def _cure_for(failure: str) -> str:
-    if is_refusal(failure):
+def _cure_for(host: RolloutHost) -> str:
+    if host.has_failed_with(FailureCode.UNTRUSTED_SIGNER):
         return ADMIT
-    if lacks_room(failure):
+    if host.has_failed_with(FailureCode.NO_ROOM):
         return MORE_ROOM
-    return REACHABLE if NO_PEER in failure else SEE_HOSTS
+    return REACHABLE if host.has_failed_with(FailureCode.NO_SOURCE) else SEE_HOSTS
 
 
 def all_refuse_strangers(able: Iterable[AgentRecord], holders: Collection[str]) -> bool:

@@ -17,7 +17,7 @@ from tracker_raft.protocol.commands import (
     RetentionOf,
     SetOwnRetention,
 )
-from tracker_raft.protocol.failure_phrases import lacks_room
+from tracker_raft.protocol.failure_codes import FailureCode
 from tracker_raft.support.output.units import size
 
 ASK_S: Final = 2.0
@@ -62,7 +62,7 @@ def set_after_push(client: TrackerClient, record: FileRecord, keep: int | None) 
 
 def taking_the_room(client: TrackerClient, name: str, hosts: Iterable[RolloutHost]) -> str:
     """Say which versions fill the hosts that have no room, or return empty text."""
-    full = [one.peer for one in hosts if lacks_room(one.message)][:HOSTS_ASKED]
+    full = [one.peer for one in hosts if one.has_failed_with(FailureCode.NO_ROOM)][:HOSTS_ASKED]
     with suppress(P2PError):
         return listed(in_the_way((o for peer in full for o in staying_on(client, peer, ())), name))
     return ""

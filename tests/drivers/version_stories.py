@@ -81,10 +81,9 @@ class Story(Driver):
         self.machine = self.machine.for_new_cluster(10**6)
         self.session = self.open()
 
-    def register(self, peers, host="", lease_ms=HOUR_MS, reports=(), **more):
+    def register(self, peers, host="", lease_ms=HOUR_MS, reports=()):
         for peer in peers:
-            said = ops.RegisterAgent(peer, host or peer, lease_ms=lease_ms, reports=reports)
-            self.write(said.to_wire() | more)
+            self.write(ops.RegisterAgent(peer, host or peer, lease_ms=lease_ms, reports=reports))
 
     def report(self, peer, *labels, **more):
         revision = self.query(ops.ReadHeldCopies(peer))["revision"]
@@ -438,6 +437,18 @@ def disk_hangs_in_a_turn(log):
     log.serve("ab")
     log.say("a", 2, "ask")
     log.register("a", reports=((content("2"), "failed", 0, 0, "the disk has not answered"),))
+
+
+@story(6)
+def failures_have_codes(log):
+    log.serve("ab", at_once=2)
+    log.say("ab", 2, "ask")
+    log.say("b", 2, "failed")
+    codes = {"codes": ((content("2"), "disk_hangs"),)}
+    said = ops.ReportAgent("a", "a", reports=((content("2"), "failed", 0, 0, "stuck"),)).to_wire()
+    log.write(said | codes, ops.ReportFailures("a", ((content("2"), "stuck"),)).to_wire() | codes)
+    log.noted.append(log.machine.placements.says_nothing_new(ops.parse(said | codes), None))
+    log.note(ops.ReadRollout(STABLE), lambda found: [one.get("code") for one in found["hosts"]])
 
 
 @story(6)

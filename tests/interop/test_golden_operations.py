@@ -25,6 +25,7 @@ GOLDEN = Path(__file__).with_name("golden_operations.json")
 LATER_FIELDS = {
     "set_retention": " trim=False",
     "note_backup": " index=0",
+    "report_agent": " codes=()",
     "versions": " before=0",
     "place": " ahead=False at_once=0 at_once_percent=0",
     "agents": " with_keys=False",
@@ -33,8 +34,8 @@ LATER_FIELDS = {
     "publish_many": " meta=''",
     "bind_origin": " meta=''",
 }
-"""In a write, trackers refuse any value but the default until the cluster version says that all
-know the field."""
+"""In a write, trackers refuse or ignore any value but the default until the cluster version says
+that all know the field."""
 ROLES = {"olga": "operator", "ann": "publisher", "bob": "publisher", "n1": "tracker"}
 KEYS = {name: sha256(name.encode()).hexdigest() for name in (*ROLES, "eve", "fay")}
 ACTORS = [None, *(Actor(ROLES[name], name, KEYS[name], "h") for name in ("olga", "ann", "bob"))]

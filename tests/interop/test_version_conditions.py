@@ -88,13 +88,13 @@ def test_forcing_a_condition_changes_a_recorded_log(to):
 
 @pytest.mark.parametrize(
     "migration",
-    [one for one in upgrades.MIGRATIONS if one.feature.since <= RELEASED],
+    [one for one in upgrades.MIGRATIONS if one.version <= RELEASED],
     ids=lambda one: one.run.__name__,
 )
 def test_leaving_out_a_migration_changes_a_recorded_log(migration, monkeypatch):
     others = [one for one in upgrades.MIGRATIONS if one is not migration]
     monkeypatch.setattr(upgrades, "MIGRATIONS", others)
-    assert any(differs(name) for name in SHORT if name.endswith(f"-to-{migration.feature.since}"))
+    assert any(differs(name) for name in SHORT if name.endswith(f"-to-{migration.version}"))
 
 
 def test_the_state_machine_compares_no_version_numbers():

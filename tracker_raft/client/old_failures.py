@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import Final
 
 from tracker_raft.client.results import Rollout, RolloutHost
-from tracker_raft.protocol.failure_phrases import lacks_room
+from tracker_raft.protocol.failure_codes import FailureCode
 from tracker_raft.protocol.placements import RolloutState
 
 RETRIED_S: Final = 65.0
@@ -35,12 +35,12 @@ class OldFailures:
     def __init__(
         self, hosts: Iterable[RolloutHost], now_s: float, refusal_s: float = RETRIED_S
     ) -> None:
+        failed = [*filter(_has_failed_to_fetch, hosts)]
         self._until_s = {
             (one.peer, one.message): now_s + (refusal_s if one.refuses_signer else RETRIED_S)
-            for one in hosts
-            if _has_failed_to_fetch(one)
+            for one in failed
         }
-        self._full = {peer for peer, message in self._until_s if lacks_room(message)}
+        self._full = {one.peer for one in failed if one.has_failed_with(FailureCode.NO_ROOM)}
         self._freed_at_s = now_s + FREED_S
 
     def as_waiting(self, hosts: tuple[RolloutHost, ...], now_s: float) -> tuple[RolloutHost, ...]:
@@ -63,7 +63,7 @@ class OldFailures:
         """Return ``found`` with the hosts whose failures predate the wait shown as waiting. Such a
         host blocks nothing until it has retried, even if it is down."""
         for one in found.hosts if now_s < self._freed_at_s else ():
-            if one.peer in self._full and lacks_room(one.message):
+            if one.peer in self._full and one.has_failed_with(FailureCode.NO_ROOM):
                 self._until_s.setdefault((one.peer, one.message), now_s + RETRIED_S)
         hosts = self.as_waiting(found.hosts, now_s)
         old = {peer for peer, _ in self._until_s}

@@ -6,7 +6,6 @@ from collections.abc import Iterator, Mapping
 from dataclasses import field
 from datetime import UTC, datetime
 
-from tracker_raft.client.trust.decision import is_refusal
 from tracker_raft.protocol.commands import (
     AccessRole,
     AgentState,
@@ -17,6 +16,7 @@ from tracker_raft.protocol.commands import (
     RolloutState,
     SwitchState,
 )
+from tracker_raft.protocol.failure_codes import FailureCode, is_caused_by
 from tracker_raft.protocol.meta import NO_META
 from tracker_raft.protocol.releases import ReleaseState
 from tracker_raft.support import deprecated
@@ -306,13 +306,21 @@ class RolloutHost(AsJson):
     take."""
     behind: int = 0
     """How many releases have begun since the one that the host runs."""
+    code: str = ""
+    """The :class:`FailureCode` of the host's failure. It is empty without a failure, below cluster
+    version 10, and for the fetches of agents before release 0.9.0."""
+
+    def has_failed_with(self, cause: FailureCode) -> bool:
+        """Whether the host's failure has this cause. Unlike a comparison with ``code``, this also
+        recognises the messages of older agents about room, sources, disks and signers."""
+        return is_caused_by(cause, self.code, self.message)
 
     @property
     def refuses_signer(self) -> bool:
         """Whether the host has failed because it does not trust the version's signer. No retry
         changes that."""
         is_fetch_failure = self.state is RolloutState.FAILED and self.switch is None
-        return is_fetch_failure and is_refusal(self.message)
+        return is_fetch_failure and self.has_failed_with(FailureCode.UNTRUSTED_SIGNER)
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,13 +19,14 @@ from tracker_raft.machine.placement.rollouts.releases import COMPLETE, UNDONE, H
 from tracker_raft.machine.placement.rollouts.rollout import Rollout
 from tracker_raft.machine.placement.rollouts.rows import QUEUED, GoodRow, HostRow
 from tracker_raft.machine.tables import Tables
-from tracker_raft.versions import Feature, Features
+from tracker_raft.versions import Features
 
 
 class Migration(NamedTuple):
-    """A step that runs when ``feature`` begins. It receives the tables and the logical time."""
+    """A step that runs when the cluster reaches ``version``. It receives the tables and the
+    logical time."""
 
-    feature: Feature
+    version: int
     run: Callable[[Tables, int], None]
     rules: int | None = None
     """The cluster version whose rules apply while it runs. None means the version that the cluster
@@ -36,7 +37,7 @@ def raise_version(tables: Tables, version: int, now_ms: int) -> None:
     """Bring the state to the cluster version ``version``, unless it has that or a later one."""
     features, before = tables.features, tables.features.version
     for migration in MIGRATIONS:
-        if before < migration.feature.since <= version:
+        if before < migration.version <= version:
             features.version = migration.rules or version
             migration.run(tables, now_ms)
     features.version = max(before, version)
@@ -196,13 +197,13 @@ def _ask_for_reports(tables: Tables, now_ms: int) -> None:
 
 
 MIGRATIONS: Final = (
-    Migration(Features.counted_copies, _make_demands, rules=4),
-    Migration(Features.served_copies, _count_only_served, rules=5),
-    Migration(Features.host_records, _record_hosts, rules=6),
-    Migration(Features.releases, _settle_rollouts, rules=6),
-    Migration(Features.releases, _record_releases, rules=7),
-    Migration(Features.served_copies, _repair_copies),
-    Migration(Features.serving_hosts, _assume_servers),
-    Migration(Features.requested_trims, _begin_sweep),
-    Migration(Features.copy_checks, _ask_for_reports),
+    Migration(Features.counted_copies.since, _make_demands, rules=4),
+    Migration(Features.served_copies.since, _count_only_served, rules=5),
+    Migration(Features.host_records.since, _record_hosts, rules=6),
+    Migration(Features.releases.since, _settle_rollouts, rules=6),
+    Migration(Features.releases.since, _record_releases, rules=7),
+    Migration(Features.served_copies.since, _repair_copies),
+    Migration(Features.serving_hosts.since, _assume_servers),
+    Migration(Features.requested_trims.since, _begin_sweep),
+    Migration(Features.copy_checks.since, _ask_for_reports),
 )

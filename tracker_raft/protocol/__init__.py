@@ -49,7 +49,8 @@ The rest are formats and phrases that both sides must agree on:
   and of placed repositories and images. :mod:`.image_names` has the grammar of images.
   :mod:`.wide_tags` handles the tags that older releases cannot read.
 * :mod:`.plain_words` names each operation for error messages. :mod:`.revocation` recognises the
-  refusal of a revoked certificate, and :mod:`.failure_phrases` the reasons why an agent failed.
+  refusal of a revoked certificate.
+* :mod:`.failure_codes` says why an agent has failed. Older releases use :mod:`.failure_phrases`.
 * :mod:`.log_view` shows entries to people, and :mod:`.backup_format` defines the file of a backup.
 
 ``docs/internals/protocol.md`` specifies the protocol for authors of other clients.

@@ -7,12 +7,14 @@ labels. :func:`tracker_raft.support.values.labels_of` reads them as people type 
 
 from __future__ import annotations
 
+import dataclasses
 import re
 from enum import StrEnum
 from typing import Final, NamedTuple
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import BadRequest, Unsupported
+from tracker_raft.protocol.failure_codes import Codes, check_codes
 from tracker_raft.protocol.fields import (
     INTEGER_MAX,
     LABEL_BYTES_MAX,
@@ -136,6 +138,8 @@ class ReportAgent(Operation):
     lease_ms: int = 60_000
     reports: tuple[AgentReport, ...] = ()
     """One report for each content that the agent is fetching or cannot get."""
+    codes: Codes = dataclasses.field(default=(), kw_only=True)
+    """The codes of the failures among the reports. They are ignored before cluster version 10."""
 
     def __post_init__(self) -> None:
         check_peer(self.peer)
@@ -149,6 +153,7 @@ class ReportAgent(Operation):
             raise BadRequest(f"reports are {brief(self.reports)}, expected {REPORTS_MAX} at most")
         for report in self.reports:
             check_report(report)
+        check_codes(self.codes, REPORTS_MAX)
 
 
 @read("agents", role=READER)

@@ -14,6 +14,7 @@ import msgpack
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.agents import MESSAGE_BYTES_MAX, ReportAgent, check_labels
+from tracker_raft.protocol.failure_codes import Codes, check_codes
 from tracker_raft.protocol.fields import (
     INTEGER_MAX,
     LABEL_BYTES_MAX,
@@ -142,6 +143,8 @@ class ReportFailures(Operation):
     peer: str
     failures: tuple[tuple[bytes, str], ...] = ()
     """Pairs of a content id and the reason why the agent cannot get that content."""
+    codes: Codes = ()
+    """The codes of these failures. They are ignored before cluster version 10."""
 
     def __post_init__(self) -> None:
         check_peer(self.peer)
@@ -152,6 +155,7 @@ class ReportFailures(Operation):
                 raise BadRequest(f"a failure is {brief(failure)}, expected content and message")
             check_content("content", failure[0])
             check_text("message", failure[1], MESSAGE_BYTES_MAX)
+        check_codes(self.codes, FAILURES_MAX)
 
 
 @write("release_copies", since=4, role=READER, names=None, phrase=None)

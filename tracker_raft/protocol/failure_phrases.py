@@ -1,7 +1,7 @@
-"""The phrases by which a push recognises why an agent failed to get a version. Pure.
+"""The phrases by which releases before 0.9.0 recognise why an agent has failed. Pure.
 
-An agent reports a failure as text, and a push chooses its advice by these phrases. Agents and
-publishers of earlier releases send and expect the same words, so they must not change.
+Their agents, trackers and publishers send and expect these words, so the messages keep them. Add no
+phrase here: a new rule reads a code (:mod:`.failure_codes`).
 """
 
 from __future__ import annotations
@@ -17,6 +17,8 @@ NO_PEER: Final = "no peer"
 """The phrase in a failure report when no peer has sent the files."""
 DISK_HANGS: Final = "the disk has not answered"
 """The phrase in a failure report when a call to the disk hangs. The trackers act on it."""
+UNTRUSTED: Final = "Untrusted signer"
+"""The phrase in a failure report when the host refuses the signer."""
 
 LAPSED: Final = "has lapsed"
 """Marks the refusal to renew a key that is not revoked, so that a join keeps that key."""

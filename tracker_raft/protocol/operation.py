@@ -98,13 +98,13 @@ class Operation:
     @classmethod
     def from_wire(cls, message: Mapping[str, Any]) -> Self:
         """Decode the fields of this operation. Raises :class:`BadRequest`."""
-        values = []
+        values = {}
         for name, default in _fields(cls):
             value = message.get(name, default)
             if value is dataclasses.MISSING:
                 raise BadRequest(f"{cls.op} lacks {name!r}")
-            values.append(value)
-        return cls(*values)
+            values[name] = value
+        return cls(**values)
 
     # As a dataclass has them. Generating them for each operation would delay every command.
 

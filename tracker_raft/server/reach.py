@@ -31,6 +31,7 @@ from tracker_raft.config import Address
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol.agents import REPORTS_MAX, AgentReport, FetchState, ReportAgent
 from tracker_raft.protocol.commands import Join, JoinMany
+from tracker_raft.protocol.failure_codes import FailureCode
 from tracker_raft.support.net import own_addresses
 
 HOSTS_MAX: Final = 64
@@ -85,10 +86,14 @@ class Reach:
             return said
         failed = {one.content: one for one in said.reports if one.state == FetchState.FAILED}
         lacked = self._machine().placements.copies.demands.lacked_by(said.peer)
-        for content in sorted({one.content for one in lacked}):
-            failed.setdefault(content, AgentReport(content, FetchState.FAILED, message=CUT_OFF))
-        reports = [*failed.values(), *(one for one in said.reports if one.content not in failed)]
-        return replace(said, reports=tuple(islice(reports, REPORTS_MAX)))
+        codes = dict(said.codes)
+        for content in sorted({one.content for one in lacked} - failed.keys()):
+            failed[content] = AgentReport(content, FetchState.FAILED, message=CUT_OFF)
+            codes[content] = FailureCode.UNREACHABLE
+        others = (one for one in said.reports if one.content not in failed)
+        reports = (*failed.values(), *others)[:REPORTS_MAX]
+        coded = ((one.content, codes[one.content]) for one in reports if one.content in codes)
+        return replace(said, reports=reports, codes=tuple(coded))
 
     def must_lapse(self, peer: str, is_near: bool) -> bool:
         """Return whether an agent's lease must not be renewed, because it lists a whole copy that

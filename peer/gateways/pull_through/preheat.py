@@ -19,10 +19,12 @@ from peer.gateways.pull_through.blob import Blob
 from peer.gateways.pull_through.fetch import FileFetch
 from peer.gateways.pull_through.files import BlobFiles
 from peer.store import ContentStore
+from peer.store.refusal import NoRoom
 from peer.tasks import Cancel, Scope, wait_for
 from peer.transfer.download.downloader import Cancelled
-from tracker_raft.errors import LocalError, P2PError
+from tracker_raft.errors import P2PError
 from tracker_raft.protocol.agents import AgentReport
+from tracker_raft.protocol.failure_codes import FailureCode
 from tracker_raft.protocol.placed_repos import (
     is_image,
     mark_of,
@@ -100,7 +102,10 @@ class Preheat:
         self._look_for_losses()
         self._files.place_private(self.contents())
         unserved = (name for name in self._assigned if is_image(name) not in self._jobs)
-        found = [failure_report(mark_of(name), no_mirror_for(name)) for name in unserved]
+        found = [
+            failure_report(mark_of(name), no_mirror_for(name), code=FailureCode.NO_MIRROR)
+            for name in unserved
+        ]
         return found + [one for jobs in self._jobs.values() for one in jobs.reports()]
 
     def complete(self) -> list[str]:
@@ -140,7 +145,7 @@ class Preheat:
             blobs = source.blobs(name)
             contents = self._fetch(without_round(name), blobs, cancel, on_progress)
             if blobs and not all(map(self._files.store_of(blobs[0]).make_durable, contents)):
-                raise LocalError(
+                raise NoRoom(
                     "the store has no room for all of its files at once; raise the agent's "
                     "--limit, or free disk space"
                 )

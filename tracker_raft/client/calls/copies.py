@@ -316,13 +316,21 @@ class CopyCalls:
         )
 
     def report_failures(
-        self, peer: str, failures: Mapping[bytes, str], *, deadline_s: Duration | None = None
+        self,
+        peer: str,
+        failures: Mapping[bytes, str],
+        *,
+        codes: Mapping[bytes, str] | None = None,
+        deadline_s: Duration | None = None,
     ) -> None:
         """Replace the list of the contents that agent ``peer`` cannot get, each with the reason.
+        ``codes`` is as in :meth:`report_agent`.
 
         Needs cluster version 5. Raises :class:`NotFound` unless the agent is registered.
         """
-        operation = commands.ReportFailures(peer, tuple(sorted(failures.items())))
+        operation = commands.ReportFailures(
+            peer, tuple(sorted(failures.items())), tuple((codes or {}).items())
+        )
         self.call(operation, deadline_s=deadline_s)
 
     def release_copies(

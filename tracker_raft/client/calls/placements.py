@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any
@@ -305,6 +305,7 @@ class PlacementCalls:
         store_limit_bytes: Size | None = None,
         lease_s: Duration = 60.0,
         reports: Sequence[AgentReport] = (),
+        codes: Mapping[bytes, str] | None = None,
         run: int = 0,
         deadline_s: Duration | None = None,
     ) -> float:
@@ -314,7 +315,8 @@ class PlacementCalls:
         Repeat the call after each third of that time. A report with nothing new costs the trackers
         almost nothing. ``reports`` has one item for each content that the agent fetches or cannot
         get, and replaces the earlier ones. ``run`` is a random number that registers the agent as
-        one that reports its copies. That needs cluster version 4.
+        one that reports its copies. That needs cluster version 4. ``codes`` has the
+        :class:`FailureCode` of each failed content, and is ignored before cluster version 10.
         """
         make = partial(commands.RegisterAgent, run=run) if run else commands.ReportAgent
         operation = make(
@@ -325,6 +327,7 @@ class PlacementCalls:
             in_bytes(store_limit_bytes) or 0,
             milliseconds("lease_s", lease_s),
             tuple(reports),
+            codes=tuple((codes or {}).items()),
         )
         return read_reply(operation, self.call(operation, deadline_s=deadline_s), lease_of)
 
@@ -454,6 +457,7 @@ def rollout_host(row: dict[str, Any]) -> RolloutHost:
         server=row.get("server") is True,
         restarting=row.get("restarting") is True,
         behind=_optional(row, "behind"),
+        code=str(row.get("code", "")),
     )
 
 

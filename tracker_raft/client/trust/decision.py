@@ -31,6 +31,7 @@ from typing import Final, NamedTuple
 from tracker_raft.client.trust.delegation import Pinned
 from tracker_raft.errors import BadRequest, NotTrusted
 from tracker_raft.protocol.commands import FileRecord, brief, namespace_of, split_reference
+from tracker_raft.protocol.failure_phrases import UNTRUSTED
 from tracker_raft.protocol.meta import meta_text
 from tracker_raft.protocol.signatures import Signature
 from tracker_raft.protocol.staging import STAGED_AT_MS
@@ -41,7 +42,6 @@ KEY_CHARS_MIN: Final = 16
 """The fewest digits of a key id that may select a key. An attacker could make a key that matches
 fewer."""
 NOTHING: Final = "Nothing was fetched"
-UNTRUSTED: Final = "Untrusted signer"
 _ANY_END: Final = "*"
 """The suffix that marks a remembered signer as typed by a user. Such a signer is the beginning of a
 key id, and holds for any cluster."""
@@ -51,6 +51,10 @@ _KEY: Final = re.compile(rf"[0-9a-f]{{{KEY_CHARS_MIN},64}}")
 def signers_of(signed_by: str | Sequence[str]) -> tuple[str, ...]:
     """Return ``signed_by`` as a tuple, whether the caller gave one signer or several."""
     return (signed_by,) if isinstance(signed_by, str) else tuple(signed_by)
+
+
+class UntrustedSigner(NotTrusted):
+    """The signature is valid, but this user does not accept its key. Repeating does not help."""
 
 
 class Known(NamedTuple):
@@ -143,11 +147,6 @@ def admitting(keys: Sequence[str], namespace: str, known: Sequence[Known]) -> Se
     """Return ``known`` with ``keys``, or their beginnings, added as trusted signers for
     ``namespace``."""
     return _merged(known, (Known(key + _ANY_END, 0, 0, "", f"{namespace}/") for key in keys))
-
-
-def is_refusal(text: str) -> bool:
-    """Whether an error or an agent's report refuses a signer. Repeating does not help then."""
-    return UNTRUSTED in text
 
 
 def admit_command(name: str, signers: Iterable[str]) -> str:
@@ -343,7 +342,7 @@ def _unlisted(one: Known, pinned: Pinned, offered: Pinned | None) -> NotTrusted:
         if is_former
         else _cure("an owner of the namespace", grant_command(one.name, one.signer))
     )
-    return NotTrusted(f"{cure}. {what}. {NOTHING}")
+    return UntrustedSigner(f"{cure}. {what}. {NOTHING}")
 
 
 def _by_owner(what: str, one: Known, offered: Pinned | None, cure: str = "") -> NotTrusted | None:
@@ -354,7 +353,7 @@ def _by_owner(what: str, one: Known, offered: Pinned | None, cure: str = "") -> 
     owner = offered.vouchers[-1][:KEY_CHARS_MIN]
     fetch = shlex.join(["p2p-cluster", "path", one.reference, "--signed-by", owner])
     cure = cure or _cure("this host's user", fetch)
-    return NotTrusted(
+    return UntrustedSigner(
         f"{cure}. {what}. {NOTHING}. It is in a list signed by key {owner}. If you know that this "
         f"key owns {offered.newest.namespace!r}: --signed-by {owner}, in Python signed_by={owner!r}"
     )
@@ -368,4 +367,5 @@ def _refusal(what: str, *signers: Known) -> NotTrusted:
     accept = list(dict.fromkeys(one.signer[:KEY_CHARS_MIN] for one in signers)) or [ANYBODY]
     options = " ".join(f"--signed-by {one}" for one in accept)
     argument = repr(accept[0] if len(accept) == 1 else accept)
-    return NotTrusted(f"{what}. {NOTHING}. {unless}: {options}, in Python signed_by={argument}")
+    kind = UntrustedSigner if signers else NotTrusted
+    return kind(f"{what}. {NOTHING}. {unless}: {options}, in Python signed_by={argument}")

@@ -7,7 +7,7 @@ from typing import Final, TypeAlias
 
 from tracker_raft.client.results import Rollout, RolloutHost, SwitchFailure
 from tracker_raft.client.verdict.tally import NAMED_MAX
-from tracker_raft.protocol.failure_phrases import lacks_room
+from tracker_raft.protocol.failure_codes import FailureCode
 from tracker_raft.protocol.fields import split_reference
 from tracker_raft.protocol.placed_repos import repo_url
 from tracker_raft.support.output.hints import quoted_command
@@ -46,7 +46,7 @@ def while_retrying(found: Rollout, hosts: Sequence[Culprit], *, are_all: bool) -
 
 
 def after_failed_fetch(host: RolloutHost) -> str:
-    if not lacks_room(host.message):
+    if not host.has_failed_with(FailureCode.NO_ROOM):
         return FETCH_RETRIED
     unplace, remove = quoted_command("unplace", "NAME"), quoted_command("rm", "NAME@vN")
     return f"{FETCH_RETRIED}. If other names fill the store, run {unplace} or {remove}"

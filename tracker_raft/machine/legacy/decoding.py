@@ -62,3 +62,5 @@ def _unknown_fields(op: str, features: Features) -> Iterator[str]:
         yield "trim"
     if op == "note_backup" and not features.backup_contents:
         yield "index"
+    if not features.failure_codes:
+        yield "codes"

@@ -210,6 +210,8 @@ class PlacementTable(TimedPart):
 
     def says_nothing_new(self, said: ReportAgent, actor: Actor | None) -> bool:
         """Whether a report only renews the lease. One with a rate also shows progress."""
+        if not self._features.failure_codes:
+            said = replace(said, codes=())
         agent = self._agents.live(said.peer)
         moves = any(AgentReport(*one).rate_bytes_s for one in said.reports)
         return agent is not None and agent.repeats(said, actor) and not moves

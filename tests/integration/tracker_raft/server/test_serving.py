@@ -139,6 +139,7 @@ GOOD: Final[dict[str, Any]] = {
     "replace": True,
     "replaces": [True, True],
     "reports": [],
+    "codes": [],
     "failures": [],
     "request": b"request",
     "requests_s": 0,

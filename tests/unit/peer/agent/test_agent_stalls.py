@@ -56,15 +56,16 @@ def test_a_disk_that_holds_up_all_loops_is_reported_until_it_answers(host, monke
             host.wait(int(HANG_S) - 11)
             early = states(host, "a", "later")
             host.wait(int(LEASE_S - HANG_S))
-            return early, states(host, "old", "a", "later"), host.state("a")[1]
+            return early, states(host, "old", "a", "later"), host.trackers.rollout("a").hosts[0]
 
     results = hang(monkeypatch, call, meanwhile)
     content = host.place("a", "a")
     host.wait(6)
-    ((early, late, message),) = results
+    ((early, late, said),) = results
     assert "failed" not in early
     assert late == ["has", "failed", "failed"]
-    assert message.startswith("the disk has not answered for 45 s: ")
+    assert said.message.startswith("the disk has not answered for 45 s: ")
+    assert said.code == "disk_hangs"
     assert states(host, "old", "a", "later") == ["has"] * 3
     host.trackers.unplace("a")
     host.wait(2)

@@ -42,6 +42,22 @@ def test_a_failure_of_the_hosts_has_its_cure(failure, cure):
     assert failure in decisions.not_held(found, decision, "m", "nothing was published")
 
 
+@pytest.mark.parametrize(
+    ("code", "cure"),
+    [
+        ("no_room", decisions.MORE_ROOM),
+        ("untrusted_signer", decisions.ADMIT),
+        ("no_source", decisions.REACHABLE),
+        ("other", decisions.SEE_HOSTS),
+        ("of_a_later_release", decisions.SEE_HOSTS),
+    ],
+)
+def test_the_code_of_a_failure_chooses_the_cure_whatever_its_message_says(code, cure):
+    for message in ("", f"cannot write /data/no room/no peer/{UNTRUSTED}"):
+        host = RolloutHost("p", "h", RolloutState.FAILED, message=message, code=code)
+        assert decisions.cures_for([host]) == [cure]
+
+
 def test_a_time_limit_advises_a_repeat_only_while_hosts_are_at_work():
     assert Waiting(WAITING, 0, 5).next(WAITING, 4).step is Step.WAIT
     assert Waiting(WAITING, 0, 5).next(WAITING, 5).cure == decisions.MORE_TIME

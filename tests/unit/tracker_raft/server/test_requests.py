@@ -209,7 +209,7 @@ def test_a_tracker_that_is_behind_logs_a_write_as_the_others_do(applied, operati
 
     def catch_up(level, seen, deadline_s, done, **more):
         assert level is Level.LINEARIZABLE
-        behind.replica.machine.features.version = NEWEST
+        behind.replica.machine.version = NEWEST
         done(None)
 
     behind.replica.read = catch_up

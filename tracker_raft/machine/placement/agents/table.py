@@ -38,6 +38,7 @@ from tracker_raft.protocol.agents import (
     parse_labels,
 )
 from tracker_raft.protocol.copies import Drain
+from tracker_raft.protocol.failure_codes import Codes
 
 ENDED_MAX: Final = 100
 """The most agent leases that one entry ends, which takes up to 30 ms with many placements."""
@@ -53,21 +54,25 @@ class About(NamedTuple):
     reports: tuple[AgentReport, ...]
     actor: Actor | None
     """The identity that the agent runs under, or None in a cluster without identity."""
+    codes: Codes = ()
+    """The codes of the failed fetches. The stored form lacks this field if it is empty."""
 
     @classmethod
     def of(cls, said: ReportAgent, actor: Actor | None) -> About:
         reports = tuple(AgentReport(*one) for one in said.reports)
         stored, limit = said.store_bytes, said.store_limit_bytes
-        return cls(said.host, said.labels, stored, limit, reports, actor)
+        return cls(said.host, said.labels, stored, limit, reports, actor, said.codes)
 
     @classmethod
     def unpack(cls, packed: bytes) -> About:
-        host, labels, stored, limit, reports, actor = msgpack.unpackb(packed, use_list=False)
+        host, labels, stored, limit, reports, actor, *more = msgpack.unpackb(packed, use_list=False)
         read = tuple(AgentReport(*one) for one in reports)
-        return cls(host, labels, stored, limit, read, None if actor is None else Actor(*actor))
+        return cls(
+            host, labels, stored, limit, read, None if actor is None else Actor(*actor), *more
+        )
 
     def packed(self) -> bytes:
-        data: bytes = msgpack.packb(self)
+        data: bytes = msgpack.packb(self if self.codes else self[:-1])
         return data
 
 
@@ -120,6 +125,10 @@ class AgentRow:
 
     def has_failed(self, content: bytes) -> bool:
         return any(one[:2] == (content, FetchState.FAILED) for one in self.about.reports)
+
+    def code_of(self, content: bytes) -> str:
+        """Return the code that the agent's last report gives for a content, or an empty string."""
+        return dict(self.about.codes).get(content, "")
 
     def is_like(self, other: AgentRow) -> bool:
         """Return whether both agents have the same labels and rights, and so qualify for the same
@@ -381,7 +390,7 @@ def _check_drain(host: str) -> None:
 def _check_agent(peer: str, ttl_ms: int, expires_ms: int, gone: bool, packed: bytes) -> None:
     about = About.unpack(packed)
     store = about.store_bytes, about.store_limit_bytes
-    ReportAgent(peer, about.host, about.labels, *store, ttl_ms, about.reports)
+    ReportAgent(peer, about.host, about.labels, *store, ttl_ms, about.reports, codes=about.codes)
     if about.actor is not None:
         check_actor(tuple(about.actor))
     row_checks.numbers(expires_ms)

@@ -19,6 +19,7 @@ from tracker_raft.machine.snapshot.keyed import KeyedRows
 from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.protocol.agents import AgentReport, FetchState
 from tracker_raft.protocol.copies import ReportFailures
+from tracker_raft.protocol.failure_codes import Codes
 from tracker_raft.protocol.fields import check_peer
 
 AWAY_MS: Final = 60_000
@@ -82,6 +83,7 @@ class Failures:
 
     def __init__(self, digest: Digest) -> None:
         self._rows = KeyedRows[str]("failures", digest)
+        self._codes = KeyedRows[str]("failure_codes", digest)
 
     def report_of(self, agent: AgentRow, content: bytes) -> AgentReport | None:
         """Return an agent's status for one content. Its progress report overrides its list of
@@ -95,6 +97,12 @@ class Failures:
         said = self.report_of(agent, content)
         return said is not None and said.state == FetchState.FAILED
 
+    def code_of(self, agent: AgentRow, content: bytes) -> str:
+        """Return the code of an agent's failure on one content, or an empty string."""
+        if content in agent.reports:
+            return agent.code_of(content)
+        return self._codes.get(agent.peer, content) or ""
+
     def of(self, agent: AgentRow) -> list[bytes]:
         """Return the contents that ``agent`` fails to fetch, sorted."""
         named = {*agent.reports, *self._listed(agent.peer)}
@@ -104,9 +112,9 @@ class Failures:
         keys = (key for key, _ in self._rows.after((peer,)))
         return [content for _, content in takewhile(lambda key: key[0] == peer, keys)]
 
-    def replace(self, peer: str, failures: Iterable[tuple[bytes, str]]) -> None:
+    def replace(self, peer: str, failures: Iterable[tuple[bytes, str]], codes: Codes = ()) -> None:
         """Replace an agent's list of failed fetches. Raises :class:`LimitReached`."""
-        before, after = self._listed(peer), dict(failures)
+        before, after, coded = self._listed(peer), dict(failures), dict(codes)
         total = len(self._rows) - len(before) + len(after)
         if len(after) > len(before) and total > FAILURES_TOTAL_MAX:
             raise LimitReached(
@@ -115,10 +123,12 @@ class Failures:
             )
         for content in {**dict.fromkeys(before), **after}:
             self._rows.put((peer, content), after.get(content))
+            self._codes.put((peer, content), coded.get(content) if content in after else None)
 
-    def table(self) -> Table:
-        """Describe the snapshot table ``failures``: (peer, content, message)."""
-        return self._rows.table(_check_failure)
+    def tables(self) -> tuple[Table, ...]:
+        """Describe the snapshot tables ``failures`` (peer, content, message) and ``failure_codes``
+        (peer, content, code)."""
+        return self._rows.table(_check_failure), self._codes.table(_check_code)
 
 
 def check_peer_and_number(peer: str, number: int) -> None:
@@ -128,3 +138,7 @@ def check_peer_and_number(peer: str, number: int) -> None:
 
 def _check_failure(peer: str, content: bytes, message: str) -> None:
     ReportFailures(peer, ((content, message),))
+
+
+def _check_code(peer: str, content: bytes, code: str) -> None:
+    ReportFailures(peer, codes=((content, code),))

@@ -26,6 +26,7 @@ def progress_of(
         state = RolloutState.WAITING.value
     elif has_all:  # it is being synced to disk
         percent = 100
+    code = failures.code_of(agent, content) if state == RolloutState.FAILED else ""
     return {
         "peer": agent.peer,
         "host": agent.about.host,
@@ -33,4 +34,5 @@ def progress_of(
         "percent": percent,
         "rate_bytes_s": rate_bytes_s,
         "message": message,
+        **({"code": code} if code else {}),
     }

@@ -69,9 +69,15 @@ class CopyState:
         """These passes look for copies that should move. They run apart, and delay no repair."""
 
     def tables(self) -> tuple[Table, ...]:
-        parts = self.repairs, self.reviews, self.away, self.failures, self.pressure
-        first = *self.holders.tables(), *self.demands.tables()
-        return *first, *(one.table() for one in parts), *self.checks.tables(), *self.spares.tables()
+        return (
+            *self.holders.tables(),
+            *self.demands.tables(),
+            *(one.table() for one in (self.repairs, self.reviews, self.away)),
+            *self.failures.tables(),
+            self.pressure.table(),
+            *self.checks.tables(),
+            *self.spares.tables(),
+        )
 
     def count_others(self, peer: str, content: bytes, enough: int) -> int:
         """Count the copies on other agents that are not draining, up to ``enough``."""

@@ -174,7 +174,7 @@ class CopyTable:
         agent = self._agents.get(said.peer)
         assert agent is not None  # a holder ends with the lease of its agent
         before = self.failures.of(agent)
-        self.failures.replace(said.peer, said.failures)
+        self.failures.replace(said.peer, said.failures, said.codes)
         self.follow_names(now_ms)
         self._rules.failures_reported(agent, before, now_ms)
         return {}

@@ -103,7 +103,7 @@ class AgentProgress:
         assert agent is not None  # the caller took it from this table
         has = self._has(agent, due, view)
         row = progress_of(agent, due.content, has, self._swarm, self._failures) | dict(view.more)
-        if due.is_image:
+        if due.is_image and "code" not in row:
             row["message"] = image_failure(row["message"])
         if has and due.file is not None and not view.only_fetches:
             row["runs"] = due.file["version"]

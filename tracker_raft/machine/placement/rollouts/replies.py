@@ -26,6 +26,7 @@ from tracker_raft.machine.placement.rollouts.rows import (
     HostRow,
 )
 from tracker_raft.machine.placement.rollouts.table import RolloutTable
+from tracker_raft.protocol.failure_codes import FailureCode
 from tracker_raft.protocol.fields import split_reference
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.releases import ReadReleases
@@ -298,6 +299,8 @@ def _view(rollout: Rollout, row: HostRow, now_ms: int) -> HostView:
     more: dict[str, Any] = {"runs": row.runs, "down": row.is_down, "skipped": row.is_skipped}
     more["retries"] = row.has_failed and not row.verdict and rollout.is_limited
     more = {key: value for key, value in more.items() if value}
+    if row.has_failed and rollout.features.failure_codes:
+        more["code"] = FailureCode.SWITCH_FAILED.value
     if row.has_turn:
         more["switching_ms"] = max(now_ms - row.since_ms, 0)
     return HostView(

@@ -49,7 +49,7 @@ from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.agents import FetchState
 from tracker_raft.protocol.copies import READY_MARK_BYTES
-from tracker_raft.protocol.failure_phrases import DISK_HANGS
+from tracker_raft.protocol.failure_codes import FailureCode, is_caused_by
 from tracker_raft.protocol.meta import meta_text
 from tracker_raft.protocol.reasons import Reason
 from tracker_raft.protocol.records import FileRecord
@@ -362,7 +362,8 @@ class RolloutTable(Servers):
         """Take a turn away from a host whose disk hangs, because it can neither end the turn nor
         give it up."""
         for said in agent.about.reports:
-            if said.state == FetchState.FAILED and DISK_HANGS in said.message:
+            why = agent.code_of(said.content), said.message
+            if said.state == FetchState.FAILED and is_caused_by(FailureCode.DISK_HANGS, *why):
                 for row in self.stored.of_peer(agent.peer):
                     rollout = self.all[row.name]
                     contents = row.content, rollout.target and rollout.target.content

@@ -8,14 +8,16 @@ from dataclasses import replace
 import pytest
 from signing_team import NAME, Team
 
+from peer.agent.causes import code_of
 from peer.agent.reports import failure_report
 from tracker_raft import NotTrusted
-from tracker_raft.client.trust.decision import Known, admitting, is_refusal, judge
+from tracker_raft.client.trust.decision import Known, admitting, judge
 from tracker_raft.client.trust.verification import Verification
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Damaged
 from tracker_raft.identity.join_line import JoinLine, secret_in
 from tracker_raft.identity.signer_trust import FILE_NAME, SignerTrust
+from tracker_raft.protocol.failure_codes import FailureCode, is_caused_by
 
 
 @pytest.fixture
@@ -84,7 +86,8 @@ def test_the_cure_fits_into_the_report_of_an_agent(team):
     with pytest.raises(NotTrusted) as refusal:
         team.host.get(name)
     report = failure_report(bytes(32), str(refusal.value), retries=100).message
-    assert is_refusal(report)
+    assert is_caused_by(FailureCode.UNTRUSTED_SIGNER, "", report)
+    assert code_of(refusal.value) is FailureCode.UNTRUSTED_SIGNER
     assert f"user runs `p2p-cluster trust {team.bob.key[:16]} --namespace models`" in report
 
 

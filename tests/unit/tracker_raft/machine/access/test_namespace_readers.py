@@ -9,14 +9,14 @@ from tracker_raft.machine.access.namespaces import NamespaceTable
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.access import Actor
-from tracker_raft.versions import Features
+from tracker_raft.versions import NEWEST, Features
 
 OWNER, STRANGER = Actor(*ANN), Actor(*BOB)
 
 
 @pytest.fixture
 def table():
-    table = NamespaceTable(MachineLimits(), Digest(), Features())
+    table = NamespaceTable(MachineLimits(), Digest(), Features(NEWEST))
     for name in ("closed", "open"):
         table.create(name, OWNER.key, OWNER, has_names=False)
     table.close(ops.CloseNamespace("closed"), OWNER)

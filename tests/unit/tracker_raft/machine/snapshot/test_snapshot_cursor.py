@@ -281,7 +281,7 @@ def test_tables_that_are_written_are_remembered_no_more() -> None:
     read = b"".join(cursor.next(1) or b"" for _ in range(6))
     left = "leases+members+sessions+replies+settings+marks+sweep+tokens+keys+namespaces"
     left += "+role_requests+quotas+audit+rollover+pushes+jobs+agents+placements+drains+holders"
-    left += "+copies+kept+chosen+choice_marks+repair+review+away+failures+pressed"
+    left += "+copies+kept+chosen+choice_marks+repair+review+away+failures+failure_codes+pressed"
     left += "+checks+checks_passed+checks_of_others+checkers+inherited+awaited+late+times_late"
     left += "+races+race_times+late_racers+copy_rate+spares+paces+turns"
     left += "+preheats+last_good+rollout_hosts+releases+origins+origin_parts+publishers+backed_up"
