@@ -5,7 +5,7 @@ import random
 from pathlib import Path
 
 import pytest
-from releases import DATA_OF, ROOT, Release
+from releases import DATA_OF, RELEASES, ROOT, Release
 from waiting import succeeding
 
 from tracker_raft.versions import NEWEST, OWN_RETENTION_SINCE
@@ -13,7 +13,6 @@ from tracker_raft.versions import NEWEST, OWN_RETENTION_SINCE
 pytestmark = [pytest.mark.full, pytest.mark.seconds(20)]
 
 SCRIPT = Path(__file__).with_name("registry_script.py")
-CLUSTER_VERSIONS = dict(zip(DATA_OF, (1, 2, 3, 4, 5, 6, 7, 8), strict=True))
 
 
 def registry(release, directory):
@@ -46,7 +45,7 @@ def model(tmp_path):
 def test_snapshot_log_backup_and_manifest_open_whole(commit, tmp_path, model):
     """Every retention setting is on, and the number of versions is below what some names have."""
     old, new = Release.of(commit, tmp_path), Release(ROOT, tmp_path)
-    has_retention = CLUSTER_VERSIONS[commit] > 1
+    has_retention = RELEASES[commit].cluster_version > 1
 
     def assert_whole(directory):
         new.wait_for_version(NEWEST)
@@ -56,7 +55,7 @@ def test_snapshot_log_backup_and_manifest_open_whole(commit, tmp_path, model):
         assert registry(new, directory) == written
 
     with old.cluster("data"):
-        old.wait_for_version(CLUSTER_VERSIONS[commit])
+        old.wait_for_version(RELEASES[commit].cluster_version)
         old.python(SCRIPT, "data", "write", "in-snapshot")
         if has_retention:
             old.python(SCRIPT, "data", "retain", 3)
@@ -71,7 +70,7 @@ def test_snapshot_log_backup_and_manifest_open_whole(commit, tmp_path, model):
         written
     )
     for surplus in ("in-snapshot/three@v1", "in-log/größe/模型@v1"):
-        assert (surplus in written) == (CLUSTER_VERSIONS[commit] < OWN_RETENTION_SINCE)
+        assert (surplus in written) == (RELEASES[commit].cluster_version < OWN_RETENTION_SINCE)
 
     new.run("verify", "data")
     with new.cluster("data"):

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import pytest
 from waiting import succeeding, wait_until
@@ -25,19 +25,37 @@ ROOT = Path(__file__).resolve().parents[2]
 LIMIT_S = 120
 INHERITED = "P2P_NODE_ELECTION_TIMEOUT", "P2P_PORTS"
 
-PROGRAMS_OF = ("b588d32f", "4a7ea541", "4ce05f42", "00919029", "0d155c02", "8542967a", "81779abf")
-"""Programs that were written against these commits keep working: the first and the second 0.2.0,
-0.3.0, 0.4.0, 0.5.0, 0.6.0 and 0.7.0."""
-DATA_OF = ("bdaa75d2", *PROGRAMS_OF)
-"""What these commits stored opens whole. The first is 0.1.0."""
+
+class Released(NamedTuple):
+    number: str
+    cluster_version: int
+
+
+RELEASES = {
+    "bdaa75d2": Released("0.1.0", 1),
+    "b588d32f": Released("0.2.0", 2),
+    "4a7ea541": Released("0.2.0", 3),
+    "4ce05f42": Released("0.3.0", 4),
+    "00919029": Released("0.4.0", 5),
+    "0d155c02": Released("0.5.0", 6),
+    "8542967a": Released("0.6.0", 7),
+    "81779abf": Released("0.7.0", 8),
+    "03a595ab": Released("0.8.0", 9),
+}
+"""Every release before the checkout, by its commit, the oldest first."""
+DATA_OF = tuple(RELEASES)
+"""What these commits stored opens whole."""
+PROGRAMS_OF = DATA_OF[1:]
+"""Programs that were written against these commits keep working."""
 FIRST = DATA_OF[0]
 """Release 0.1.0, the last one without a cluster version."""
+PREVIOUS = DATA_OF[-1]
 
 
-def newest_in_each_run(commits):
-    """For ``pytest.mark.parametrize``: the programs of older releases are ``extended`` tests."""
-    *older, newest = commits
-    return [*(pytest.param(one, marks=pytest.mark.extended) for one in older), newest]
+def newest_in_each_run(commits, *also):
+    """For ``pytest.mark.parametrize``: older releases are ``extended`` tests, except ``also``."""
+    due = commits[-1], *also
+    return [one if one in due else pytest.param(one, marks=pytest.mark.extended) for one in commits]
 
 
 def unpacked(commit: str, place: Path) -> Path:
