@@ -1,6 +1,7 @@
-"""Trackers of the release before and of this one in one cluster, while clients write.
+"""A cluster of release 0.1.0 after its upgrade: it gets an identity, and no tracker can go back.
 
-The release before comes from the git history. Its trackers are real processes.
+The release comes from the git history. Its trackers are real processes.
+``tests/compat/test_upgrade_route.py`` examines the upgrade itself.
 """
 
 from __future__ import annotations
@@ -9,7 +10,6 @@ import json
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -19,22 +19,14 @@ from waiting import wait_until
 
 from tracker_raft import Cluster, TrackerClient
 from tracker_raft.client.trust.joining import join_cluster
-from tracker_raft.errors import Conflict, Forbidden, UnknownOperation, Unsupported
+from tracker_raft.errors import Conflict, Forbidden
 from tracker_raft.identity.credentials import DIRECTORY, Credentials
 from tracker_raft.identity.join_line import JoinLine
-from tracker_raft.protocol.commands import NewFile
-from tracker_raft.testing import Workload, judge, placeholder
-from tracker_raft.testing.evidence import Observations
+from tracker_raft.testing import Workload
 from tracker_raft.testing.nemeses import READY_S
-from tracker_raft.testing.replay import CHANGES, SWARM
-from tracker_raft.versions import NEWEST, SOFTWARE
+from tracker_raft.versions import NEWEST
 
 HERE = Path(__file__).parent
-
-
-BATCH = [NewFile(f"batch/{name}", **placeholder(name)) for name in "ab"]
-TOO_EARLY = "at version 1, 'publish_many' needs 2|'publish_many' is not known"
-"""What a tracker of this release says to it, or one of the release before."""
 
 
 class Machines:
@@ -70,58 +62,6 @@ def machines(tmp_path: Path) -> Iterator[Machines]:
     # The old release knows no identity.
     with Cluster.up(3, data_dir=tmp_path / "data", command=command, secure=False) as cluster:
         yield Machines(cluster, releases, folder)
-
-
-def placed_by_the_watch(evidence: Observations) -> Observations:
-    """Version 1 does not keep where a write is in the log, so a reply that is given again names a
-    later place. No watch shows swarms: they are left to the search for a linearization."""
-    ran = {(one.name, one.value, one.version): one.place for one in evidence.watched}
-    answers = [
-        one._replace(place=ran[one.written[1:]]) if one.operation in CHANGES else one
-        for one in evidence.answers
-        if one.operation not in SWARM
-    ]
-    return replace(evidence, answers=answers)
-
-
-@pytest.mark.full
-@pytest.mark.seconds(30)
-def test_a_rolling_upgrade_under_load_fails_no_call(tmp_path: Path) -> None:
-    """Broken: going from the release before to this one costs a failed call, a lost write, or a
-    tracker that met something in the log that it does not know."""
-    with machines(tmp_path) as there:
-        cluster = there.cluster
-        assert there.said("software") == [None] * 3, "the old release does not say what it is"
-        with Workload(cluster, operations_s=100, old_release=True) as load:
-            load.wait_for(50)
-            cluster.terminate("n1")
-            there.restart("n1")
-            load.wait_for(50)
-            cluster.terminate("n1")
-            there.restart("n1", old=True)  # a step back, as long as the others are not there
-            load.wait_for(50)
-            cluster.terminate("n1")
-            there.restart("n1")
-            cluster.kill("n2")
-            there.restart("n2")
-            assert cluster.transfer_leadership("n1") == "n1", "the new one leads an old one"
-            load.wait_for(50)
-            assert there.said("software") == [SOFTWARE, SOFTWARE, None]
-            assert there.said("cluster_version") == [1, 1, None]
-            refused = pytest.raises((Unsupported, UnknownOperation), match=TOO_EARLY)
-            with TrackerClient(cluster.endpoints) as client, refused:
-                client.publish_many(BATCH)
-            cluster.terminate("n3")
-            there.restart("n3")
-            wait_until(lambda: there.said("cluster_version") == [NEWEST] * 3, "it rises")
-            load.wait_for(50)
-            with TrackerClient(cluster.endpoints) as client:
-                made = client.publish_many(BATCH)
-                assert [one.file.versioned for one in made] == ["batch/a@v1", "batch/b@v1"]
-                assert [one.file for one in made] == [*client.files("batch/")]
-        assert load.failed == []
-        findings = judge(load.history, placed_by_the_watch(load.evidence()), recovers_s=READY_S)
-        assert [one.found for one in findings if not one.kept] == []
 
 
 @pytest.mark.full

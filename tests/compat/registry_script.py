@@ -1,4 +1,4 @@
-"""A program for every release: ``write PREFIX`` fills the registry, ``read`` prints all of it.
+"""A program for every release: ``write PREFIX`` fills the registry, ``read [PREFIX]`` prints it.
 
 From 0.2.0 on, ``retain N`` turns every retention setting on, with N versions for each name. In
 this release, ``sweep`` returns after a whole pass of the sweep, and ``retention`` prints
@@ -36,9 +36,9 @@ def write(client, prefix):
         client.tag(f"{prefix}/three", "stable", 2, deadline_s=60)
 
 
-def read(client):
+def read(client, prefix=""):
     rows = {}
-    for newest in client.files():
+    for newest in client.files(prefix):
         for at in ("stable", *(f"v{number + 1}" for number in range(newest.version))):
             with suppress(tracker_raft.NotFound, tracker_raft.errors.BadRequest):
                 one = client.lookup(f"{newest.name}@{at}", deadline_s=60)
