@@ -7,6 +7,9 @@ from functools import cache
 from pathlib import Path
 
 import pytest
+from releases import RELEASES
+
+from tracker_raft.versions import NEWEST, SOFTWARE
 
 ROOT = Path(__file__).resolve().parent.parent
 PAGES = sorted(
@@ -90,3 +93,23 @@ def test_each_promise_has_a_name_and_a_test_that_exists() -> None:
         for test, story, file in re.findall(r"`(test_\w+)\[?(\w*)\]?`\]\(\.\./(.+?)\)", promise):
             assert f"def {test}(" in text(file)
             assert not story or f"def {story}(" in stories
+
+
+def test_the_changelog_names_the_commit_of_each_earlier_release() -> None:
+    """Broken: nobody can install a release to go back to it, or no test runs that release."""
+    sections = re.split(r"^## ", text("CHANGELOG.md"), flags=re.MULTILINE)[1:]
+    commits = re.compile(r"^Released .*as commit `(\w+)`", re.MULTILINE).findall
+    newest, *earlier = ((one.split()[0].rstrip(","), commits(one)) for one in sections)
+    assert newest[0] == SOFTWARE
+    assert earlier == [(one.number, [commit]) for commit, one in reversed(RELEASES.items())]
+
+
+def test_the_upgrade_guide_leads_from_each_release_to_this_one() -> None:
+    """Broken: the guide sends its reader to another release than the one that was tested."""
+    page = text("docs/upgrading.md")
+    assert re.findall(r"(?:earlier release|straight) to (\d+\.\d+\.\d+)", page) == [SOFTWARE] * 2
+    sections = re.findall(r"^## From (.+)", page, re.MULTILINE)
+    assert {*sections} == {one.number for one in RELEASES.values()}
+    rows = re.findall(r"^\| ([\d.]+)[^|]*\| (\d+) \|", page, re.MULTILINE)
+    expected = [(SOFTWARE, NEWEST), *reversed(RELEASES.values())]
+    assert [(number, int(version)) for number, version in rows] == expected

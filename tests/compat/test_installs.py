@@ -2,6 +2,8 @@
 
 import os
 import random
+import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -61,6 +63,16 @@ def test_the_wheel_works_without_the_calls_that_only_linux_has(tmp_path):
 @pytest.mark.skipif(not (ROOT / ".git").exists(), reason="this is no git checkout")
 def test_a_git_url_works(tmp_path):
     try_everyday_commands(installed(f"git+{ROOT.as_uri()}", tmp_path / "venv"), tmp_path)
+
+
+@pytest.mark.skipif(not (ROOT / ".git").exists(), reason="this is no git checkout")
+def test_the_command_of_the_upgrade_guide_goes_back_to_an_earlier_release(tmp_path):
+    guide = (ROOT / "docs/upgrading.md").read_text(encoding="utf-8")
+    ((number, command),) = re.findall(r"This installs (\S+) .+\s+pip (install .+)", guide)
+    arguments = shlex.split(command.replace("file:///PATH_OF_THE_CLONE", ROOT.as_uri()))
+    python = installed(wheel(tmp_path), tmp_path / "venv")
+    run(sys.executable, "-m", "pip", "--python", python, *arguments)
+    assert Release(tmp_path, tmp_path, python).run("--version").split()[-1] == number
 
 
 @pytest.mark.skipif(shutil.which("micromamba") is None, reason="micromamba is not installed")
