@@ -34,6 +34,7 @@ from tracker_raft.support.net.budgets import Budget, SessionShares
 from tracker_raft.support.output.rare_log import RareLog
 from tracker_raft.support.system.descriptors import Spare
 from tracker_raft.support.system.few_events import FewEvents
+from tracker_raft.versions import Features
 
 ELECTIONS = "sim/test_elections.py::"
 MEMBERS = "sim/test_member_stories.py::"
@@ -881,7 +882,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             "2026-12-18",
             UNKNOWN,
             ByTest(
-                instead(tracker_machine, "SWARMS_BOUNDED", 99),
+                instead(Features.bounded_swarms, "since", 99),
                 "unit/tracker_raft/machine/swarm/test_swarm_table.py::"
                 "test_a_peer_that_leaves_everything_keeps_no_tracker_busy_for_long",
                 r"assert \(1, 1\) == \(2, 8\)",

@@ -355,6 +355,54 @@ def pushes_follow_each_other(log):
     log.write(*(ops.Stage("m", content(f"p{number}"), 1, copies=1) for number in range(17)))
 
 
+@story(5)
+def slow_push_is_overtaken(log):
+    log.register("a")
+    log.push("1", ("stable",))
+    slow = "m", content("slow"), 2
+    stage = ops.Stage(*slow, 10, 100, 524_288, ("stable",), copies=1)
+    for label in "12":  # the first of these changes nothing
+        log.write(stage.to_wire() | {"anew": True}, ops.RenewStage(*slow))
+        log.push(label, ("stable",))
+        log.hold("a", "slow")
+        log.write(ops.CommitStage(*slow, ("stable",)))
+        log.wait(30_000)
+        log.write(stage)
+    log.push("3", ("stable",), began=1)
+    log.wait(31 * DAY_MS)
+
+
+@story(6)
+def way_back_gives_way(log):
+    log.write(ops.SetRetention(1))
+    log.serve("a")
+    log.say("a", 2, "ask", "done")
+    log.write(publish("m", "3", replace=True), ops.Tag("m", "stable", 3))
+    for label in "12":
+        log.write(ops.ReleaseCopies("a", (content(label),), content("3"), last_resort=True))
+
+
+@story(2)
+def versions_have_no_peer(log):
+    log.write(*(publish(name, name + n, replace=True) for name in "ab" for n in "12"))
+    log.write(ops.Tag("a", "stable", 1), ops.SetRetention(None, 1_000, 2_000))
+    log.wait(*[1_000] * 4)
+
+
+@story(3)
+def origin_is_read(log):
+    log.write(ops.BindOrigin("o", "https://example.com/o"))
+    fence = log.ok(ops.ClaimPart("o", "a").to_wire())["fence"]
+    log.write(ops.DescribeOrigin("o", "a", fence, content("draft"), 1, 9, 4, 2))
+    for peer in "abc":
+        claim = log.ok(ops.ClaimPart("o", peer, content("draft")).to_wire())
+        part = "o", peer, claim["part"], claim["fence"]
+        log.write(ops.ReportPart(*part, hashes=content("piece")))
+        log.write(ops.ReleasePart(*part, changed=peer == "c"))
+        log.wait(7_000)
+    log.write(ops.BindOrigin("o", "https://example.com/other"), publish("o", "1"))
+
+
 @story(4)
 def copy_is_not_served(log):
     log.register("ab")
@@ -543,6 +591,25 @@ def another_host_has_the_release(log):
     log.hold("b", "2")
     log.register("a", reports=((content("2"), "failed", 0, 0, "no room"),))
     log.wait(100, 100)
+
+
+@story(7)
+def releases_are_given_up(log):
+    log.serve("a")
+    log.write(*(ops.Tag("m", "stable", 1, gives_up=number) for number in (1, 2)))
+    log.release(3)
+    log.say("a", 3, "ask", "done")
+    log.write(ops.Tag("m", "stable", 1, gives_up=4))
+
+
+@story(6)
+def rollout_is_restored(log):
+    log.serve("abc", at_once=2)
+    log.say("ab", 2, "ask")
+    log.say("a", 2, "failed", down=True)
+    log.restore_backup()
+    log.register("c")
+    log.wait(60_000, 2 * HOUR_MS, 0)
 
 
 @rise(5)

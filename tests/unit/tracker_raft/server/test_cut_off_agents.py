@@ -60,8 +60,8 @@ def test_when_a_copy_on_loopback_counts(address, is_near, pusher, counts):
 
 def test_the_failure_of_a_cut_off_agent_has_a_code_beside_those_of_the_agent():
     cluster = Cluster()
-    cluster.pusher_at("10.0.0.9:1")
-    cluster.stores(False, "127.0.0.1:1")
+    cluster.pusher_at("10.0.0.9")
+    cluster.stores(False)
     own = AgentReport(content("other"), FetchState.FAILED)
     said = ops.ReportAgent("a", "a", reports=(own,), codes=((own.content, "no_room"),))
     assert cluster.reach.report(said, False).codes == (*said.codes, (ONE, "unreachable"))

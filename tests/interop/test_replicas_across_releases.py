@@ -1,0 +1,66 @@
+"""During an upgrade, replicas of any release and of this one apply the same log alike."""
+
+import json
+from contextlib import suppress
+from dataclasses import asdict
+from functools import partial
+from pathlib import Path
+from unittest.mock import patch
+
+import pytest
+from releases import RELEASES, ROOT, Release
+from rollout_logs import RolloutLog
+from version_logs import SHORT, JobLog, copies, rising
+
+from tracker_raft.errors import BadRequest, Unsupported
+from tracker_raft.machine import TrackerMachine
+from tracker_raft.protocol.commands import parse, too_early
+from tracker_raft.protocol.entries import operation_name, pack_entry, pack_operation, unpack_entry
+from tracker_raft.server.requests import _check_fields_allowed
+from tracker_raft.versions import OLDEST, RAISE_VERSION
+
+SCRIPT = Path(__file__).with_name("replay_script.py")
+SEEDED = (4, copies), (5, partial(rising, RolloutLog, 600)), (6, partial(rising, JobLog, 20))
+
+
+def is_proposed(body, version):
+    """Trackers refuse a request that is too new for the cluster, so no log has it."""
+    if operation_name(body) == RAISE_VERSION:
+        return version > OLDEST
+    if isinstance(body, dict):
+        with suppress(BadRequest):
+            try:
+                _check_fields_allowed(parse(body), version)
+            except Unsupported:
+                return False
+    return not too_early(operation_name(body), version)
+
+
+def entries_of(log, version):
+    """Return the limits and the entries of a log's first machine."""
+    with patch.object(
+        TrackerMachine, "apply", autospec=True, side_effect=TrackerMachine.apply
+    ) as apply:
+        log()
+    first, entries = apply.call_args_list[0].args[0], []
+    for machine, index, data in (one.args for one in apply.call_args_list):
+        if machine is first:
+            entry = unpack_entry(data)
+            rows = [pack_operation(*o) for o in entry.operations if is_proposed(o[3], version)]
+            entries.append((index, pack_entry(entry.time_ms, rows, None, entry.wall_ms).hex()))
+    return asdict(first._limits), entries
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("commit", RELEASES)
+def test_each_entry_leaves_the_same_state_in_both_releases(commit, tmp_path):
+    version = RELEASES[commit].cluster_version
+    logs = {name: log for name, log in SHORT.items() if name.endswith(f"-at-{version}")}
+    logs |= {f"seeded-{n}": partial(run, 0, version, version) for n, run in SEEDED if n <= version}
+    saved = {name: entries_of(log, version) for name, log in logs.items()}
+    (tmp_path / "logs.json").write_text(json.dumps(saved))
+    old, new = (
+        json.loads(one.python(SCRIPT, "logs.json"))
+        for one in (Release.of(commit, tmp_path), Release(ROOT, tmp_path))
+    )
+    assert logs and [name for name in logs if old[name] != new[name]] == []
