@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from peer.content.manifest import content_id
+from peer.content.pieces import Span
 from peer.transfer.download.downloader import Cancelled, Download
 from peer.transfer.origin.draft import draft_of, listing_id
 from peer.transfer.origin.files import OriginChanged, OriginFile, describe_all
@@ -22,7 +23,7 @@ from peer.transfer.origin.known import KnownOrigins
 from peer.transfer.origin.spool import Spool
 from peer.transfer.origin.turns import turn
 from peer.transfer.origin.whole import LoneReader, reading_alone
-from tracker_raft.errors import P2PError
+from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.meta import origin_note
 
@@ -110,7 +111,7 @@ class Rereading:
             for span in store.manifest.pieces.spans(first, end - first):
                 self._pause(0)
                 if piece := spool.take(span):
-                    download.bring(span, memoryview(piece))
+                    self._write(span, piece)
         if not spool.offsets:
             spools.pop(download.content, None)
 
@@ -135,7 +136,14 @@ class Rereading:
                     digest = hashlib.sha256(piece).digest()
                     if digest != manifest.hash_of(number, span.offset // step):
                         raise self._changed()
-                    download.bring(span, memoryview(piece), digest)
+                    self._write(span, piece, digest)
+
+    def _write(self, span: Span, piece: bytes, digest: bytes | None = None) -> None:
+        try:
+            self._download.bring(span, memoryview(piece), digest)
+        except LocalError as error:  # such as a full disk, which no other source would cure
+            self._download.fail(error)
+            raise
 
     def _changed(self) -> OriginChanged:
         return OriginChanged(

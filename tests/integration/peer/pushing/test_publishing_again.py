@@ -1,6 +1,8 @@
 """A URL is published again, and the version that the call reports can be fetched."""
 
+import errno
 from contextlib import ExitStack, contextmanager
+from unittest.mock import Mock
 
 import pytest
 from agent_world import running_agent, socket_directory
@@ -9,11 +11,14 @@ from registries import Registry
 from waiting import wait_until
 
 from bench.harness.hub import FakeHub
+from peer.agent.causes import code_of
+from peer.files.store import PieceFiles
 from peer.pushing import run, served
 from peer.pushing.request import NotPushed, PushRequest
 from peer.pushing.restarts import takers
 from peer.pushing.urls import UrlPublication
-from peer.transfer.origin import last_resort
+from peer.transfer.origin import last_resort, spool
+from tracker_raft.errors import LocalError
 
 DATA, STABLE = b"weights", f"{NAME}@stable"
 each_scheme = pytest.mark.parametrize("world", ["http", "hf", "oci"], indirect=True)
@@ -88,6 +93,18 @@ def test_agents_get_the_files_of_a_version_without_a_copy(world, first, version)
         done = publish(world).pushed
         assert (done.version, len(done.holders)) == (version, 1)
         assert fetched(world, has_access=False) == DATA
+
+
+@pytest.mark.parametrize("factor", [1, 10**20], ids=["set aside", "read twice"])
+def test_a_full_disk_is_not_blamed_on_the_origin_that_alone_has_a_version(
+    world, monkeypatch, factor
+):
+    publish(world)
+    monkeypatch.setattr(spool, "SPOOL_FACTOR", factor)
+    monkeypatch.setattr(PieceFiles, "_write", Mock(side_effect=OSError(errno.ENOSPC, "full")))
+    with pytest.raises(LocalError, match="cannot write") as raised:
+        fetched(world, has_access=True)
+    assert code_of(raised.value) == "no_room"
 
 
 def test_a_wait_ends_although_the_hosts_cannot_read_the_origin(world):

@@ -12,6 +12,7 @@ from tracker_raft.machine.placement.copies.conditions import Failures
 from tracker_raft.machine.placement.copies.fetching import progress_of
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
 from tracker_raft.protocol.agents import parse_labels
+from tracker_raft.protocol.failure_codes import FailureCode
 from tracker_raft.protocol.placed_repos import image_failure
 from tracker_raft.protocol.placements import RolloutState
 from tracker_raft.protocol.turns import SwitchState
@@ -102,7 +103,10 @@ class AgentProgress:
         agent, view = self._agents.get(peer), due.hosts(peer)
         assert agent is not None  # the caller took it from this table
         has = self._has(agent, due, view)
-        row = progress_of(agent, due.content, has, self._swarm, self._failures) | dict(view.more)
+        fetch = progress_of(agent, due.content, has, self._swarm, self._failures)
+        row = fetch | dict(view.more)
+        if fetch.get("code") == FailureCode.DISK_HANGS:  # that also ends the host's switch
+            row["code"] = fetch["code"]
         if due.is_image and "code" not in row:
             row["message"] = image_failure(row["message"])
         if has and due.file is not None and not view.only_fetches:

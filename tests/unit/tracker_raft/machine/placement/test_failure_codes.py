@@ -77,6 +77,15 @@ def test_a_failed_switch_has_its_own_code():
     assert code_shown(log) == "switch_failed"
 
 
+def test_a_disk_that_ends_a_turn_is_shown_as_the_cause_while_it_hangs():
+    log = releasing()
+    log.say("a", 2, "ask")
+    log.write(reported("disk_hangs"))
+    assert code_shown(log) == "disk_hangs"
+    log.register("a")
+    assert code_shown(log) == "switch_failed"
+
+
 def test_a_failure_gets_its_code_with_the_first_heartbeat_after_the_upgrade():
     log, said = releasing(9), reported("no_room")
     reply = log.run(said.to_wire())
