@@ -20,6 +20,8 @@ from tracker_raft.support.system.user_dirs import APP
 
 _CAUSE_BYTES: Final = 70
 _CURE_BYTES: Final = 80
+_COMMAND: Final = f"{APP} "
+"""The start of a command. The default path of a store has the same word, without the space."""
 _CUT: Final = "..."
 _NOT_PRINTABLE: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 
@@ -69,8 +71,8 @@ def cut_message(message: str, bytes_max: int = MESSAGE_BYTES_MAX) -> str:
     more = f". {_CUT}"
     end = f"{more} {others[-1]}" if others[1:] else f". {others[-1]}"
     # A command in the first sentence is the cure, and half of it is of no use.
-    is_in_the_way = APP in first and _bytes(first + end) > bytes_max
-    longest = bytes_max - _CAUSE_BYTES if APP in others[-1] else _CURE_BYTES
+    is_in_the_way = _COMMAND in first and _bytes(first + end) > bytes_max
+    longest = bytes_max - _CAUSE_BYTES if _COMMAND in others[-1] else _CURE_BYTES
     if _bytes(others[-1]) > longest or is_in_the_way:
         end = more
     room = bytes_max - _bytes(end)

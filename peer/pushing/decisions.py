@@ -37,9 +37,10 @@ MORE_TIME: Final = f"{REPEAT}, or raise --timeout (deadline_s), which limits the
 WHEN_WRITTEN: Final = "Push again when no program writes to the files"
 MORE_HOSTS: Final = "Start 'p2p-cluster agent' on more hosts, or ask for fewer copies (--copies)"
 MORE_ROOM: Final = (
-    "Make room with 'p2p-cluster rm NAME@vN', 'unplace NAME' or 'retention --versions N', or run "
-    "agents with a larger --limit, a smaller --reserve or more disk. Once a push has room, its "
-    "--keep N drops this name's older versions from then on. Tagged ones stay: free those with "
+    "Free disk space on those hosts, or run their agents with a larger --limit or a smaller "
+    "--reserve. Or give up versions that you no longer need, with 'p2p-cluster rm NAME@vN', "
+    "'unplace NAME' or 'retention --versions N'. Once a push has room, its --keep N drops this "
+    "name's older versions from then on. Tagged ones stay: free those with "
     "'p2p-cluster untag NAME@TAG' first"
 )
 REACHABLE: Final = "The hosts must be able to reach this machine: see --listen and --advertise"

@@ -66,6 +66,9 @@ def test_a_release_reaches_the_hosts_and_a_deployment_waits_for_it(own_machine: 
             f"error: m@stable: no agent matches. 'p2p-cluster agents {same}' lists the hosts with "
             f"their labels, and 'p2p-cluster placements {same}' the labels that are wanted\n",
         )
+        hopeless = run("rollout", "m@stable", "--wait", "--json")
+        assert (hopeless.exit_code, json.loads(hopeless.stderr)["error"]) == (1, "rollout_failed")
+        assert not json.loads(hopeless.stdout)["complete"]
 
         with pytest.raises(NotFound, match="report it again"):
             client.assignments(peer)

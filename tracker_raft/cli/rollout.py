@@ -178,6 +178,8 @@ def rollout(
     elif not as_json and wait.verdict.cure:
         echo(wait.verdict.text, err=True)
     if failure is not None:
+        if as_json:
+            raise failure  # the group prints it as an object
         echo_error(failure, str(failure))
         click.get_current_context().exit(EXIT_FAILED)
 

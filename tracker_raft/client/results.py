@@ -312,8 +312,13 @@ class RolloutHost(AsJson):
 
     def has_failed_with(self, cause: FailureCode) -> bool:
         """Whether the host's failure has this cause. Unlike a comparison with ``code``, this also
-        recognises the messages of older agents about room, sources, disks and signers."""
-        return is_caused_by(cause, self.code, self.message)
+        works with older agents and trackers. A cause that it cannot tell counts as ``OTHER``."""
+        if not self.code and self.switch in (SwitchState.FAILED, SwitchState.RETURNING):
+            return cause == FailureCode.SWITCH_FAILED  # its message has the server's own words
+        if not self.code and self.state is not RolloutState.FAILED:
+            return False
+        causes = [one for one in FailureCode if is_caused_by(one, self.code, self.message)]
+        return cause in (causes or [FailureCode.OTHER])
 
     @property
     def refuses_signer(self) -> bool:

@@ -46,6 +46,8 @@ def while_retrying(found: Rollout, hosts: Sequence[Culprit], *, are_all: bool) -
 
 
 def after_failed_fetch(host: RolloutHost) -> str:
+    if host.has_failed_with(FailureCode.NO_MIRROR):
+        return "Restart these agents with the mirror, or place the name only on hosts that have it"
     if not host.has_failed_with(FailureCode.NO_ROOM):
         return FETCH_RETRIED
     unplace, remove = quoted_command("unplace", "NAME"), quoted_command("rm", "NAME@vN")

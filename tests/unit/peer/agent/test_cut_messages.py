@@ -8,7 +8,7 @@ from peer.transfer.origin.files import how_to_allow
 from tracker_raft.client.calls.turns import _one_line
 from tracker_raft.protocol.agents import MESSAGE_BYTES_MAX
 
-PLACE = "/var/lib/p2p/" + "ü" * 60
+PLACE = "/home/ann/.cache/p2p-cluster/" + "ü" * 60
 TRUST = f"`p2p-cluster path {'m' * 70}@stable --signed-by {'0' * 16}`"
 
 

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tracker_raft import BadRequest, ClientConfig, NoLeader, NoTracker, RolloutFailed
+from tracker_raft import BadRequest, ClientConfig, FailureCode, NoLeader, NoTracker, RolloutFailed
 from tracker_raft.client import Rollout, RolloutHost
 from tracker_raft.client.calls.waiting import OUTAGE_S, Waiter, WaitingCalls
 from tracker_raft.client.old_failures import ADMITTED_S, FREED_S, RETRIED_S
@@ -164,6 +164,31 @@ def test_the_error_quotes_the_message_of_each_failed_host():
     hosts = [RolloutHost(one, one, RolloutState.FAILED, message=messages[one]) for one in messages]
     error = failure(Scripted(rollout(SWITCHING), rollout(*hosts)))
     assert "3 of 3 hosts failed (failed: a, c (no room); b (no peer))" in str(error)
+
+
+def test_a_missing_mirror_is_not_left_to_a_retry():
+    host = RolloutHost("a", "a", RolloutState.FAILED, code="no_mirror")
+    assert "Restart these agents" in str(failure(Scripted(rollout(SWITCHING), rollout(host))))
+
+
+@pytest.mark.parametrize(
+    ("state", "fields", "causes"),
+    [
+        (
+            "failed",
+            {"message": "no room in the GPU", "switch": SwitchState.FAILED},
+            "switch_failed",
+        ),
+        ("gone", {"switch": SwitchState.FAILED}, "switch_failed"),
+        ("failed", {"message": "no room", "switch": SwitchState.QUEUED}, "no_room"),
+        ("failed", {"message": "this agent has no mirror"}, "other"),
+        ("failed", {"message": "no room", "code": "of_a_later_release"}, "other"),
+        ("fetching", {"message": "another reader had no room"}, ""),
+    ],
+)
+def test_a_failure_without_a_known_code_has_a_cause_too(state, fields, causes):
+    host = RolloutHost("a", "a", RolloutState(state), **fields)
+    assert [*filter(host.has_failed_with, FailureCode)] == causes.split()
 
 
 def test_another_version_is_no_success():
