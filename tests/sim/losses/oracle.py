@@ -1,4 +1,7 @@
-"""What must not be lost, written from docs/retention.md. A version is a pair (name, number)."""
+"""What must not be lost, and what must go on, written from docs/retention.md.
+
+A version is a pair (name, number).
+"""
 
 from collections import namedtuple
 
@@ -56,3 +59,27 @@ class Oracle:
 
     def kept_on(self, version, asked, chosen):
         require(chosen <= asked, "its copies were moved to other hosts", [version])
+
+
+class Stuck(AssertionError):
+    pass
+
+
+class Progress:
+    """The second half, for a job that runs each night on stores with enough room."""
+
+    def __init__(self):
+        self.backed_up = set()  # the contents that the latest backup's name and tags point at
+        self._ever, self._dropped = set(), set()
+
+    def ran(self, error):
+        if error is not None:
+            raise Stuck(f"a good run has failed: {error}")
+
+    def day_ended(self, listed, stored):
+        """Both are contents. ``stored`` lacks each host's latest one of a name or tag that exists.
+        A path may be lent for a day after its drop."""
+        self._ever |= listed
+        old, self._dropped = self._dropped, self._ever - listed - self.backed_up
+        if left := stored & old & self._dropped:
+            raise Stuck(f"dropped versions take space: {len(left)}")

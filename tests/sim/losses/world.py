@@ -60,6 +60,7 @@ class World(Fleet):
 
     is_loading = False
     """While this is set, no switch command ends."""
+    _days = 0
 
     def __init__(self, directory, places, cluster_version):
         super().__init__(directory)
@@ -77,7 +78,9 @@ class World(Fleet):
     def __enter__(self):
         clock, enter = SimpleNamespace(monotonic=self.now_s), self._patches.enter_context
         enter(patch.object(run, "time", clock))
-        enter(patch.object(Loans, "receive"))  # the simulated disk has no pipes
+        listening = set()  # the simulated disk has no pipes
+        enter(patch.object(Loans, "_listen", lambda loans: listening.add(loans)))
+        enter(patch.object(Loans, "_is_listening", lambda loans: loans in listening))
         for module in (arrivals, run):  # these versions count as large
             enter(patch.object(module, "REHASHED_BYTES_MAX", 0))
         super().__enter__()
@@ -95,6 +98,13 @@ class World(Fleet):
             if job.pushed is not None and job.has_ended:
                 self._acknowledged(job)
             self.look()
+
+    def wall_ns(self):
+        return super().wall_ns() + self._days * 86_400 * 10**9
+
+    def pass_day(self):
+        """Let the hosts' files become a day older. Leases do not notice it."""
+        self._days += 1
 
     # -- files ------------------------------------------------------------------------------------
 
@@ -146,6 +156,12 @@ class World(Fleet):
         self.run(4)
         host.core.fetches.leave(fetch)
         self.operator.leave(PUBLISHER, new.content)
+
+    def get(self, host, version, reference):
+        """A job on ``host`` fetches a version by this reference."""
+        fetch = host.core.fetches.join(self.versions[version].content, reference)
+        self.run(4)
+        host.core.fetches.leave(fetch)
 
     def collect(self, host):
         self._is_collecting = True
