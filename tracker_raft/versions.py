@@ -169,6 +169,13 @@ class Features:
     hanging_disks = Feature(9)
     """A host whose disk hangs loses its turn."""
 
+    room_for_pushes = Feature(10)
+    """A push may take the room of an ended share's cache, and of an undone or outdated version of
+    its name. An agent can ask to evict only duplicates."""
+    young_references = Feature(10)
+    """A backup holds nothing for a tag or a pushed name that is younger than it."""
+    dropped_names = Feature(10)
+    """The trackers remember the name of a dropped content, so that its downloads go on."""
     failure_codes = Feature(10)
     """An agent's failure carries a code (:mod:`tracker_raft.protocol.failure_codes`)."""
 

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final, NoReturn, Self
 
 from peer.agent.core import AgentCore
-from peer.agent.dropped import DroppedVersions, dropped_among
+from peer.agent.dropped import DroppedVersions
 from peer.agent.heartbeat import Cloned
 from peer.agent.interfaces import AgentPeer, Origins
 from peer.agent.labels_file import LabelsFile
@@ -33,6 +33,7 @@ from peer.store.local.directory import Readers
 from peer.store.local.location import advertised
 from peer.store.reserve_watch import watch_reserve
 from peer.trackers import Trackers
+from peer.transfer.upload.borrowers import RETURN_S
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system.user_dirs import user_state
 
@@ -115,7 +116,8 @@ class Agent:
             # nothing.
             store.watch_removals(lambda _: fetcher.sources.service.close_idle_files())
             watch_reserve(store, self.scope, on_event)
-            dropped = DroppedVersions(store, partial(dropped_among, trackers))
+            store.loans.is_downloaded = fetcher.sources.service.is_downloaded
+            dropped = DroppedVersions(store, trackers, grace_s=RETURN_S)
             ends.callback(store.loans.close)
             ends.callback((freeing := self.scope.child()).close)
             freeing.every("agent-dropped", dropped.step)

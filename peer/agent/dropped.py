@@ -6,22 +6,26 @@ Only the trackers' record of a drop counts as proof (:mod:`tracker_raft.machine.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable
+from collections import Counter
+from collections.abc import Iterable
 from typing import Final
 
 from peer.store import ContentStore
 from peer.store.local.bindings import Bindings
+from peer.store.reasons import name_of, tag_of
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.calls.decode import read_reply
 from tracker_raft.client.transport.outages import reporting_outages
-from tracker_raft.errors import P2PError
+from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.protocol.commands import DROPPED_ASKED_MAX, ReadDropped
-from tracker_raft.protocol.reasons import Pressure, standing
+from tracker_raft.protocol.reasons import Pressure, Reason, standing
 
 LOOK_S: Final = 4.0
 """The pause for each request of a look, while the store changes."""
 IDLE_S: Final = 30.0
 """The same while the store does not change, because a policy may."""
+_NAMED: Final = frozenset({Reason.PINNED, Reason.PLACED, Reason.RETAINED})
+"""A job can still find a dropped version by its name while it has one of these reasons."""
 
 _log = logging.getLogger(__name__)
 
@@ -31,23 +35,36 @@ def dropped_among(client: TrackerClient, contents: Iterable[bytes]) -> set[bytes
     return read_reply(asked, client.call(asked), lambda body: {*body["contents"]})
 
 
-class DroppedVersions:
-    """Looks for dropped versions in each :meth:`step` of a loop. ``ask`` returns those of some
-    contents that the trackers have dropped."""
+def tags_of(client: TrackerClient, name: str) -> set[str]:
+    try:
+        return {tag for tag, _ in client.lookup(name).tags}
+    except NotFound:
+        return set()
 
-    def __init__(self, store: ContentStore, ask: Callable[[list[bytes]], set[bytes]]) -> None:
-        self._store, self._ask = store, ask
+
+class DroppedVersions:
+    """Looks for dropped versions in each :meth:`step` of a loop. Nothing goes during the first
+    ``grace_s``, so that the downloads which a restart has interrupted can return."""
+
+    def __init__(self, store: ContentStore, client: TrackerClient, grace_s: float = 0.0) -> None:
+        self._store, self._client, self._grace_s = store, client, grace_s
         self._revisions, self._due_s = (-1, -1), 0.0
+        self._awaited: set[bytes] = set()
+        """The dropped contents that peers were still downloading at the last look."""
 
     @reporting_outages()
     def step(self, now_s: float) -> float:
         requests = 1
         try:
             self._store.loans.receive(self._store.snapshot().stored)
+            if grace_s := self._grace_s:
+                self._grace_s = 0.0
+                return grace_s if self._store.snapshot().stored else LOOK_S
+            has_ended = not all(map(self._store.loans.is_downloaded, self._awaited))
             # A drop comes a moment after the next version arrives, so each change gets two looks.
             earlier, last = self._revisions
             self._revisions = last, self._store.revision()
-            if self._revisions[1] != earlier or now_s >= self._due_s:
+            if self._revisions[1] != earlier or now_s >= self._due_s or has_ended:
                 self._due_s = now_s + IDLE_S
                 requests = max(self._free(), 1)
                 self._due_s = now_s + IDLE_S * requests
@@ -60,12 +77,26 @@ class DroppedVersions:
         store, stored = self._store, self._store.snapshot().stored
         contents = [*stored]
         firsts = range(0, len(contents), DROPPED_ASKED_MAX)
-        for first in firsts:
-            asked = contents[first : first + DROPPED_ASKED_MAX]
-            dropped = self._ask(asked).intersection(asked)
-            reasons = store.reasons(dropped).items() if dropped else ()
-            if going := [one for one, why in reasons if not standing(why, Pressure.DROPPED)]:
-                gone = store.free_dropped(going)
-                names = {name for content in gone for name in stored[content].names}
-                Bindings(store.directory, store.disk).forget(names, set(gone))
+        pages = (contents[first : first + DROPPED_ASKED_MAX] for first in firsts)
+        dropped = {one for page in pages for one in dropped_among(self._client, page)} & {*stored}
+        reasons = store.reasons(dropped) if dropped else {}
+        latest = (one for one, why in reasons.items() if Reason.RETAINED in why)
+        references = {name for one in latest for name in stored[one].names}
+        if untagged := references and self._untagged(references):
+            reasons = store.reasons(dropped, untagged)
+        self._awaited = {*filter(store.loans.is_downloaded, dropped)}
+        if going := [one for one, why in reasons.items() if not standing(why, Pressure.RETENTION)]:
+            gone = store.free_dropped(going, untagged)
+            names = {name for content in gone for name in stored[content].names}
+            Bindings(store.directory, store.disk).forget(names, set(gone))
+        unnamed = {one for one, why in reasons.items() if _NAMED.isdisjoint(why)}
+        store.loans.note_unnamed(store.snapshot().stored, unnamed)
         return len(firsts)
+
+    def _untagged(self, references: Iterable[str]) -> set[str]:
+        """Return the references whose tag was removed, in a name that has several contents here."""
+        stored = self._store.snapshot().stored.values()
+        counts = Counter(name for one in stored for name in {*map(name_of, one.names)})
+        asked = [one for one in references if tag_of(one) and counts[name_of(one)] > 1]
+        tags = {name: tags_of(self._client, name) for name in {*map(name_of, asked)}}
+        return {one for one in asked if tag_of(one) not in tags[name_of(one)]}

@@ -88,6 +88,7 @@ class Fetches:
     ) -> None:
         """Prepare to fetch into ``store``. ``on_event`` receives a log line when a fetch begins,
         ends or fails."""
+        self.placed: frozenset[bytes] = frozenset()
         self.standby: Mapping[bytes, Collection[bytes]] = {}
         """This maps each assigned content to the placed ones that may give way to it."""
         self._guard, self._cancel = guard, scope.cancel
@@ -185,9 +186,11 @@ class Fetches:
         content, store = fetch.content, self._store
         inherited = partial(self._inherited, content)
         reserve = partial(store.room_for, content, manifest, progress=hashed, inherited=inherited)
+        # A version that waits for its turn is a copy like others. The way back goes last of all.
+        waiting = () if content in self.placed else self.standby.get(content, ())
         try:
             try:
-                missing = reserve(guard=self._guard.making_room(content))
+                missing = reserve(guard=self._guard.making_room(content), giving_way=waiting)
             except NoRoom:
                 if (standby := self.standby.get(content)) is None:
                     raise

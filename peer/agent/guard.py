@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from copy import copy
 from pathlib import Path
@@ -16,13 +16,13 @@ from peer.store.local.holder import HOLDER_NAME, holders_of
 from peer.trackers import Trackers
 from peer.transfer.announce.other_seeders import PEERS_ASKED
 from tracker_raft.client.features import if_supported
-from tracker_raft.client.staying import Staying, staying_on
+from tracker_raft.client.staying import Staying, staying_on, worths_on
 from tracker_raft.errors import (
     LocalError,
     NotFound,
 )
 from tracker_raft.protocol.commands import AgentState, FileRecord
-from tracker_raft.protocol.reasons import in_order
+from tracker_raft.protocol.reasons import Worth, in_order
 
 FORMER_S: Final = 2 * LEASE_S
 """How long the trackers may still count a store's copies under its former peer id too."""
@@ -50,7 +50,7 @@ def _write(store: Path, peers: list[str], disk: Disk) -> None:
 
 class TrackerGuard:
     """Asks the trackers before the store in ``directory`` evicts a copy. It implements
-    :class:`~peer.store.eviction.CopyGuard`."""
+    :class:`~peer.store.consent.CopyGuard`."""
 
     def __init__(self, directory: Path, trackers: Trackers, disk: Disk = DISK) -> None:
         self._directory, self._trackers, self._disk = directory, trackers, disk
@@ -82,13 +82,24 @@ class TrackerGuard:
             ).needed
         return ()
 
-    def release(self, contents: Collection[bytes]) -> Collection[bytes]:
+    def worths(self, contents: Sequence[bytes]) -> Mapping[bytes, Worth]:
+        found = dict[bytes, Worth]()
+        with if_supported():
+            found.update(worths_on(self._trackers, self._peer, contents, self._room_for, CALL_S))
+            # With the ranks, the store itself spares surplus copies while it can.
+            self._is_last_resort = bool(self._room_for)
+        return found
+
+    def release(
+        self, contents: Collection[bytes], *, only_duplicates: bool = False
+    ) -> Collection[bytes]:
         with if_supported():
             return self._counted_twice().intersection(contents) or self._trackers.release_copies(
                 self._peer,
                 contents,
                 room_for=self._room_for,
                 last_resort=self._is_last_resort,
+                only_duplicates=only_duplicates,
                 deadline_s=CALL_S,
             )
         return [content for content in contents if self._seems_needed(content)]

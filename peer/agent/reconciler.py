@@ -355,6 +355,7 @@ class Reconciler:
             used |= origins.contents()
         used.update(one.record.content for one in duties if one.mark not in switches.held)
         good = {name: o.good for name, o in assigned.turns.items() if o.good in snapshot.stored}
+        self._parts.fetches.placed = frozenset(placed.values())
         self._parts.fetches.standby = on_standby(assigned.duties, good, used)
         keep = used.union(placed.values(), good.values())
         self._parts.store.assign(keep.union(one.record.content for one in assigned.duties))

@@ -11,7 +11,7 @@ from peer.store import ContentStore
 from peer.store.local.holder import holders_of
 from tracker_raft.cli.selection import cluster_meant
 from tracker_raft.client import TrackerClient
-from tracker_raft.client.staying import staying_on
+from tracker_raft.client.staying import Staying, staying_on
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.reasons import RULES, Reason, in_order
 
@@ -23,19 +23,19 @@ def reasons_in(
     here = store.snapshot()
     found = store.reasons([*here.stored, *here.unfinished])
     copies = [*here.stored, *here.damaged]
-    unpublished = set[bytes]()
+    staying = list[Staying]()
+    is_known = False
     with suppress(P2PError, click.ClickException):
         if ask and copies and (agents := holders_of(store.directory)):
             with TrackerClient(settings=cluster_meant(trackers)) as client:
-                staying = [*staying_on(client, agents[0], copies)]
-            unpublished = {*copies}.difference(one.content for one in staying if one.version)
-            for one in staying:
-                found[one.content] = in_order([*found.get(one.content, ()), *one.reasons])
+                staying, is_known = [*staying_on(client, agents[0], copies)], True
     # Most versions are the last of some name here, and that matters only once they are dropped.
-    return {
-        content: [one for one in reasons if one is not Reason.LAST_HERE or content in unpublished]
-        for content, reasons in found.items()
-    }
+    unpublished = {*copies} - {one.content for one in staying if one.version} if is_known else ()
+    for content in found.keys() - unpublished:
+        found[content] = [one for one in found[content] if one is not Reason.RETAINED]
+    for one in staying:
+        found[one.content] = in_order([*found.get(one.content, ()), *one.reasons])
+    return found
 
 
 def explained_reasons(reasons: Iterable[Iterable[Reason]]) -> list[str]:

@@ -1,22 +1,23 @@
 """Chooses which of the contents that may go leave the store. Pure.
 
-Bases go first, then what was used longest ago. A content that would free nothing, because others
-have the same files, stays. So does one that the cluster needs, or of which the trackers cannot be
-asked.
+Bases go first, then the lowest rank, and within it what was used longest ago. A content that would
+free nothing, because others have the same files, stays. :mod:`peer.store.consent` finds the ranks,
+and asks the trackers.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import Final, NamedTuple, Protocol
+from typing import Final, NamedTuple
 
-from tracker_raft.errors import P2PError
+from tracker_raft.protocol.reasons import Worth
 from tracker_raft.support.structs import dataclass
 
 RECORD_INODES: Final = 2
 """Beside its files, each content takes at least a directory and a manifest."""
+UNRANKED: Final = Worth()
 
 FileSizes = Mapping[bytes, int]
 """The different files of a content (:mod:`peer.store.files`), with their sizes."""
@@ -40,6 +41,12 @@ class Holding:
     spared: bool = False
     """Whether the content is exempt from evictions that only restore the disk's reserve of free
     space, unless that reserve is firm."""
+    worth: Worth = UNRANKED
+
+    @property
+    def order(self) -> tuple[object, ...]:
+        """The place of the content in the order of eviction."""
+        return not self.base, self.worth.order, self.used_s, self.content
 
     @property
     def needs_consent(self) -> bool:
@@ -81,14 +88,14 @@ def bytes_of(contents: Iterable[FileSizes]) -> int:
 
 def to_evict(holdings: Iterable[Holding], new: FileSizes, limit_bytes: int) -> list[Holding] | None:
     """Choose the contents to evict so that the rest and ``new`` take at most ``limit_bytes``. The
-    least recently used go, and no more than necessary. None means that this is impossible."""
+    first in the order go, and no more than necessary. None means that this is impossible."""
     holdings = list(holdings)
     total = Total()
     total.add(new)
     for holding in holdings:
         total.add(holding.files)
     gone: list[Holding] = []
-    for holding in sorted(holdings, key=lambda one: (not one.base, one.used_s, one.content)):
+    for holding in sorted(holdings, key=lambda one: one.order):
         if total.bytes <= limit_bytes:
             break
         if not holding.kept:
@@ -175,7 +182,7 @@ def to_relieve(
 def to_unlink(
     holdings: Sequence[Holding], files: int, least: int = 0, staying: Iterable[bytes] = ()
 ) -> list[Holding] | None:
-    """Choose the contents that were used longest ago, and free this many ``files``, or as many as
+    """Choose the contents that are first in the order, and free this many ``files``, or as many as
     they can. None means that they cannot free ``least``. The files ``staying`` are not freed."""
     others = dict.fromkeys(staying, 1)
     counted = [
@@ -218,50 +225,3 @@ def to_collect(holdings: Sequence[Holding], space: Space, linked: FileSizes) -> 
     if going is None:
         going = to_evict(holdings, {}, bytes_of(one.files for one in holdings if one.kept))
     return going or []
-
-
-class CopyGuard(Protocol):
-    """Knows which copies the cluster needs. Its methods raise :class:`P2PError`, and must not
-    change the store."""
-
-    def needed(self) -> Collection[bytes]:
-        """Contents that :meth:`release` would refuse now; it may refuse others too."""
-
-    def release(self, contents: Collection[bytes]) -> Collection[bytes]:
-        """Ask to evict ``contents``, and return those that must stay. If none must, the cluster
-        has stopped counting on them."""
-
-
-class Consent(NamedTuple):
-    going: list[Holding] | None
-    """The contents to evict. None means that evicting cannot make enough room."""
-    needed: frozenset[bytes] = frozenset()
-    """The contents that stay because the cluster needs them."""
-    problem: P2PError | None = None
-    """The error that kept the trackers from being asked about the eviction."""
-
-
-def with_consent(
-    holdings: Sequence[Holding],
-    plan: Callable[[Sequence[Holding]], list[Holding] | None],
-    guard: CopyGuard | None,
-) -> Consent:
-    """Run ``plan`` until it evicts only contents that ``guard`` releases, and return the result. A
-    content that was never whole needs no consent."""
-    needed, problem = set[bytes](), None
-    while True:
-        going = plan(
-            [replace(one, kept=True) if one.content in needed else one for one in holdings]
-        )
-        asked = {one.content for one in going or () if one.needs_consent}
-        if guard is None or not asked:
-            return Consent(going, frozenset(needed), problem)
-        try:
-            refused = asked.intersection(guard.release(asked))
-            if not refused:
-                return Consent(going, frozenset(needed))
-            if not needed:  # else each of thousands would take a request
-                refused.update(guard.needed())
-        except P2PError as error:
-            refused, problem = {one.content for one in holdings if one.needs_consent}, error
-        needed |= refused

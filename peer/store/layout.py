@@ -10,6 +10,7 @@
         names                the names it was asked for by, one in a line
         pinned               exists if it is pinned
         lent                 exists if a job has asked for its path (:mod:`peer.store.lending`)
+        dropped              its date is the last at which the agent assumes such a request
         verifying            the piece that a verification has reached
         verified             when all of it was verified last, and whether it was synced
     incoming/ID/             a content of which files are missing, otherwise as above

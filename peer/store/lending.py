@@ -3,7 +3,10 @@
 A job marks the content itself. If it cannot write, as on a read-only mount or a full disk, it sends
 the content id through a named pipe in the store, which works on both. The agent reads that pipe
 before it frees anything. It cannot know who asked while it was not running, so every path that
-exists at its start counts as lent at that moment.
+exists at its start counts as lent at that moment. That ends once no name leads to the version: the
+agent then records the loan that it has assumed, and no restart renews it.
+
+A peer that downloads a content borrows it too, for as long as it makes progress.
 """
 
 from __future__ import annotations
@@ -12,13 +15,14 @@ import logging
 import math
 import os
 import stat
-from collections.abc import Iterable
+from collections.abc import Callable, Container, Iterable
 from contextlib import suppress
 from typing import Final
 
 from peer.store.layout import StoreLayout
 
 LENT: Final = "lent"
+DROPPED: Final = "dropped"
 PIPE: Final = "lending"
 LENT_S: Final = 86_400.0
 """How long a job may read a path that it has asked for, although retention drops the version."""
@@ -36,7 +40,12 @@ class Loans:
         self._layout, self._disk = layout, layout.disk
         self._place, self._pipe = layout.top / PIPE, -1
         self._unmarked_s: dict[bytes, float] = {}
-        """When each content may have been lent without a mark on the disk."""
+        """When each content was lent, if the disk has refused its mark."""
+        self._assumed_s: dict[bytes, float] = {}
+        """When each content may have been lent without the agent's knowledge."""
+        self._noted: dict[bytes, bool] = {}
+        """Whether each content is marked as one to which no name leads."""
+        self.is_downloaded: Callable[[bytes], bool] = lambda content: False
 
     def __contains__(self, content: object) -> bool:
         assert isinstance(content, bytes)
@@ -44,9 +53,13 @@ class Loans:
         try:
             if self._disk.exists(entry.path / LENT):
                 lent_s = max(lent_s, entry.used_s())
+            if self._disk.exists(entry.path / DROPPED):
+                lent_s = max(lent_s, self._disk.stat(entry.path / DROPPED).st_mtime)
+            else:
+                lent_s = max(lent_s, self._assumed_s.get(content, -math.inf))
         except OSError:
             return True
-        return self._now_s() - lent_s < LENT_S
+        return self._now_s() - lent_s < LENT_S or self.is_downloaded(content)
 
     def lend(self, content: bytes) -> None:
         if self._mark(content):
@@ -79,11 +92,34 @@ class Loans:
                 data += more
         asked = {data[at : at + _ID_BYTES] for at in range(0, len(data), _ID_BYTES)}
         unmarked = [one for one in sorted(asked) if not self._mark(one)]
-        if has_missed or len(data) >= _PIPE_BYTES:
-            unmarked += filter(self._may_have_path, stored)
+        self._unmarked_s = self._renewed(self._unmarked_s, unmarked)
+        unknown = stored if has_missed or len(data) >= _PIPE_BYTES else ()
+        self._assumed_s = self._renewed(self._assumed_s, filter(self._may_have_path, unknown))
+
+    def _renewed(self, times_s: dict[bytes, float], lent: Iterable[bytes]) -> dict[bytes, float]:
         now_s = self._now_s()
-        recent = {one: at_s for one, at_s in self._unmarked_s.items() if now_s - at_s < LENT_S}
-        self._unmarked_s = recent | dict.fromkeys(unmarked, now_s)
+        recent = {one: at_s for one, at_s in times_s.items() if now_s - at_s < LENT_S}
+        return recent | dict.fromkeys(lent, now_s)
+
+    def note_unnamed(self, stored: Iterable[bytes], unnamed: Container[bytes]) -> None:
+        """Record which of the ``stored`` contents no job can find by a name any longer."""
+        before, self._noted = self._noted, {}
+        for content in stored:
+            with suppress(OSError):  # the next call tries again
+                if before.get(content) != (content in unnamed):
+                    self._mark_unnamed(content, is_unnamed=content in unnamed)
+                self._noted[content] = content in unnamed
+
+    def _mark_unnamed(self, content: bytes, *, is_unnamed: bool) -> None:
+        mark = self._layout.stored(content).path / DROPPED
+        if self._disk.exists(mark) == is_unnamed:
+            return
+        if is_unnamed:  # a kill between these two steps only makes the loan begin now
+            lent_s = max(one.get(content, 0.0) for one in (self._assumed_s, self._unmarked_s))
+            self._disk.replace(mark, b"", sync=False)
+            self._disk.set_time(mark, round(lent_s * 10**9))
+        else:
+            self._disk.unlink(mark)
 
     def _may_have_path(self, content: bytes) -> bool:
         try:

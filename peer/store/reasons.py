@@ -1,15 +1,18 @@
 """Lists a store's own reasons why a content stays. Pure.
 
 :mod:`tracker_raft.protocol.reasons` says what overrides each. The trackers have more reasons, so
-the store also asks its :class:`~peer.store.eviction.CopyGuard`.
+the store also asks its :class:`~peer.store.consent.CopyGuard`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Container, Iterable
+from contextlib import suppress
 from typing import NamedTuple
 
 from peer.store.inventory import StoredContent
+from tracker_raft.errors import BadRequest
+from tracker_raft.protocol.fields import split_reference
 from tracker_raft.protocol.reasons import Reason
 
 
@@ -25,21 +28,34 @@ class HostFacts(NamedTuple):
 def reasons_of(one: StoredContent, facts: HostFacts, *, is_used: bool) -> list[Reason]:
     holds = (
         (Reason.PINNED, one.pinned),
-        (Reason.STANDBY if one.content in facts.standby else Reason.PLACED, one.placed),
+        (Reason.SURPLUS if one.content in facts.standby else Reason.PLACED, one.placed),
         (Reason.IN_USE, is_used),
         (Reason.LENT, one.content in facts.lent),
-        (Reason.LAST_HERE, one.content in facts.latest),
+        (Reason.RETAINED, one.content in facts.latest),
     )
     return [reason for reason, is_true in holds if is_true]
 
 
-def latest_of(stored: Iterable[StoredContent]) -> set[bytes]:
+def latest_of(stored: Iterable[StoredContent], untagged: Container[str] = ()) -> set[bytes]:
     """Return the latest content of each name and tag. It is the base of the next delta, and the
-    answer during an outage."""
-    by_use = sorted(stored, key=lambda one: (one.placed, one.used_s))
-    return {*{_moving(name): one.content for one in by_use for name in one.names}.values()}
+    answer during an outage. The ``untagged`` references are gone, and count as their names."""
+    latest = dict[str, bytes]()
+    for one in sorted(stored, key=lambda one: (one.placed, one.used_s)):
+        for reference in one.names:
+            is_moving = tag_of(reference) and reference not in untagged
+            latest[reference if is_moving else name_of(reference)] = one.content
+    return {*latest.values()}
 
 
-def _moving(reference: str) -> str:
-    name, _, number = reference.partition("@v")
-    return name if number.isdigit() else reference
+def tag_of(reference: str) -> str:
+    """Return the tag in ``NAME@TAG``, or empty text for any other reference."""
+    with suppress(BadRequest):
+        if isinstance(which := split_reference(reference)[1], str):
+            return which
+    return ""
+
+
+def name_of(reference: str) -> str:
+    with suppress(BadRequest):
+        return split_reference(reference)[0]
+    return reference  # a mirror has named it by its address

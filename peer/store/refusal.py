@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Sequence
 from pathlib import Path
 
-from peer.store.eviction import Consent, FileSizes, Holding, Space, bytes_of
+from peer.store.consent import Consent
+from peer.store.eviction import FileSizes, Holding, Space, bytes_of
 from peer.store.files import ContentFiles
 from tracker_raft.errors import LocalError
 from tracker_raft.protocol.failure_phrases import NO_ROOM

@@ -19,9 +19,8 @@ from typing import Final, NamedTuple
 
 from peer.store.catalog import Catalog, Known
 from peer.store.changes import Changes
+from peer.store.consent import Consent, CopyGuard, Plan, with_consent
 from peer.store.eviction import (
-    Consent,
-    CopyGuard,
     Holding,
     Inodes,
     Space,
@@ -32,7 +31,6 @@ from peer.store.eviction import (
     to_free,
     to_relieve,
     to_unlink,
-    with_consent,
 )
 from peer.store.files import ContentFiles, file_keys
 from peer.store.inventory import Inventory
@@ -130,6 +128,7 @@ class Room:
         self._borrowers: set[bytes] = set()
         """These contents were fetched although they took a part of the reserve."""
         self.guard: CopyGuard | None = None
+        self.loans: Container[bytes] = ()
         self.assigned: Container[bytes] = ()
         """These contents may use the reserve down to its floor."""
         self._lock = threading.Lock()
@@ -168,8 +167,8 @@ class Room:
         occasion: Occasion = FOR_ROOM,
         directories: int = 0,
     ) -> None:
-        """Remove what was used longest ago until the disk has room for ``new``, the files of
-        ``content``, which take the place of those of ``replaces``.
+        """Evict until the disk has room for ``new``, the files of ``content``, which
+        take the place of those of ``replaces``.
 
         Raises :class:`NoRoom` with the numbers if too much must be kept.
         """
@@ -191,7 +190,7 @@ class Room:
             looked, linked = dict[bytes, Holding](), dict[bytes, int]()
             decide = partial(to_fit, new=new.by_key, space=space, linked=linked, short=inodes)
             plan = partial(self._plan, decide, looked, linked, occasion)
-            consent = with_consent(held, plan, occasion.guard or self.guard)
+            consent = self._consent(held, plan, occasion)
             if consent.going is None:
                 if space.short_bytes(held, new.by_key) > 0 and self._removes_strays(new):
                     continue
@@ -210,6 +209,17 @@ class Room:
             inodes = Inodes()
             if self._fits_easily(new, limit_bytes, with_rounding):
                 return  # else only a new plan can tell
+
+    def _consent(
+        self, holdings: Sequence[Holding], plan: Plan, occasion: Occasion = FOR_ROOM
+    ) -> Consent:
+        facts = occasion.facts._replace(lent=self.loans)
+
+        def own_reasons(content: bytes) -> list[Reason]:
+            known = self._catalog.get(content)
+            return [] if known is None else reasons_of(known.described, facts, is_used=False)
+
+        return with_consent(holdings, plan, occasion.guard or self.guard, own_reasons)
 
     def _removes_strays(self, new: ContentFiles) -> bool:
         """Remove the files that belong to no content, and return whether that freed anything."""
@@ -231,10 +241,10 @@ class Room:
         return Inodes(wanted, files and self.lacks_inodes(needed - SPARE_INODES))
 
     def free_inodes(self) -> None:
-        """Evict what was used longest ago until the disk has its spare inodes."""
+        """Evict until the disk has its spare inodes."""
         while short := self.lacks_inodes():
             plan = partial(self._plan, partial(to_unlink, files=short), {}, {}, FOR_ROOM)
-            going = with_consent(self._holdings(), plan, self.guard).going
+            going = self._consent(self._holdings(), plan).going
             if not going or not self._remove(going):
                 return
 
@@ -295,7 +305,7 @@ class Room:
             recent_s = (now_s, now_s) if all_or_nothing else (now_s - RECENT_S, now_s + RECENT_S)
             decide = partial(to_relieve, space=space, linked=linked, recent_s=recent_s)
             plan = partial(self._plan, decide, {}, linked, FOR_ROOM)
-            if not (going := with_consent(held, plan, self.guard).going):
+            if not (going := self._consent(held, plan).going):
                 break
             self._evict(going, space.short_bytes(held, {}), tally)
         return tally.removed_bytes
@@ -340,7 +350,7 @@ class Room:
 
     def _plan(
         self,
-        decide: Callable[[Sequence[Holding]], list[Holding] | None],
+        decide: Plan,
         looked: dict[bytes, Holding],
         linked: dict[bytes, int],
         occasion: Occasion,
@@ -353,18 +363,18 @@ class Room:
         """
         ahead = 0
         while True:
-            now = [one if one.kept else looked.get(one.content, one) for one in holdings]
+            now = [one if one.kept else _updated(one, looked) for one in holdings]
             going = decide(now)
             if not (unread := [one for one in going or () if one.content not in looked]):
                 return going
             if ahead:
                 others = (one for one in now if not one.kept and one.content not in looked)
-                unread += sorted(others, key=lambda one: one.used_s)[: len(unread) + ahead]
+                unread += sorted(others, key=lambda one: one.order)[: len(unread) + ahead]
             read = self._look({one.content: one for one in unread}.values(), occasion)
             links = self._linked(read.values())
             looked.update(read)
             linked.update(links)
-            if not links and all(read[one.content] == one for one in unread):
+            if not links and all(_updated(one, read) == one for one in unread):
                 return going
             ahead = 2 * ahead or 1
 
@@ -432,7 +442,7 @@ class Room:
             rest = [*self._look(self._holdings()).values()]
             space = Space(self._possible_bytes(_NOTHING), limit_bytes)
             plan = partial(to_collect, space=space, linked=self._linked(rest))
-            consent = with_consent(rest, plan, self.guard)
+            consent = self._consent(rest, plan)
             if self._remove(consent.going or ()):
                 if self._catalog.used_bytes() > limit_bytes:
                     space = Space(limit_bytes, limit_bytes)
@@ -484,3 +494,8 @@ class Room:
         here = self._catalog.used_bytes() - sum(due.values())
         here += sum(self._inventory.present(due | others).values())
         return here + self._layout.allocated_incoming() + self.free_bytes()
+
+
+def _updated(one: Holding, looked: Mapping[bytes, Holding]) -> Holding:
+    """Return the state that was read from disk, if any, with the rank that is known."""
+    return replace(looked[one.content], worth=one.worth) if one.content in looked else one

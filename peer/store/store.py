@@ -8,7 +8,7 @@ from __future__ import annotations
 import logging
 import os
 import threading
-from collections.abc import Callable, Collection, Generator, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Container, Generator, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import Final
@@ -22,9 +22,9 @@ from peer.store.bases import Bases
 from peer.store.catalog import Catalog, Snapshot
 from peer.store.changes import Changes
 from peer.store.checked_file import DamagedFile, PublishedFile
+from peer.store.consent import CopyGuard
 from peer.store.copying import CopyProgress, copy_out
 from peer.store.disk import DISK, Disk
-from peer.store.eviction import CopyGuard
 from peer.store.integrity import Integrity
 from peer.store.inventory import Inventory, StoredContent
 from peer.store.layout import ContentDirectory, StoreLayout
@@ -92,7 +92,7 @@ class ContentStore:
             lambda: self.limit_bytes,
         )
         """The versions that this machine has pushed, kept so that the next push can send deltas."""
-        self.loans = Loans(layout)
+        self.loans = self._room.loans = Loans(layout)
         """Contains the contents whose paths are lent to jobs."""
         self.pieces = StoredPieces(layout, inventory, catalog)
         """Finds the files and pieces that are already here, so that a fetch neither downloads nor
@@ -313,8 +313,8 @@ class ContentStore:
         guard: CopyGuard | None = None,
         inherited: Inherited = tuple,
     ) -> int:
-        """Make room for a content, and reserve it until :meth:`adopt` or :meth:`give_up`. The least
-        recently used contents are removed if necessary. ``replaces`` is a content whose files will
+        """Make room for a content, and reserve it until :meth:`adopt` or :meth:`give_up`. Other
+        contents are evicted by their rank if necessary. ``replaces`` is a content whose files will
         become those of this one, so that both need the same room. The contents in ``giving_way``
         may be removed although they are placed. ``guard`` is asked in place of the store's own.
 
@@ -324,8 +324,7 @@ class ContentStore:
         Returns the bytes of the files that are not here. With 0 there is nothing to fetch. Raises
         :class:`LocalError` with the numbers if there is too little room; nothing is reserved then.
         """
-        pressure = Pressure.NEXT_PUSH if giving_way else Pressure.PUSH
-        occasion = Occasion(pressure, HostFacts(standby=giving_way), guard)
+        occasion = Occasion(Pressure.NEXT_VERSION, HostFacts(standby=giving_way), guard)
         with explained(f"make room in the store {self.directory}"):
             while True:
                 try:
@@ -414,20 +413,25 @@ class ContentStore:
         with self._changes.of():
             return self._room.discard(contents, FOR_ROOM)
 
-    def free_dropped(self, contents: Collection[bytes]) -> list[bytes]:
+    def free_dropped(
+        self, contents: Collection[bytes], untagged: Container[str] = ()
+    ) -> list[bytes]:
         """Remove these contents, which retention has dropped, unless they have a reason to stay.
-        Return those that went."""
+        Return those that went. The ``untagged`` references no longer exist."""
         with self._changes.of():
             self.loans.receive(self._catalog.snapshot().stored)
-            return self._room.discard(contents, Occasion(Pressure.DROPPED, self._facts()))
+            return self._room.discard(contents, Occasion(Pressure.RETENTION, self._facts(untagged)))
 
-    def reasons(self, contents: Iterable[bytes]) -> dict[bytes, list[Reason]]:
+    def reasons(
+        self, contents: Iterable[bytes], untagged: Container[str] = ()
+    ) -> dict[bytes, list[Reason]]:
         """Return the store's own reasons why each of these contents stays."""
         with self._reading():
-            return self._room.reasons(contents, self._facts())
+            return self._room.reasons(contents, self._facts(untagged))
 
-    def _facts(self) -> HostFacts:
-        return HostFacts((), self.loans, latest_of(self._catalog.snapshot().stored.values()))
+    def _facts(self, untagged: Container[str]) -> HostFacts:
+        stored = self._catalog.snapshot().stored.values()
+        return HostFacts((), self.loans, latest_of(stored, untagged))
 
     def assign(self, contents: Collection[bytes]) -> None:
         """Let these contents, and no others, use the reserve down to its floor."""

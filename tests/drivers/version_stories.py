@@ -382,6 +382,33 @@ def way_back_gives_way(log):
         log.write(ops.ReleaseCopies("a", (content(label),), content("3"), last_resort=True))
 
 
+@story(8)
+def push_needs_room(log):
+    log.write(ops.SetRetention(1))
+    log.serve("a")
+    log.write(publish("d", "cache"))
+    log.hold("a", "cache")
+    log.say("a", 2, "ask", "done")
+    log.write(publish("m", "3", replace=True), ops.Tag("m", "stable", 3))
+    log.hold("a", "3")
+    log.write(ops.Stage("m", content("4"), 1, 10, 100, 524_288, copies=1))
+    for goal in (3, 2):  # the second undoes the release
+        log.write(ops.Tag("m", "stable", goal))
+        for label in ("cache", "3", "1"):
+            asked = ops.ReleaseCopies("a", (content(label),), content("4"), last_resort=True)
+            log.write(asked, ops.ReleaseCopies("a", (content(label),)))
+    log.write(asked.to_wire() | {"only_duplicates": 1.5})
+
+
+@story(8)
+def tags_are_younger_than_the_backup(log):
+    log.register("a")
+    log.write(ops.SetRetention(1), ops.NoteBackup(1))
+    for label in "123":
+        log.push(label, (f"r{label}",))
+        log.write(ops.Untag("m", f"r{label}"))
+
+
 @story(2)
 def versions_have_no_peer(log):
     log.write(*(publish(name, name + n, replace=True) for name in "ab" for n in "12"))

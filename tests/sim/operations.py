@@ -225,6 +225,7 @@ NOT_DRAWN: dict[type[Operation], str] = {
     commands.Drain: _OF_STORES,
     commands.ReportFailures: _OF_STORES,
     commands.ReadHeldCopies: _OF_STORES,
+    commands.ReadRanks: _OF_STORES,
     commands.ReadNeededCopies: _OF_STORES,
     commands.ReadAuthority: _BY_ITSELF,
     commands.Status: _BY_ITSELF,

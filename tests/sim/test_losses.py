@@ -128,8 +128,7 @@ def test_the_only_copy_of_the_way_back_stays(fleet):
 
 @pytest.mark.full
 def test_the_oracle_notices_a_table_that_gives_up_the_way_back(fleet, monkeypatch):
-    for reason in (Reason.UNDO, Reason.ONLY_SOURCE):
-        monkeypatch.setitem(RULES, reason, Rule("", (Pressure.NEXT_PUSH,)))
+    monkeypatch.setitem(RULES, Reason.UNDO, Rule("", Pressure.NEXT_VERSION))
     with pytest.raises(Lost, match="way back"):
         test_the_only_copy_of_the_way_back_stays(fleet)
 
@@ -173,13 +172,15 @@ def test_a_push_takes_no_copy_from_another_name(fleet):
     assert world.operator.copies("d@v1").held == 2
 
 
-def test_only_gc_takes_the_only_source_of_a_shared_version_for_a_push(fleet):
-    world = fleet(1)
+def test_the_cache_of_an_ended_share_gives_way_to_a_push_that_then_fits(fleet):
+    world = fleet(2)
     world.share(model(0), "d", world.hosts["h0"])
     assert world.run(120, lambda: world.counted("d"))
-    assert "d@v1 (only_source)" in str(attempt(world, model(1)).error)
-    world.collect(world.hosts["h0"])
     push(world, model(1))
+    assert "no room" in str(attempt(world, model(2, more=model(3)["weights"])).error)
+    assert world.counted("d")
+    push(world, model(2))
+    assert not world.counted("d")
 
 
 def test_a_derived_push_leaves_the_copies_of_its_base_alone(fleet):

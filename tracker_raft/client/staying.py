@@ -1,26 +1,24 @@
-"""Tells people why versions stay on a host, and which command gives one up."""
+"""Reads why versions stay on a host, and tells people which command gives one up."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
-from tracker_raft.client.calls.decode import read_reply
+from tracker_raft.client.calls.decode import flag_of, read_reply
 from tracker_raft.client.tracker_client import TrackerClient
-from tracker_raft.protocol.copies import CONTENTS_MAX, ReadReasons
+from tracker_raft.protocol.copies import CONTENTS_MAX, ReadRanks, ReadReasons
 from tracker_raft.protocol.fields import check_content, split_reference
-from tracker_raft.protocol.reasons import Pressure, Reason, in_order, standing
+from tracker_raft.protocol.reasons import Pressure, Rank, Reason, Worth, in_order, standing
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.units import first_few
 
 ASK_S: Final = 2.0
 ADVISED_MAX: Final = 32
 """The most contents that the advice considers giving up."""
-_NOT_ADVISED: Final = frozenset(
-    {Reason.PINNED, Reason.IN_USE, Reason.RUNNING, Reason.HANDOVER, Reason.BASE}
-)
+_NOT_ADVISED: Final = frozenset({Reason.PINNED, Reason.IN_USE, Reason.RUNNING})
 """A version with one of these reasons is in use, and removing it would free nothing."""
-_DEAREST: Final = Reason.UNDO, Reason.RELEASED, Reason.TAGGED, Reason.EARLIER_GOOD
+_DEAREST: Final = Reason.UNDO, Reason.PLACED, Reason.TAGGED
 
 
 class Staying(NamedTuple):
@@ -48,12 +46,26 @@ def _rows(body: dict[str, Any]) -> list[Staying]:
     ]
 
 
+def worths_on(
+    client: TrackerClient, peer: str, contents: Sequence[bytes], room_for: bytes, deadline_s: float
+) -> Iterator[tuple[bytes, Worth]]:
+    """Yield what the eviction of each content would cost. Raises the errors of a read."""
+    for first in range(0, len(contents), CONTENTS_MAX):
+        read = ReadRanks(peer, tuple(contents[first : first + CONTENTS_MAX]), room_for)
+        found = read_reply(read, client.call(read, deadline_s=deadline_s), _worths)
+        yield from zip(read.contents, found, strict=False)
+
+
+def _worths(body: dict[str, Any]) -> list[Worth]:
+    return [Worth(Rank(one["rank"]), flag_of(one, "surplus")) for one in body["copies"]]
+
+
 def in_the_way(found: Iterable[Staying], arriving: str) -> list[Staying]:
     """Return the versions that take the room which the name ``arriving`` needs. Those that would be
     missed least come first."""
     merged = dict[str, Staying]()
     for one in found:
-        if one.version and (reasons := standing(one.reasons, Pressure.PUSH)):
+        if one.version and (reasons := standing(one.reasons, Pressure.ROOM)):
             before = merged[one.version].reasons if one.version in merged else []
             merged[one.version] = one._replace(reasons=in_order([*before, *reasons]))
 

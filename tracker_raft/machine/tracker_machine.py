@@ -370,6 +370,8 @@ class TrackerMachine:
             return True
         if self._registry.staged_with(content):  # as if it were published
             return bool(self._registry.staged_with(content, sees))
+        if former := self._registry.former_name(content):  # a download may outlast its version
+            return sees(former)
         # A reader chooses the id of a draft, so it must not open a published content.
         is_draft = any(map(sees, self._tables.origins.names_of(content)))
         return is_draft and not self._registry.is_hidden(content, sees)

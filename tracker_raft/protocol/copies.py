@@ -172,12 +172,33 @@ class ReleaseCopies(Operation):
     room_for: bytes = b""
     """The content that needs the room. With it, no copy ends unless all of them may."""
     last_resort: bool = False
-    """Whether the agent has found no room among the copies that give way to any content."""
+    """Whether the agent also asks for the surplus copies of that content's name."""
+    only_duplicates: bool = False
+    """Whether last copies must stay too. Another host may just have evicted the other copy."""
 
     def __post_init__(self) -> None:
         check_peer(self.peer)
         _check_contents("contents", self.contents)
         _check_purpose(self.room_for, self.last_resort)
+        check_bool("only_duplicates", self.only_duplicates)
+
+
+@read("ranks", role=READER)
+class ReadRanks(Operation):
+    """Read what it would cost if the sender's agent evicted these contents for ``room_for``.
+
+    Reply: ``{"copies": [{"rank": int, "surplus": bool}...]}``, in the order of ``contents``.
+    :mod:`tracker_raft.protocol.reasons` has the ranks. Only ``release_copies`` permits an eviction.
+    """
+
+    peer: str
+    contents: tuple[bytes, ...]
+    room_for: bytes = b""
+
+    def __post_init__(self) -> None:
+        check_peer(self.peer)
+        _check_contents("contents", self.contents)
+        _check_purpose(self.room_for, last_resort=False)
 
 
 @read("held_copies", role=READER)

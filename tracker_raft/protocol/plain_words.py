@@ -36,6 +36,7 @@ WORDS: Final = {
     "enroll": "joining the cluster",
     "give_namespace": "transferring the namespace",
     "grant": "changing the role",
+    "ranks": "ranking this host's copies",
     "held_copies": "listing this host's copies",
     "invitations": "asking which peers want a connection",
     "invite": "asking a peer to connect",

@@ -38,6 +38,7 @@ from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.settings import Settings
 from tracker_raft.support.net.own_addresses import is_own
 from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system import real_time as time
 
 Withdrawn = Callable[[str], object]
 """A callback that receives the reason when a content is withdrawn. It runs in another thread."""
@@ -405,6 +406,11 @@ class SharingService:
     def local_address(self) -> Address | None:
         """The address at which this machine reaches the seeder, or None before :meth:`start`."""
         return local_address(self._running.seeder.address) if self._running else None
+
+    def is_downloaded(self, content: bytes) -> bool:
+        """Whether another peer is downloading ``content`` from this one, and makes progress."""
+        running = self._running
+        return running is not None and running.seeder.borrowers.holds(content, time.monotonic())
 
     @property
     def bytes_sent(self) -> int:

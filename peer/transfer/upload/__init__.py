@@ -13,5 +13,6 @@ connections give an owner no larger share.
 * :mod:`.send_queue` decides who sends next, and :mod:`.uplink` how many send at a time.
 * :mod:`.first_copies` proposes pieces that no peer has received yet.
 * :mod:`.announcements` announces new pieces, and introduces peers to each other.
+* :mod:`.borrowers` remembers which contents peers are downloading.
 * :mod:`.bans` bans addresses that broke the protocol.
 """

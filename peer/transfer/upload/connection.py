@@ -401,12 +401,11 @@ class UploadConnection:
         return self._host.announcements.unsent_runs(content, self)
 
     def _answer_question(self, number: int, operation: Operation) -> None:
-        announcements = self._host.announcements
         if isinstance(operation, Hello):
             hello = {"protocol": PEER_PROTOCOL_VERSION, "peer": self._host.peer}
             self._reply(number, {**hello, "features": self._features()})
         elif isinstance(operation, GetManifest):
-            encoded = announcements.find(operation.content).encoded
+            encoded = self._borrowed(operation.content).encoded
             self._reply(number, {"bytes": len(encoded)}, encoded)
         elif isinstance(operation, Have):
             self._answer_have(number, operation)
@@ -503,8 +502,13 @@ class UploadConnection:
 
     # -- pieces -----------------------------------------------------------------------------------
 
+    def _borrowed(self, content: bytes) -> Content:
+        found = self._host.announcements.find(content)
+        self._host.borrowers.asked(self, content, time.monotonic())
+        return found
+
     def _serve_run(self, number: int, request: GetPieces) -> None:
-        content = self._host.announcements.find(request.content)
+        content = self._borrowed(request.content)
         spans = self._spans(content, request)
         total = sum(span.length for span in spans)
         bytes_max = self._tuning.run_bytes_max
@@ -560,7 +564,7 @@ class UploadConnection:
                 self._host.run_sent(self, self.bytes_sent - before)
 
     def _answer_outline(self, number: int, request: GetOutline) -> None:
-        content = self._host.announcements.find(request.content)
+        content = self._borrowed(request.content)
         spans = self._spans(content, request)
         self._host.slot(self)
         for span, _ in self._ahead(content, request):

@@ -12,6 +12,7 @@ from peer.transfer.delta.sending import DeltaSender
 from peer.transfer.protocol.channel import Channel
 from peer.transfer.protocol.tls import PeerTls
 from peer.transfer.upload.announcements import Announcements
+from peer.transfer.upload.borrowers import Borrowers
 
 Connection = TypeVar("Connection", contravariant=True)
 """The type of the connections that an :class:`UploadHost` serves."""
@@ -33,6 +34,8 @@ class UploadHost(Protocol[Connection]):
     def limits(self) -> PeerLimits: ...
     @property
     def announcements(self) -> Announcements: ...
+    @property
+    def borrowers(self) -> Borrowers: ...
     @property
     def deltas(self) -> DeltaSender: ...
     @property

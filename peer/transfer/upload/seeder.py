@@ -51,6 +51,7 @@ from peer.transfer.protocol.connection import tune
 from peer.transfer.protocol.tls import PeerTls
 from peer.transfer.upload.announcements import Announcements, Knows, OnPeer
 from peer.transfer.upload.bans import BAN_S, Bans
+from peer.transfer.upload.borrowers import Borrowers
 from peer.transfer.upload.connection import UploadConnection
 from peer.transfer.upload.interfaces import TakeIn
 from peer.transfer.upload.send_queue import SendQueue
@@ -124,6 +125,7 @@ class Seeder:
         self.limits = limits or PeerLimits()
         self._tuning = self.limits.tuning
         self.announcements = Announcements(contents, lambda: self._announcer.wake())
+        self.borrowers = Borrowers()
         self.up = Throttle(self.limits.up_bytes_s)
         self._listener = _listen(bind)
         self._former: list[socket.socket] = []
@@ -406,6 +408,7 @@ class Seeder:
             self._brief_slots.leave(upload)
         self.end_turn(upload)
         self.announcements.forget(upload)
+        self.borrowers.left(upload, time.monotonic())
 
     def move(self, bind: Address) -> None:
         """Listen at ``bind`` instead, and keep the open connections. After a :class:`LocalError`

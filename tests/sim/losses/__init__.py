@@ -1,8 +1,9 @@
-"""Searches for sequences of ordinary commands that lose data.
+"""Searches for sequences of ordinary commands that lose data, or that need an operator.
 
-* :mod:`oracle` states what must not be lost. It imports nothing of the product.
+* :mod:`oracle` states what must not be lost, and what must succeed. It imports no product code.
 * :mod:`commands` draws what users do, as a state machine of Hypothesis.
 * :mod:`world` runs those commands on a small :mod:`tests.sim.fleet`, and shows it to the oracle.
+* :mod:`nights` repeats one release command for 60 nights.
 * :mod:`jobs` runs the real ``push`` there.
 * :mod:`data_sets` interleaves the jobs of one data set, and :mod:`serial` is their oracle.
 * :mod:`workers` starts, forks and ends the workers of Python servers during releases.

@@ -26,6 +26,7 @@ class Oracle:
         self.removed = set()  # a user has removed these
         self.outdated = set()  # a publication or a new number has pushed these out
         self.cached = set()  # nobody has asked for copies of these
+        self.undone = set()
         self.rotten = set()
         self.backed_up = set()
 
@@ -34,12 +35,24 @@ class Oracle:
         self.outdated -= {*versions}
         self.outdated.update(versions[: -(self.keep.get(name) or self.keep[None])])
 
-    def look(self, now, *, has_room, may_empty_caches, is_upgraded):
+    def expendable(self, name, keep):
+        """Return the versions that may give way to a running push with this ``keep``."""
+        versions = sorted(one for one in self.before.listed if one[0] == name)[::-1]
+        stored = self.keep.get(name) or self.keep[None]
+        later = stored if keep is None else max(stored, keep or self.keep[None])
+        return {*versions[later - 1 :]} & {*versions[stored:], *self.undone}
+
+    def look(self, now, *, has_room, may_empty_caches, is_upgraded, expendable):
         before, self.before = self.before, now
         dropped = before.listed - now.listed - self.removed
-        require(dropped <= self.outdated, "dropped, though nobody asked", dropped - self.outdated)
+        unasked = dropped - self.outdated - (set() if has_room else expendable)
+        require(not unasked, "dropped, though nobody asked", unasked)
         if not is_upgraded:
             return
+        # A version that is dropped is no way back afterwards, so this looks at the time before.
+        taken = dropped & expendable & before.serving if now.listed < before.listed else set()
+        is_quiet = now.serving <= before.serving | {(name, 0) for name, _ in taken}
+        require(not (taken and is_quiet), "a push has taken a served version or way back", taken)
         needed = dropped & (now.tagged | now.serving)
         require(not needed, "dropped, though it is needed", needed)
         gone = before.stored - now.stored - self.rotten - self.removed

@@ -2,12 +2,11 @@
 
 import hashlib
 from contextlib import suppress
-from functools import partial
 from itertools import count
 from types import SimpleNamespace
 from unittest.mock import patch
 
-from peer.agent.dropped import DroppedVersions, dropped_among
+from peer.agent.dropped import DroppedVersions
 from peer.content.manifest import content_id
 from peer.files.scan import scan
 from peer.pushing import run
@@ -26,6 +25,8 @@ from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol import commands
 from tracker_raft.versions import NEWEST
 
+LEASE_S = 30
+"""A killed push still needs its room for this long."""
 BROKEN = "broken"
 """No server can load a version that has this file."""
 
@@ -45,7 +46,7 @@ class Server(Host):
 
     def _start(self):
         super()._start()
-        dropped = DroppedVersions(self.store, partial(dropped_among, self.client))
+        dropped = DroppedVersions(self.store, self.client)
         self._scope.every("agent-dropped", dropped.step)
 
     def places_of(self, version):
@@ -74,6 +75,7 @@ class World(Fleet):
         self.tags, self.versions, self.asked_hosts = {}, {}, {}
         self._has_room, self._is_collecting = not any(places), False
         self._bytes, self._sources, self._looked = {}, count(), None
+        self._on_disks, self._leases_s = set(), {}
 
     def __enter__(self):
         clock, enter = SimpleNamespace(monotonic=self.now_s), self._patches.enter_context
@@ -251,15 +253,21 @@ class World(Fleet):
             rollout, name = self.operator.rollout(placed.name), placed.name.partition("@")[0]
             serving |= {(name, rollout.undo), (name, rollout.file and rollout.file.version)}
             serving |= {host.runs.get(placed.name) for host in self.hosts.values()}
+            history = self.operator.releases(placed.name).get(placed.name, ())
+            undone = (o for o in history if o.state == "undone")
+            self.oracle.undone |= {(name, one.version) for one in undone}
         stored = {one for one, files in self.versions.items() if files.content in on_disks}
         fetched = {c for host in self.hosts.values() for c in host.listed("incoming")}
-        wanted = listed & (serving | self.oracle.cached)
-        is_for_jobs = any(self.versions[one].content in fetched for one in wanted)
+        is_for_room = bool(fetched or on_disks - self._on_disks)
+        self._on_disks, now_s = on_disks, self.now_s()
+        self._leases_s |= dict.fromkeys(self.running(), now_s + LEASE_S)
+        pushes = [job.request for job, until_s in self._leases_s.items() if until_s > now_s]
         self.oracle.look(
             Seen(listed, stored, {*self.tags.values()}, serving),
             is_upgraded=self.trackers.machine.version == NEWEST,
             has_room=self._has_room and not self._is_collecting,
-            may_empty_caches=self._is_collecting or is_for_jobs,
+            may_empty_caches=self._is_collecting or is_for_room,
+            expendable={v for o in pushes for v in self.oracle.expendable(o.bare_name, o.keep)},
         )
         pushing = {one.request.bare_name for one in self.running()}
         self.asked_hosts = {v: o for v, o in self.asked_hosts.items() if v[0] not in pushing}

@@ -340,13 +340,14 @@ class CopyCalls:
         *,
         room_for: bytes = b"",
         last_resort: bool = False,
+        only_duplicates: bool = False,
         deadline_s: Duration | None = None,
     ) -> frozenset[bytes]:
         """Ask whether an agent may evict these contents. Returns those that must stay."""
         asked, needed = sorted(contents), set[bytes]()
         for start in range(0, len(asked), commands.CONTENTS_MAX):
             some = tuple(asked[start : start + commands.CONTENTS_MAX])
-            operation = commands.ReleaseCopies(peer, some, room_for, last_resort)
+            operation = commands.ReleaseCopies(peer, some, room_for, last_resort, only_duplicates)
             reply = self.call(operation, deadline_s=deadline_s)
             needed |= read_reply(operation, reply, lambda body: _contents(body["needed"]))
         return frozenset(needed)

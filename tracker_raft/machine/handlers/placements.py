@@ -127,6 +127,11 @@ def held_copies(op: ops.ReadHeldCopies, tables: Tables, call: Call) -> Reply:
 
 
 @handler
+def ranks(op: ops.ReadRanks, tables: Tables, call: Call) -> Reply:
+    return tables.placements.copies.ranks(op)
+
+
+@handler
 def reasons(op: ops.ReadReasons, tables: Tables, call: Call) -> Reply:
     return tables.placements.copies.reasons(op, tables.namespaces.view(call.actor))
 

@@ -62,5 +62,7 @@ def _unknown_fields(op: str, features: Features) -> Iterator[str]:
         yield "trim"
     if op == "note_backup" and not features.backup_contents:
         yield "index"
+    if op == "release_copies" and not features.room_for_pushes:
+        yield "only_duplicates"
     if not features.failure_codes:
         yield "codes"

@@ -2,7 +2,8 @@
 
 A cluster may have millions of names, so a backup lists nothing here. Instead, the first move of
 each reference after the backup leaves a row with its former content. While a backup is being taken,
-its log position is not known yet, so every move leaves a row.
+its log position is not known yet, so every move leaves a row. A reference that is created after the
+backup leaves a row without a content, so that none of its moves is the first.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ MOVES_MAX: Final = 65_536
 """After more moves than this, every content counts as needed until the next backup."""
 TAKING_MS: Final = 600_000
 """A backup that is not noted within this time has failed."""
+_NOTHING: Final = bytes(32)
 _INDEX, _UNTIL, _OVERFLOW = "backup_index", "backup_until_ms", "backup_overflow_index"
 
 
@@ -44,23 +46,35 @@ class BackedUp(TimedPart):
         """Whether a reference that has moved since the latest backup names ``content`` there."""
         settings = self._settings
         latest = max(self._latest.get(content, 0), settings.get(_OVERFLOW))
-        return latest > settings.get(_INDEX)
+        saved = settings.get(_INDEX)
+        is_taken = saved or settings.backup_made_s or self._now_ms < settings.get(_UNTIL)
+        return bool(is_taken) and latest > saved
+
+    def created(self, reference: str, index: int) -> None:
+        """Such a row only saves space in stores, so it leaves half of the table to the others."""
+        self._forget_some()
+        if len(self._moves) < MOVES_MAX // 2:
+            self.moved(reference, _NOTHING, index)
 
     def moved(self, reference: str, former: bytes, index: int) -> None:
         settings, saved = self._settings, self._settings.get(_INDEX)
         is_first = (saved or settings.backup_made_s) and self._latest.get(reference, 0) <= saved
         if not is_first and self._now_ms >= settings.get(_UNTIL):
             return
+        self._forget_some()
+        if len(self._moves) < MOVES_MAX:
+            self._add(index, reference, former, 1)
+        else:
+            settings.put(_OVERFLOW, index)
+
+    def _forget_some(self) -> None:
+        saved = self._settings.get(_INDEX)
         for key, _ in [*islice(self._moves.after(None), 2)]:  # old rows go faster than new come
             if key[0] <= saved:
                 self._moves.put(key, None)
                 for part in key[1:]:
                     if self._latest.get(part) == key[0]:
                         del self._latest[part]
-        if len(self._moves) < MOVES_MAX:
-            self._add(index, reference, former, 1)
-        else:
-            settings.put(_OVERFLOW, index)
 
     def _add(self, index: int, reference: str, content: bytes, one: int) -> None:
         self._moves.put((index, reference, content), one)

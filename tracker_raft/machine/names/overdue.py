@@ -22,7 +22,9 @@ class Overdue:
         self._rows = KeyedRows[int]("overdue", digest)
         self.to_review: dict[str, set[bytes]] = {}
         """The names in which a reason may have ended during this entry. Each has the contents
-        whose last copy has given way."""
+        whose last copy has given way at cluster version 9."""
+        self.given_up: set[tuple[str, int]] = set()
+        """The versions whose last copy has given way to the next version during this entry."""
 
     def of(self, name: str) -> set[int]:
         keys = (key for key, _ in self._rows.after((name,))) if self._rows else ()
@@ -37,6 +39,11 @@ class Overdue:
         it only for a change of the replicated state."""
         if self.of(name):
             self.to_review.setdefault(name, set()).update(evicted)
+
+    def give_up(self, name: str, version: int) -> None:
+        """Have a version dropped when this entry ends, whether or not it is overdue."""
+        self.given_up.add((name, version))
+        self.to_review.setdefault(name, set())
 
     def table(self) -> Table:
         """Describe the snapshot table ``overdue``: (name, version, 1)."""

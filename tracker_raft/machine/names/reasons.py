@@ -39,8 +39,9 @@ class Copy(NamedTuple):
     has_halted: bool = False
     is_outdated: bool = False
     """Neither a tag nor the number of versions would retain it beside the version that arrives."""
-    is_overdue: bool = False
-    """Retention has passed the version already, and drops it once its reasons end."""
+    is_expendable: bool = False
+    """Retention has passed the version already. Or the version was undone, and the stored retention
+    would drop it with the push that arrives."""
     is_only_source: bool = False
     is_handed_over: bool = False
     is_built_on: bool = False
@@ -50,13 +51,13 @@ class Copy(NamedTuple):
 
 def copy_reasons(copy: Copy, of_version: Iterable[Reason]) -> set[Reason]:
     """Return why a copy stays. The last copy has all the reasons of its version."""
-    is_surplus = copy.is_overdue or (not copy.is_last and (copy.has_halted or copy.is_outdated))
+    is_surplus = copy.is_expendable or (not copy.is_last and (copy.has_halted or copy.is_outdated))
     holds = {
         Reason.KEPT: copy.is_asked_for and not is_surplus,
         Reason.SURPLUS: copy.is_asked_for and is_surplus,
         Reason.ONLY_SOURCE: copy.is_last and copy.is_only_source,
-        Reason.HANDOVER: copy.is_handed_over,
-        Reason.BASE: copy.is_built_on,
+        Reason.RUNNING: copy.is_handed_over,
+        Reason.IN_USE: copy.is_built_on,
         Reason.BACKUP: copy.is_backed_up,
     }
     return {*filter(holds.get, holds), *(of_version if copy.is_last else ())}

@@ -210,7 +210,7 @@ class Registry(StatePart):
         yield from self.used_by_rollouts(name)
         if bases := self.attempts.bases:
             kept = self.versions_of(name)
-            yield from ((one.version, Reason.BASE) for one in kept if one.content in bases)
+            yield from ((one.version, Reason.IN_USE) for one in kept if one.content in bases)
 
     def _may_go(self, name: str, pressure: Pressure, newest: int | None = None) -> set[int]:
         """Return the versions of ``name`` that have no reason to stay under ``pressure``."""
@@ -243,9 +243,15 @@ class Registry(StatePart):
             self.overdue.put(name, overdue := self.overdue_versions(name))
             kept, going = self.versions_of(name), self._may_go(name, Pressure.RETENTION)
             if gave_way := {one.version for one in kept if one.content in evicted}:
-                going |= gave_way & self._may_go(name, Pressure.NEXT_RELEASE)
+                going |= gave_way & self._may_go(name, Pressure.NEXT_VERSION)
             versions = [one for one in kept if one.version in going and one.version in overdue]
             count += len(self._drop(name, versions, (place[0], place[1] + count)))
+        given_up, self.overdue.given_up = self.overdue.given_up, set()
+        for name, version in sorted(given_up):
+            kept, going = self.versions_of(name), self._may_go(name, Pressure.NEXT_VERSION)
+            versions = [one for one in kept if one.version == version and version in going]
+            if len(kept) > 1:  # else the name would end, and its numbers would begin again
+                count += len(self._drop(name, versions, (place[0], place[1] + count)))
         return count
 
     def surplus(self, name: str) -> list[Version]:
@@ -283,9 +289,13 @@ class Registry(StatePart):
         the latest backup needs does not count, because stores free what does."""
         if content not in self._dropped:
             return False
-        if standing([Reason.BACKUP] * self.backed_up.needs(content), Pressure.DROPPED):
+        if standing([Reason.BACKUP] * self.backed_up.needs(content), Pressure.RETENTION):
             return False
         return not self.names_of(content, 1) and not self.staged_with(content)
+
+    def former_name(self, content: bytes) -> str:
+        """Return the name under which retention has dropped a content that has no name now."""
+        return "" if self.names_of(content, 1) else self._dropped.name_of(content)
 
     def _check_bound(self, wanted: Publish | NewFile, signature: bytes) -> VersionHistory:
         """The history of a bound name. Raises if ``wanted`` cannot be published under it."""
@@ -390,6 +400,7 @@ class Registry(StatePart):
             self._digest.add("file", name, b"")
             self._names.add(name)
             self._count += 1
+            self._note_move(name, None)
         self._replace(name, history, max(history.highest, version.version), after, drops=True)
         if after[-1] is version:
             self._note_overdue(name)
@@ -557,7 +568,7 @@ class Registry(StatePart):
         """
         index, position = place
         history = self.history(name)
-        may_go = self._may_go(name, Pressure.UNSEEDED)
+        may_go = self._may_go(name, Pressure.ROOM)
         going = [version for version in versions if version in may_go]
         if len(going) == len(history.kept):
             self._changes.place = place
@@ -612,6 +623,8 @@ class Registry(StatePart):
     def _note_move(self, reference: str, former: Version | None) -> None:
         if self._features.backup_contents and former is not None:
             self.backed_up.moved(reference, former.content, self.index)
+        elif self._features.young_references:
+            self.backed_up.created(reference, self.index)
 
     def _pack_again(self, name: str, history: VersionHistory) -> None:
         """Store the history of ``name``, which must be bound."""
@@ -664,6 +677,8 @@ class Registry(StatePart):
                 self._unseeded.forget(content)
                 is_noted = drops and self._features.own_retention
                 (self._dropped.add if is_noted else self._dropped.forget)(content)
+                if is_noted and self._features.dropped_names:
+                    self._dropped.note_name(content, name)
         for content in contents_after:
             if content not in contents_before:
                 self._contents.add(content, name)
@@ -819,7 +834,7 @@ class Registry(StatePart):
         name."""
         rows = "files", "file", itemgetter(1), self._rows_after
         files = Table(*rows, check_files, self.load, all_rows, self._many_after)
-        return files, self._dropped.table(), self.overdue.table()
+        return files, *self._dropped.tables(), self.overdue.table()
 
     def _rows_after(self, name: str | None) -> Iterator[tuple[str, Row]]:
         for found in self._names.after(name):

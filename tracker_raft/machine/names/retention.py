@@ -14,7 +14,9 @@ from sortedcontainers import SortedDict
 
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.machine.snapshot.keyed import KeyedRows
 from tracker_raft.machine.snapshot.table import Row, Table
+from tracker_raft.protocol.fields import check_name
 
 TRIMMED_MAX: Final = 1_000
 """The most versions of a name that one change of the retention drops."""
@@ -29,6 +31,7 @@ class DroppedContents:
         self._digest = digest
         self._contents: SortedDict[int, bytes] = SortedDict()
         self._numbers: dict[bytes, int] = {}
+        self._names = KeyedRows[str]("dropped_names", digest)
 
     def __contains__(self, content: bytes) -> bool:
         return content in self._numbers
@@ -42,11 +45,20 @@ class DroppedContents:
     def forget(self, content: bytes) -> None:
         if (number := self._numbers.pop(content, None)) is not None:
             self._digest.remove("dropped", number, self._contents.pop(number))
+            self._names.put((content,), None)
 
-    def table(self) -> Table:
-        """Describe the snapshot table ``dropped``: (number, content). A restore leaves it out."""
+    def note_name(self, content: bytes, name: str) -> None:
+        self._names.put((content,), name)
+
+    def name_of(self, content: bytes) -> str:
+        return self._names.get(content) or ""
+
+    def tables(self) -> tuple[Table, ...]:
+        """Describe the snapshot tables ``dropped``: (number, content), and ``dropped_names``:
+        (content, name). A restore leaves them out."""
         check = row_checks.each(_check_row)
-        return Table("dropped", "dropped", itemgetter(1), self._after, check, self._load, None)
+        drops = Table("dropped", "dropped", itemgetter(1), self._after, check, self._load, None)
+        return drops, self._names.table(_check_name)
 
     def _after(self, key: int | None) -> Iterator[tuple[int, Row]]:
         for number in self._contents.irange(key, inclusive=(False, True)):
@@ -64,3 +76,8 @@ def _check_row(number: int, content: bytes) -> None:
     row_checks.numbers(number)
     row_checks.indices(number)
     row_checks.content(content)
+
+
+def _check_name(content: bytes, name: str) -> None:
+    row_checks.content(content)
+    check_name(name)

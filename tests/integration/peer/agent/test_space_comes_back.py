@@ -30,7 +30,7 @@ def add(store, name="m", *, is_assigned=False):
     return content
 
 
-def test_a_dropped_version_goes_unless_the_host_needs_it(tmp_path):
+def test_a_dropped_version_goes_unless_the_host_needs_it(tmp_path, monkeypatch):
     store = ContentStore(tmp_path / "s", reserve=0)
     free, unknown, pinned, placed, held, lent = (add(store, f"m@v{n}") for n in range(1, 7))
     add(store, "base@v1")
@@ -38,8 +38,9 @@ def test_a_dropped_version_goes_unless_the_host_needs_it(tmp_path):
     store.place([placed])
     VersionPaths(store).use(lent, lends=True)
     before = {*store.snapshot().stored}
+    monkeypatch.setattr("peer.agent.dropped.dropped_among", lambda *_: before - {unknown})
     with store.hold(held):
-        DroppedVersions(store, lambda asked: before - {unknown}).step(0.0)
+        DroppedVersions(store, None).step(0.0)
     assert before - {*store.snapshot().stored} == {free}
 
 

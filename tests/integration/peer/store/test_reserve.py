@@ -208,7 +208,10 @@ def test_an_idle_store_does_not_ask_to_release_what_the_cluster_needs(machine, a
                 raise Unavailable("no tracker answers")
             return [machine.id("a")]
 
-        def release(self, contents):
+        def worths(self, contents):
+            return {}
+
+        def release(self, contents, only_duplicates):
             asked.extend(machine.names[one] for one in contents)
             return []
 

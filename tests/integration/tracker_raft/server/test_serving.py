@@ -114,6 +114,7 @@ GOOD: Final[dict[str, Any]] = {
     "inherited": "0-1",
     "room_for": bytes(32),
     "last_resort": False,
+    "only_duplicates": False,
     "check": False,
     "can_check": False,
     "checked": [],

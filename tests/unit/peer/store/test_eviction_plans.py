@@ -3,8 +3,10 @@
 import pytest
 
 from peer.store import eviction
+from peer.store.consent import with_consent
 from peer.store.eviction import Holding, Space
 from tracker_raft.errors import Unavailable
+from tracker_raft.protocol.reasons import Rank, Worth
 
 
 def files(letters):
@@ -83,7 +85,10 @@ class Guard:
     def needed(self):
         return self._needed
 
-    def release(self, contents):
+    def worths(self, contents):
+        return {}
+
+    def release(self, contents, only_duplicates):
         if self._error:
             raise self._error
         self.asked += contents
@@ -91,7 +96,7 @@ class Guard:
 
 
 def evict_one(guard, **oldest):
-    return eviction.with_consent(stored(**oldest), lambda o: eviction.to_evict(o, {}, 20), guard)
+    return with_consent(stored(**oldest), lambda o: eviction.to_evict(o, {}, 20), guard)
 
 
 def test_what_the_cluster_needs_stays_and_costs_one_refusal():
@@ -105,3 +110,25 @@ def test_without_trackers_only_what_was_never_whole_goes():
     assert evict_one(guard).going is None
     assert evict_one(guard, whole=False, damaged=True).going is None
     assert names(evict_one(guard, whole=False, used_s=9).going) == "a"
+
+
+def test_a_duplicate_that_has_just_become_the_last_copy_goes_after_the_others():
+    class Racing(Guard):
+        def release(self, contents, only_duplicates):
+            return last & contents if only_duplicates else ()
+
+    last = {b"a"}
+    assert names(evict_one(Racing()).going) == "b"
+    last = {b"a", b"b", b"c"}
+    assert names(evict_one(Racing()).going) == "a"
+
+
+def test_a_duplicate_is_found_behind_many_last_copies_with_few_requests():
+    class Ranking(Guard):
+        def worths(self, contents):
+            requests.append(contents)
+            return {one: Worth(Rank.LAST_COPY) for one in contents if one != b"1500"}
+
+    held, requests = [Holding(b"%d" % n, {b"%d" % n: 1}, n, False) for n in range(2000)], []
+    consent = with_consent(held, lambda these: eviction.to_evict(these, {}, 1999), Ranking())
+    assert (names(consent.going), len(requests)) == ("1500", 5)

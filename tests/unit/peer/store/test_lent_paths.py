@@ -51,7 +51,7 @@ def test_a_dropped_version_goes_only_without_any_reason(store):
     with store.hold(used):
         reasons = store.reasons([free, pinned, placed, used, lent, last])
         assert store.free_dropped(reasons) == [free]
-    assert [*reasons.values()] == [[], ["pinned"], ["placed"], ["in_use"], ["lent"], ["last_here"]]
+    assert [*reasons.values()] == [[], ["pinned"], ["placed"], ["in_use"], ["lent"], ["retained"]]
 
 
 @pytest.mark.parametrize("trouble", ["none", "no agent", "no pipe", "full pipe", "full disk"])

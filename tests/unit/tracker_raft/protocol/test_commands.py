@@ -263,6 +263,7 @@ EXAMPLES: list[Operation] = [
     commands.CommitStage("models/a", CONTENT, 7, ("stable", "beta")),
     commands.EndStage("models/a", CONTENT, 7, finished=True),
     commands.ReadHeldCopies("p1", CONTENT),
+    commands.ReadRanks("p1", (CONTENT,), CONTENT),
     commands.ReadNeededCopies("p1", CONTENT),
     commands.KeepVersion("models/a@v1", 3, "zone=a", "p1", or_fewer=True),
     commands.ReadCopies("models/a@stable"),

@@ -9,12 +9,20 @@ import pytest
 from tracker_raft.errors import BadRequest
 from tracker_raft.machine.names.reasons import Copy, copy_reasons
 from tracker_raft.protocol.inherited import RUNS_MAX, inherited_runs, inherited_text
-from tracker_raft.protocol.reasons import Pressure, Reason, standing
+from tracker_raft.protocol.reasons import (
+    Pressure,
+    Rank,
+    Reason,
+    Worth,
+    in_order,
+    standing,
+    worth_of,
+)
 
 PAGE = (Path(__file__).parents[4] / "docs/retention.md").read_text()
 GIVES_WAY = {
-    reason: {*re.findall(r"`(\w+)`", pressures)}
-    for reason, pressures in re.findall(r"(?m)^\| `(\w+)` \|[^|\n]*\|([^|\n]*)\|$", PAGE)
+    reason: {Pressure[one.upper()] for one in re.findall(r"`(\w+)`", pressures)}
+    for reason, pressures in re.findall(r"(?m)^\| `(\w+)` \|(?:[^|\n]*\|){2}([^|\n]*)\|$", PAGE)
 }
 COPIES = [Copy(*facts) for facts in product((False, True), repeat=len(Copy._fields))]
 
@@ -28,7 +36,7 @@ def test_a_pressure_overrides_only_the_reasons_that_the_manual_names(most):
             assert firm.intersection(reasons) == {*standing(reasons, pressure)}
 
 
-@pytest.mark.parametrize("reason", [Reason.TAGGED, Reason.RELEASED, Reason.RUNNING, Reason.UNDO])
+@pytest.mark.parametrize("reason", [Reason.TAGGED, Reason.RUNNING, Reason.UNDO])
 def test_no_fact_and_no_pressure_takes_the_last_copy_of_a_needed_version(reason):
     for copy, pressure in product(COPIES, Pressure):
         assert not copy.is_last or standing(copy_reasons(copy, [reason]), pressure)
@@ -37,14 +45,19 @@ def test_no_fact_and_no_pressure_takes_the_last_copy_of_a_needed_version(reason)
 def test_a_copy_that_was_asked_for_gives_way_only_to_its_own_name():
     for copy, pressure in product(COPIES, Pressure):
         if copy.is_asked_for and not standing(copy_reasons(copy, ()), pressure):
-            assert pressure in (Pressure.NEXT_PUSH, Pressure.NEXT_RELEASE)
-            assert copy.is_overdue or not copy.is_last
+            assert pressure is Pressure.NEXT_VERSION
+            assert copy.is_expendable or not copy.is_last
 
 
-def test_no_push_takes_the_only_source():
-    for copy, pressure in product(COPIES, (Pressure.PUSH, Pressure.NEXT_PUSH)):
-        is_alone = copy.is_last and copy.is_only_source
-        assert not is_alone or standing(copy_reasons(copy, ()), pressure)
+def test_the_only_source_goes_last():
+    for copy in COPIES:
+        rank = worth_of(copy_reasons(copy, ()), Worth()).rank
+        assert (rank is Rank.LAST_COPY) == (copy.is_last and copy.is_only_source)
+
+
+def test_the_words_of_older_trackers_keep_their_force():
+    words = ["released", "handover", "base", "earlier_good", "unknown"]
+    assert in_order(words) == ["in_use", "tagged", "running", "surplus"]
 
 
 def test_a_supplied_file_never_counts_as_inherited():

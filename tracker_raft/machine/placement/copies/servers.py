@@ -40,3 +40,7 @@ class Servers:
     def has_halted(self, name: str, version: int) -> bool:
         """Whether the release of a version has halted, and no other reference is at it."""
         return False
+
+    def was_undone(self, name: str, version: int) -> bool:
+        """Whether a placed reference has gone back from its latest release of a version."""
+        return False

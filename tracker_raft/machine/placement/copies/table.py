@@ -17,6 +17,7 @@ from tracker_raft.errors import Conflict, LimitReached, NotFound
 from tracker_raft.machine.access.namespaces import NamespaceTable, View
 from tracker_raft.machine.legacy.copies4 import LegacyRules
 from tracker_raft.machine.legacy.eviction8 import Eviction8
+from tracker_raft.machine.legacy.eviction9 import Eviction9
 from tracker_raft.machine.names.attempts import Kept
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.placement.agents.holders import Holder
@@ -25,7 +26,6 @@ from tracker_raft.machine.placement.copies import replies
 from tracker_raft.machine.placement.copies.demands import KEPT, Demand
 from tracker_raft.machine.placement.copies.eviction import (
     ANY_PURPOSE,
-    NAMES_MAX,
     Eviction,
     Need,
     Purpose,
@@ -80,7 +80,8 @@ class CopyTable:
         self._current, self._rules4 = CurrentRules(state), LegacyRules(state)
         swarm.on_seeder = self._seeder_changed
         self.checks, self.spares = state.checks, state.spares
-        self._eviction, self.eviction8 = Eviction(state), Eviction8(state, placed)
+        self._evictions = Eviction(state), Eviction9(state)
+        self.eviction8 = Eviction8(state, placed)
         self._registry = registry
         self._agents = agents
         self._touched: dict[str, None] = {}
@@ -239,12 +240,17 @@ class CopyTable:
         self._rules.copies_reported(said, holder, now_ms)
         return {"revision": revision, "refused": refused}
 
+    @property
+    def _eviction(self) -> Eviction:
+        current, frozen = self._evictions
+        return current if self._features.room_for_pushes else frozen
+
     def release(self, wanted: ops.ReleaseCopies, now_ms: int) -> dict[str, Any]:
         """Let an agent evict the copies that are not needed. They end in this same step, so when
         two agents ask for the last two copies at once, the second one in the log is refused."""
         self.follow_names(now_ms)
         peer, holder, registry = wanted.peer, self.holders.get(wanted.peer), self._registry
-        purpose = self._eviction.purpose(peer, wanted.room_for, is_last_resort=wanted.last_resort)
+        purpose = Purpose(wanted.room_for, wanted.last_resort, wanted.only_duplicates)
         needed = [
             content
             for content in wanted.contents
@@ -255,9 +261,9 @@ class CopyTable:
             return {"needed": needed}
         for content in (one for one in wanted.contents if one not in needed):
             self.demands.set_held(peer, content, held=False)
-            if wanted.last_resort and not self.holders.of(content):
-                for name in registry.names_of(content, NAMES_MAX):
-                    registry.overdue.review(name, content)
+            # An older agent that is refused a part of its plan may evict nothing after all.
+            if (wanted.last_resort or not needed) and not self.holders.of(content):
+                self._eviction.evicted(peer, content, purpose)
         if holder is not None and len(needed) < len(wanted.contents):
             self.holders.revise(holder, now_ms)
             self._state.wake(peer)
@@ -278,13 +284,17 @@ class CopyTable:
         )
         return {"copies": [*islice(rows, 2 * ops.CONTENTS_MAX)]}
 
+    def ranks(self, wanted: ops.ReadRanks) -> dict[str, Any]:
+        """Return the reply to ``ranks``."""
+        found = (self._eviction.worth(wanted.peer, one, wanted.room_for) for one in wanted.contents)
+        return {"copies": [{"rank": int(one.rank), "surplus": one.is_surplus} for one in found]}
+
     def held(self, wanted: ops.ReadHeldCopies) -> dict[str, Any]:
         """Return one page of an agent's copies, and whether each is needed. Raises
         :class:`NotFound`."""
         holder = self.holders.require(wanted.peer)
         contents, more = self._page(wanted.peer, wanted.after)
-        peer = wanted.peer
-        purpose = self._eviction.purpose(peer, wanted.room_for, is_last_resort=wanted.last_resort)
+        peer, purpose = wanted.peer, Purpose(wanted.room_for, wanted.last_resort)
         rows = [{"content": one, "needed": bool(self.need(peer, one, purpose))} for one in contents]
         return {"revision": holder.revision, "run": holder.run, "copies": rows, "more": more}
 

@@ -35,6 +35,7 @@ from tracker_raft.machine.placement.rollouts.events import (
 from tracker_raft.machine.placement.rollouts.limits import LimitTable, halted_keeps_limit
 from tracker_raft.machine.placement.rollouts.members import Members
 from tracker_raft.machine.placement.rollouts.recorder import Recorder, with_passed
+from tracker_raft.machine.placement.rollouts.releases import UNDONE, latest_of
 from tracker_raft.machine.placement.rollouts.review import Review
 from tracker_raft.machine.placement.rollouts.rollout import Rollout
 from tracker_raft.machine.placement.rollouts.rows import (
@@ -631,6 +632,10 @@ class RolloutTable(Servers):
         at_it = [o for o in self.of_name(name) if o.target and o.target.version == version]
         return bool(at_it) and all(one.is_halted for one in at_it)
 
+    def was_undone(self, name: str, version: int) -> bool:
+        found = (latest_of(one.history, version) for one in self.of_name(name))
+        return any(one is not None and one.state == UNDONE for one in found)
+
     def uses(self, name: str) -> Uses:
         """Yield the versions of ``name`` that its rollouts use. Each host of a large fleet may run
         another one, so only the newest of those are listed."""
@@ -638,13 +643,13 @@ class RolloutTable(Servers):
             return
         for one in rollouts:
             target, undo = one.target.version if one.target else 0, self.recorder.way_back(one)
-            yield from ((target, Reason.RELEASED), (undo, Reason.UNDO))
+            yield from ((target, Reason.TAGGED), (undo, Reason.UNDO))
             if not one.is_halted:
                 yield target, Reason.RUNNING
             if one.good is not None and one.good.version != target:
                 yield one.good.version, Reason.UNDO
             if one.good is not None and one.good.before != undo:
-                yield one.good.before, Reason.EARLIER_GOOD
+                yield one.good.before, Reason.SURPLUS
         history = self._registry.history(name)
         coming = self.coming(name) - {one.target.version for one in rollouts if one.target}
         running = coming.union(*map(self.review.machines.running, rollouts))

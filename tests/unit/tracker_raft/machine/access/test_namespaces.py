@@ -20,6 +20,7 @@ from tracker_raft.protocol.commands import (
     Namespaces,
     Operation,
     Peers,
+    SetOwnRetention,
     Versions,
 )
 
@@ -268,6 +269,18 @@ def test_pieces_are_for_those_who_see_a_name_of_the_content(owned: Audited) -> N
     assert who_may(content("a")) == ["ann", "boss"]
     owned.ok({"op": "remove", "name": "models/a"})
     assert who_may(content("a")) == who_may(unnamed) == ["boss"]
+
+
+def test_the_pieces_of_a_dropped_version_are_for_those_who_see_its_name(owned: Audited) -> None:
+    owned.entry((0, 0, 0, {"op": "raise_version", "version": 10}))
+    owned.become(ANN)
+    owned.ok(close())
+    owned.ok(publish("models/a", "b", replace=True))
+    assert owned.ok(SetOwnRetention("models/a", 1).to_wire())["dropped"]
+    assert [owned.machine.may_fetch(Actor(*one), content("a")) for one in (ANN, BOB)] == [
+        True,
+        False,
+    ]
 
 
 def test_pages_of_a_listing_skip_large_hidden_namespaces(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,0 +1,162 @@
+"""A nightly release needs no operator: it gets its room, and stores free what nothing needs."""
+
+import pytest
+
+from peer.store.local.versions import VersionPaths
+from tests.sim.losses.nights import run_nights
+from tests.sim.losses.oracle import Stuck
+from tests.sim.losses.world import BROKEN
+from tests.sim.test_losses import attempt, killed, listed, model, push, stored
+from tests.sim.test_losses import fleet as fleet
+from tracker_raft.protocol import commands
+
+pytestmark = pytest.mark.full
+
+
+@pytest.mark.parametrize(
+    "seed", [1, 10, 21, *(pytest.param(n, marks=pytest.mark.extended) for n in range(30, 46))]
+)
+def test_a_release_repeats_for_60_nights_without_an_operator(seed):
+    run_nights(seed)
+
+
+@pytest.mark.parametrize(("seed", "fault"), [(10, "no room"), (14, "take space")])
+def test_the_search_finds_where_cluster_version_9_needs_an_operator(seed, fault):
+    with pytest.raises(Stuck, match=fault):
+        run_nights(seed, version=9)
+
+
+def with_a_broken_release(world, tags="stable", *, is_undone=True, keep=1):
+    for number in (1, 2):
+        push(world, model(number), tag="stable", keep=keep)
+    push(world, model(3, **{BROKEN: b"yes"}), tag=tags, keep=keep)
+    if is_undone:
+        world.operator.undo_rollout("m@stable")
+        world.run(8)
+    return world
+
+
+@pytest.mark.parametrize(("is_undone", "left"), [(True, [1, 2]), (False, [2, 3])])
+def test_the_record_goes_with_the_last_copy_that_gives_way(fleet, is_undone, left):
+    world = with_a_broken_release(fleet(3, placed=True), is_undone=is_undone)
+    killed(world, model(4), tag="stable")
+    assert listed(world) == left
+    assert push(world, model(5), tag="stable").version == 5
+
+
+@pytest.mark.parametrize(
+    ("before", "pushed"),
+    [
+        ({"tags": ["stable", "3.0"]}, {}),
+        ({"keep": 2}, {"keep": 1}),
+        ({}, {"keep": 2}),
+        ({}, {"name": "d"}),
+        ({}, {"files": model(4, more=model(5)["weights"])}),
+    ],
+    ids=["tagged", "stored retention", "wider retention", "another name", "too large"],
+)
+def test_an_undone_version_stays_unless_the_push_would_drop_it_and_fit(fleet, before, pushed):
+    world = with_a_broken_release(fleet(3, placed=True), **before)
+    assert "no room" in str(attempt(world, **{"files": model(4), **pushed}).error)
+    assert listed(world) == stored(world) == [1, 2, 3]
+
+
+def test_a_retained_version_that_nobody_undid_gives_way_to_no_push(fleet):
+    world = fleet(1)
+    push(world, model(1), keep=1)
+    assert "no room" in str(attempt(world, model(2)).error)
+
+
+def test_a_job_takes_the_room_of_the_undone_newest_version(fleet):
+    world = with_a_broken_release(fleet(3, placed=True))
+    push(world, model(4), base="m@stable", tag="stable")
+    assert world.hosts["h0"].runs["m@stable"] == ("m", 4)
+
+
+@pytest.mark.parametrize(("is_old", "left"), [(True, [1, 2]), (False, [1, 2, 3])])
+def test_an_agent_that_states_no_purpose_makes_room_for_the_push_that_it_lacks(fleet, is_old, left):
+    """A newer agent states none for its reserve or for ``store gc``."""
+    world = with_a_broken_release(fleet(3, placed=True))
+    client, undone = world.operator, {world.versions["m", 3].content}
+    revision = client.held_copies("h0").revision
+    client.call(commands.ReportCopies("h0", revision, (), (), 10**6, can_check=not is_old))
+    assert client.release_copies("h0", undone) == undone
+    client.call(commands.Stage("m", bytes(32), 1, 10, 100, 524_288, copies=1))
+    client.release_copies("h0", undone)
+    assert listed(world) == left
+
+
+def names_on(world, host):
+    here = host.listed()
+    return {name for (name, _), files in world.versions.items() if files.content in here}
+
+
+def test_a_store_evicts_by_rank_whatever_was_used_last(fleet):
+    world = fleet(4, None)
+    world.share(model(0), "last", host := world.hosts["h0"])
+    for number, name in enumerate(["lent", "duplicate", "leftover"], 1):
+        content = push(world, model(number), name, copies=1, on="zone=h1").record.content
+        world.get(host, (name, 1), name)
+        VersionPaths(host.store).use(content, lends=name == "lent")
+    push(world, model(4), "leftover", copies=1, on="zone=h1", keep=1)
+    for number, name in enumerate(["leftover", "duplicate", "lent", "last"], 5):
+        before = names_on(world, host)
+        push(world, model(number), copies=1, on="zone=h0")
+        assert before - names_on(world, host) == {name}
+
+
+def test_the_only_copy_for_the_backup_outlasts_a_duplicate(fleet):
+    world = fleet(3, None)
+    push(world, model(0), "d", copies=1, on="zone=h1")
+    for number in (1, 2, 3):
+        push(world, model(number), copies=1, on="zone=h0", keep=1)
+        if number == 1:
+            world.back_up()
+            world.get(world.hosts["h0"], ("d", 1), "d")
+    assert ("m", 1) in world.oracle.before.stored
+
+
+def test_of_two_hosts_that_evict_a_duplicate_at_once_only_one_may(fleet):
+    world = fleet(None, None)
+    for host in world.hosts.values():
+        world.share(model(0), "d", host)
+    assert world.run(120, lambda: len(world.counted("d")) == 2)
+    contents, release = {world.versions["d", 1].content}, world.operator.release_copies
+    assert [release(one, contents, only_duplicates=True) for one in world.hosts] == [
+        set(),
+        contents,
+    ]
+
+
+@pytest.mark.parametrize("backup", [commands.NoteBackup(1), commands.BeginBackup()])
+def test_a_backup_holds_nothing_of_a_younger_name_or_tag(fleet, backup):
+    world = fleet(None)
+    world.operator.call(backup)
+    for number in range(3):
+        push(world, model(number), tag="latest", keep=1)
+    assert world.run(700, lambda: stored(world) == [3])
+
+
+def test_a_restart_does_not_renew_the_loan_of_a_dropped_version(fleet):
+    world = fleet(None)
+    host = world.hosts["h0"]
+    VersionPaths(host.store).use(push(world, model(1)).record.content)
+    host.crash(None)  # a job may have asked for the path meanwhile
+    world.run(8)
+    push(world, model(2), keep=1)
+    for left in ([1, 2], [2]):
+        host.crash(None)
+        world.run(40)
+        assert stored(world) == left
+        world.pass_day()
+
+
+def test_a_download_holds_a_dropped_version_until_it_ends_or_room_is_needed(fleet):
+    world, downloads = fleet(2), set()
+    world.hosts["h0"].store.loans.is_downloaded = downloads.__contains__
+    for number, left in enumerate([[1], [1, 2], [2, 3]]):
+        downloads.add(push(world, model(number), keep=1).record.content)
+        world.run(40)
+        assert stored(world) == left
+    downloads.clear()
+    assert world.run(8, lambda: stored(world) == [3])
