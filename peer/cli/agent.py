@@ -171,8 +171,8 @@ def _share_or_size(text: str) -> Reserve | int:
     type=SIZE,
     callback=_limit,
     metavar="SIZE",
-    help="Maximum size of the store: 200G, 2T. The agent evicts the least recently used versions "
-    "first. Default: the free space of the disk.",
+    help="Maximum size of the store: 200G, 2T. The agent evicts unused duplicates first, and last "
+    "copies last. Default: the free space of the disk.",
 )
 @click.option(
     "--reserve",

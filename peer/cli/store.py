@@ -240,7 +240,7 @@ def _gc_limit(value: str) -> int:
     "--limit",
     type=Parsed("size", _gc_limit),
     metavar="SIZE",
-    help="Also evict the least recently used versions until the store holds at most SIZE: 100G. "
+    help="Also evict versions, last copies last, until the store holds at most SIZE: 100G. "
     "A number below a million needs a unit; 1 or 1B evicts as much as possible.",
 )
 @store_of_host_option

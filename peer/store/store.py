@@ -450,8 +450,8 @@ class ContentStore:
             return evicted, max(0, reserve - self._room.free_bytes())
 
     def collect(self, limit_bytes: int | None = None) -> Collected:
-        """Remove the remains of fetches, files that belong to nothing, and what was used longest
-        ago until the rest has at most ``limit_bytes``. If more than that must stay, all else goes.
+        """Remove the remains of fetches, files that belong to nothing, and contents by their
+        rank until the rest has at most ``limit_bytes``. If more than that must stay, all else goes.
         Nothing goes that is pinned, placed, in use, or refused by the guard."""
         with self._changes.of():
             return self._room.collect(limit_bytes)

@@ -61,6 +61,12 @@ def test_an_undone_version_stays_unless_the_push_would_drop_it_and_fit(fleet, be
     assert listed(world) == stored(world) == [1, 2, 3]
 
 
+@pytest.mark.parametrize(("placed", "keep"), [(True, 2), (True, 1), (False, 2)])
+def test_a_push_warns_if_one_failed_release_would_fill_the_store(fleet, placed, keep):
+    warning = push(fleet(3, placed=placed), model(1), tag="stable", keep=keep).warning
+    assert ("undo" in warning and "--keep 1" in warning) == (placed and keep == 2)
+
+
 def test_a_retained_version_that_nobody_undid_gives_way_to_no_push(fleet):
     world = fleet(1)
     push(world, model(1), keep=1)
