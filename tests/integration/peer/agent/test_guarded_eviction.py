@@ -9,7 +9,7 @@ from store_driver import PIECE
 
 from peer.agent.guard import TrackerGuard, note_holder
 from peer.store import ContentStore
-from tracker_raft.errors import LocalError, NoTracker, Unsupported
+from tracker_raft.errors import LocalError, NoTracker, UnknownOperation, Unsupported
 from tracker_raft.protocol import commands
 
 
@@ -70,6 +70,7 @@ def test_a_store_does_not_count_on_its_own_former_id(store, client):
 
 @pytest.mark.parametrize(("other", "is_agent", "stays"), [("a", 1, 0), ("a", 0, 1), ("c", 1, 1)])
 def test_before_version_4_the_lowest_agent_keeps_it(store, client, other, is_agent, stays):
+    client.refused["ranks"] = UnknownOperation("ranks")
     client.refused["release_copies"] = Unsupported("the cluster is at version 3")
     tagged = add_tagged(store, client)
     client.call(commands.Join(other, "127.0.0.1:1", tagged, complete=True))

@@ -19,6 +19,7 @@ from peer.store import ContentStore, disk, room
 from peer.store.reserve import DEFAULT_RESERVE, Reserve, reserve_of
 from peer.store.reserve_watch import LOOK_S, RETRY_MAX_S, ReserveWatch
 from peer.store.room import NoRoom
+from peer.transfer.upload import borrowers
 from tracker_raft.errors import BadRequest, Unavailable
 
 PERCENT = 40 * 1024
@@ -166,7 +167,11 @@ def test_an_agent_closes_what_it_has_served_and_evicts(machine, tmp_path, monkey
         ) as running,
         Peer(client=trackers, limits=QUICK, agent=False) as other,
     ):
+        monkeypatch.setattr(borrowers, "RETURN_S", 3600.0)
         other.fetch(machine.id("a").hex(), tmp_path / "copy", seed=False)
+        assert [machine.id(one) in running.store.loans for one in "ab"] == [True, False]
+        for limit in ("RETURN_S", "PROGRESS_S"):
+            monkeypatch.setattr(borrowers, limit, 1e-9)
         machine.add(running.store, "e")
         assert machine.held(running.store) == "bcde"
 
