@@ -2,6 +2,9 @@
 
 S3 and fsspec have no sessions. So the requests of one access key or process for one reference count
 as one load, until they pause. They all get the content that the first one got.
+
+A hold ends with its version. The load then fails, so that it mixes no versions in silence, and the
+next request resolves the reference again.
 """
 
 from __future__ import annotations
@@ -10,8 +13,12 @@ import logging
 import math
 import threading
 from collections.abc import Callable
+from dataclasses import field
 from typing import Final, TypeVar
 
+from peer.trackers import Trackers
+from peer.transfer.download.downloader import NoSource
+from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.signatures import time_of
 from tracker_raft.support.structs import dataclass
@@ -29,8 +36,24 @@ BEHIND_S: Final = 60.0
 ENTRIES_MAX: Final = 50_000
 """The most entries in each table of :class:`Holds`. The least recently used entry is dropped
 first."""
+PATHS_MAX: Final = 256
+"""The number of files that a hold remembers as being read."""
+LOOKUP_S: Final = 2.0
 
 _log = logging.getLogger(__name__)
+
+
+class VersionGone(NoSource):
+    """The version that a load was reading has been dropped."""
+
+
+def is_dropped(trackers: Trackers, content: bytes) -> bool:
+    """Return whether the trackers say that no version has ``content``."""
+    try:
+        trackers.lookup(content, deadline_s=LOOKUP_S)
+    except P2PError as error:
+        return isinstance(error, NotFound)
+    return False
 
 
 @dataclass(slots=True)
@@ -42,6 +65,9 @@ class Hold:
     responses: int = 0
     warn_at_s: float | None = None
     """It is set while the reference names another version, and infinite after the warning."""
+    is_gone: bool = False
+    paths: dict[str, tuple[bytes, float]] = field(default_factory=dict)
+    """The content from which each file was last sent, and when. It outlasts a version that goes."""
 
     def note_response(self, change: int, now_s: float) -> None:
         self.responses += change
@@ -57,7 +83,7 @@ class Hold:
 
     def has_ended(self, now_s: float) -> bool:
         is_idle = now_s - self.asked_s >= PAUSE_S or now_s - self.read_s >= UNREAD_S
-        return is_idle and not self.responses
+        return self.is_gone or (is_idle and not self.responses)
 
 
 class Holds:
@@ -93,6 +119,8 @@ class Holds:
             if overrides and hold is not None and hold.content != content:
                 hold = None
             hold = hold or Hold(content, self.modified_s(reference, content, record), now_s, now_s)
+            if (before := self._holds.get((load, reference))) and before.is_gone:
+                hold.paths = before.paths
             hold.asked_s = now_s
             if hold.is_warning_due(hold.content != content, now_s):
                 _log.warning(
@@ -106,6 +134,20 @@ class Holds:
         """Count a file response of ``hold`` as begun (``change`` is 1) or ended (-1)."""
         with self._lock:
             hold.note_response(change, self._now_s())
+
+    def switches(self, hold: Hold, path: str) -> bool:
+        """Note that a file of ``hold`` is sent. Return whether it was just sent from a version that
+        is gone, perhaps to another client of the load than the one that got the failure."""
+        with self._lock:
+            content, sent_s = hold.paths.get(path, (hold.content, 0))
+            _put(hold.paths, path, (hold.content, now_s := self._now_s()), PATHS_MAX)
+            return content != hold.content and now_s - sent_s < PAUSE_S
+
+    def end(self, hold: Hold, path: str) -> None:
+        """End a hold whose version is gone. The reader of ``path`` gets the failure."""
+        with self._lock:
+            hold.is_gone = True
+            hold.paths.pop(path, None)
 
     def has_shown(self, prefix: str) -> bool:
         """Whether any client has got a reference that begins with ``prefix``."""
@@ -127,9 +169,9 @@ def _signed_s(record: FileRecord | None) -> int:
     return 0 if record is None else time_of(record.pointer or record.signature) // 1000
 
 
-def _put(table: dict[K, V], key: K, value: V) -> V:
+def _put(table: dict[K, V], key: K, value: V, most: int = 0) -> V:
     table.pop(key, None)
     table[key] = value
-    if len(table) > ENTRIES_MAX:
+    if len(table) > (most or ENTRIES_MAX):
         del table[next(iter(table))]
     return value

@@ -142,7 +142,10 @@ class Reader:
 
     def is_here(self, content: bytes) -> bool:
         """Return whether ``content`` is in the store, or is being fetched into it."""
-        return self._is_fetched(content) or self._in_store(content) is not None
+        return self._is_fetched(content) or self.is_stored(content)
+
+    def is_stored(self, content: bytes) -> bool:
+        return self._in_store(content) is not None
 
     def has_names_below(self, prefix: str) -> bool:
         """Return whether the agent's store has a version whose name begins with ``prefix``."""

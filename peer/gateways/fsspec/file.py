@@ -13,9 +13,11 @@ from fsspec.spec import AbstractBufferedFile
 
 from peer.gateways.fsspec.errors import as_os_errors
 from peer.gateways.fsspec.names import VersionEntry
+from peer.gateways.fsspec.scans import version_gone
+from peer.gateways.holds import is_dropped
 from peer.node import opener_of
 from peer.transfer.download.downloader import NoSource
-from tracker_raft.errors import NotFound, P2PError
+from tracker_raft.errors import P2PError
 
 if TYPE_CHECKING:
     from peer.gateways.fsspec.filesystem import P2PFileSystem
@@ -78,15 +80,10 @@ class P2PFile(AbstractBufferedFile):  # type: ignore[misc]  # fsspec has no type
         try:
             yield
         except NoSource:
-            try:
-                self.fs.names.peer.trackers.lookup(self._place.content)
-            except NotFound:
-                raise NoSource(
-                    "its version was dropped while this process read it. Call "
-                    "fs.invalidate_cache() "
-                    "and begin again; a tag of your own keeps a version for a long scan"
-                ) from None
-            raise
+            if not is_dropped(self.fs.names.peer.trackers, self._place.content):
+                raise
+            self.fs.names.forget(self.path, self._place.content)
+            raise version_gone() from None
 
     def prefetch(self) -> None:
         """Start downloading the whole file now."""

@@ -10,7 +10,7 @@ import errno
 import math
 import os
 from collections.abc import Iterator, Sequence
-from contextlib import AbstractContextManager, ExitStack, nullcontext, suppress
+from contextlib import AbstractContextManager, ExitStack, nullcontext
 from datetime import datetime
 from pathlib import Path
 from typing import Any, BinaryIO, Final, NoReturn
@@ -25,6 +25,7 @@ from peer.gateways.fsspec.connections import Connection, connect
 from peer.gateways.fsspec.errors import as_os_errors, os_error
 from peer.gateways.fsspec.file import P2PFile
 from peer.gateways.fsspec.names import Info, Names, VersionEntry
+from peer.gateways.holds import VersionGone
 from peer.support.own_changes import outdate
 from tracker_raft.support.arguments import Duration, checked, in_seconds
 
@@ -251,7 +252,7 @@ class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no 
         or None for a directory. Stop before a file that fails, so that its error is raised when it
         is copied."""
         left = BATCH_BYTES
-        with suppress(OSError):
+        try:
             for path in paths:
                 try:
                     file = ends.enter_context(self._open(path, whole=True, cache_type="none"))
@@ -263,6 +264,9 @@ class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no 
                 if file.size:
                     file.prefetch()
                 yield file
+        except OSError as error:
+            if isinstance(error.__cause__, VersionGone):  # the copy would get another version
+                raise
 
     def get_file(
         self, rpath: str, lpath: Any = None, callback: Any = DEFAULT_CALLBACK, **kwargs: Any

@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple
 from peer.content.tree import FileTree, is_one_file
 from peer.fetching.resolver import Resolved
 from peer.gateways.fsspec.scans import Scans
+from peer.gateways.holds import is_dropped
 from peer.node import Peer, opener_of
 from peer.reading.references import meanings
 from peer.support.loads import LOADS
@@ -85,6 +86,8 @@ class Names:
         self._alone: dict[str, tuple[Resolved, bool]] = {}
         """The cached answers to whether no other name begins with ``NAME/``, by name. Each is
         stored with the look-up for which it holds."""
+        self._present: dict[bytes, int] = {}
+        """The moment of the look-up since which each held content is known to exist."""
 
     def place(self, path: str) -> VersionEntry | None:
         """Return the file or directory that ``path`` means, or None if no version contains it."""
@@ -102,10 +105,34 @@ class Names:
             if switch := LOADS.get(found.asked) or self.peer.host.switching_to(found.asked):
                 found = replace(found, content=switch.content, record=switch)
             numbered = partial(self._numbered, found.asked)
-            found = self.scans.version(found, asked, numbered, is_switch=switch is not None)
+            is_gone = partial(self._is_gone, found, asked)
+            found = self.scans.version(
+                found, asked, numbered, is_switch=switch is not None, is_gone=is_gone
+            )
         if found.record is None:
             return None
         return self._inside(found.content, inside) if inside else self._top(found.record)
+
+    def _is_gone(self, found: Resolved, asked: int, content: bytes) -> bool:
+        """Return whether neither this host nor the trackers have ``content``. They are asked once
+        for each look-up."""
+        if found.is_local or self._present.get(content, -1) >= asked:
+            return False
+        if self.peer.host.store_with(content) is None and is_dropped(self.peer.trackers, content):
+            return True
+        if len(self._present) >= LOOKUPS_MAX:
+            self._present.clear()
+        self._present[content] = asked
+        return False
+
+    def forget(self, path: str, content: bytes) -> None:
+        """Resolve ``path`` again at its next use, because its version ``content`` is gone."""
+        with self._lock:
+            for name in meanings(path):
+                if (one := self._lookups.get(name)) and one.found and one.found.content == content:
+                    del self._lookups[name]
+        if self.scans is not None:
+            self.scans.end(content, *meanings(path))
 
     def _numbered(self, reference: str, version: int) -> Resolved | None:
         found = self._first([f"{reference.partition('@')[0]}@v{version}"])

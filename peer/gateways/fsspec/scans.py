@@ -8,6 +8,8 @@ Rules
 * A process leaves the scan for itself alone: by a switch, because a server that reloads must get
   the version of the switch; by its own push; and by ``invalidate_cache``.
 * A scan that was in use during such a push goes on, until the thread that has pushed reads.
+* A scan ends with its version. Each thread that was reading it fails once, and then gets the
+  present version.
 """
 
 from __future__ import annotations
@@ -19,10 +21,11 @@ import os
 import threading
 import time
 from collections.abc import Callable, Hashable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
+from weakref import WeakKeyDictionary
 
-from peer.gateways.holds import BEHIND_S, Hold
+from peer.gateways.holds import BEHIND_S, PAUSE_S, Hold, VersionGone
 from peer.support.own_changes import is_outdated_on_request, last_push, moment
 from peer.transfer.download.request import Resolved
 from tracker_raft.support.output.last_resort import always_heard
@@ -31,6 +34,16 @@ REFERENCES_MAX: Final = 10_000
 _ASKED, _READ, _VERSION, _FIELDS = range(4)
 
 _log = always_heard(logging.getLogger(__name__))
+
+
+def version_gone() -> VersionGone:
+    return VersionGone(
+        "its version was dropped while this process read it. Call fs.invalidate_cache() and begin "
+        "again; a tag of your own keeps a version for a long scan"
+    )
+
+
+_Threads = WeakKeyDictionary[threading.Thread, tuple[bytes, float]]
 
 
 @dataclass(slots=True)
@@ -43,6 +56,8 @@ class _Scan:
     """The times of the hold and the version, in memory that the family shares since a fork."""
     used: int = 0
     """The moment of its last call."""
+    threads: _Threads = field(default_factory=WeakKeyDictionary)
+    """The content that each thread has last used, and when. It outlasts a version that goes."""
 
     def is_left(self) -> bool:
         """Whether this process has asked for the present version since the scan began."""
@@ -70,7 +85,8 @@ class _Scan:
         family = self.family
         if family is None or Hold(b"", 0, family[_ASKED], family[_READ]).has_ended(now_s):
             return None
-        return int(family[_VERSION])
+        is_gone = self.hold.is_gone and family[_VERSION] == self.version
+        return None if is_gone else int(family[_VERSION])
 
 
 class Scans:
@@ -90,9 +106,11 @@ class Scans:
         numbered: Callable[[int], Resolved | None],
         *,
         is_switch: bool = False,
+        is_gone: Callable[[bytes], bool] = lambda _: False,
     ) -> Resolved:
         """Return the version to read, where the look-up at the moment ``asked`` has ``found`` one.
-        ``numbered`` resolves another version of its name, if that is still published."""
+        ``numbered`` resolves another version of its name, if that is still published. Raises
+        :class:`VersionGone` if this thread was reading a version that ``is_gone``."""
         scan = self._scans.get(found.asked)
         chosen = None if scan is None else scan.version_in_use(self._now_s())
         theirs = numbered(chosen) if scan and chosen and chosen != scan.version else None
@@ -101,8 +119,16 @@ class Scans:
             scan.hold.asked_s = now_s = self._now_s()
             scan.used = moment()
             scan.tell_family()
+            thread, held = threading.current_thread(), scan.found.content
+            content, used_s = scan.threads.pop(thread, (held, now_s))
+            if content != held and now_s - used_s < PAUSE_S:
+                raise version_gone()
+            scan.threads[thread] = held, now_s
             is_behind = found.content != scan.found.content and found.tag_version != scan.version
             is_due = scan.hold.is_warning_due(is_behind, now_s)
+        if held != found.content and is_gone(held):
+            self.end(held, found.asked)
+            raise version_gone()
         if is_due:
             _log.warning(
                 "p2p://%s has moved on, and this process has read v%d for another %g s, so that it "
@@ -113,19 +139,29 @@ class Scans:
             )
         return scan.found
 
+    def end(self, content: bytes, *references: str) -> None:
+        """End the scans of a version that is gone. The caller gives its thread the failure."""
+        with self._lock:
+            for scan in filter(None, map(self._scans.get, references)):
+                scan.hold.is_gone |= scan.found.content == content
+                if scan.threads.get(thread := threading.current_thread(), (b"",))[0] == content:
+                    del scan.threads[thread]
+
     def _scan(self, found: Resolved, asked: int, theirs: Resolved | None, is_switch: bool) -> _Scan:
         reference, now_s = found.asked, self._now_s()
         scan, family = self._scans.pop(reference, None), None
+        threads = _Threads()
         if scan is not None and not scan.is_left():
             is_left = is_switch and scan.found.content != found.content
             family = None if is_left else scan.family
+            threads = scan.threads if scan.hold.is_gone and not is_left else threads
             if is_left or scan.version_in_use(now_s) != scan.version:
                 scan = None
         else:
             scan = None
         if scan is None:
             found = theirs if theirs and family is not None and not is_switch else found
-            scan = _Scan(found, asked, Hold(found.content, 0, now_s, now_s), family)
+            scan = _Scan(found, asked, Hold(found.content, 0, now_s, now_s), family, 0, threads)
             scan.tell_family(chooses=True)
         self._scans[reference] = scan
         if len(self._scans) > REFERENCES_MAX:
@@ -141,7 +177,9 @@ class Scans:
 
         def count(change: int) -> None:
             with self._lock:
-                scan.hold.note_response(change, self._now_s())
+                scan.hold.note_response(change, now_s := self._now_s())
+                if used := scan.threads.get(thread := threading.current_thread()):
+                    scan.threads[thread] = used[0], now_s
                 scan.tell_family()
 
         return count

@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 from peer.content.tree import is_one_file
 from peer.fetching.resolver import Resolved
 from peer.gateways.access import Access
-from peer.gateways.holds import Hold, Holds
+from peer.gateways.holds import Hold, Holds, VersionGone, is_dropped
 from peer.gateways.s3.calls import KEYS_MAX, ListObjects
 from peer.gateways.s3.listing import Entry, Object, Prefix, common_prefix, in_key_order
 from peer.gateways.s3.manifests import Manifests
@@ -50,6 +50,13 @@ class ResolvedKey(NamedTuple):
     def object(self, path: str, size: int) -> Object:
         key = f"{self.reference}/{path}" if path else self.reference
         return Object(key, size, _tag(self.hold.content, path), self.hold.modified_s)
+
+
+def version_gone(reference: str) -> VersionGone:
+    return VersionGone(
+        f"the version of {reference!r} that this load was reading has been dropped. Begin again to "
+        f"get the present one; a tag of your own keeps a version for a long load"
+    )
 
 
 def _tag(content: bytes, path: str) -> str:
@@ -132,11 +139,17 @@ class Bucket:
             overrides=is_held_back,
             record=None if is_held_back else found.record,
         )
+        if hold.content != found.content and not found.is_local and self._is_gone(hold.content):
+            self._holds.end(hold, path)
+            raise version_gone(found.asked)
         record = found.record if found.content == hold.content else None
         if is_held_back:
             self.held_back = found
         is_local = found.is_local or found.record is None
         return ResolvedKey(found.asked, path, hold, is_local, record, found.age_s is not None)
+
+    def _is_gone(self, content: bytes) -> bool:
+        return not self._reader.is_stored(content) and is_dropped(self._trackers, content)
 
     def _index(self, place: ResolvedKey, *, is_hurried: bool = False) -> Index:
         content = place.hold.content

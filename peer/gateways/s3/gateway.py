@@ -10,10 +10,10 @@ from email.utils import formatdate
 from typing import Final
 
 from peer.gateways.access import Access, local_address
-from peer.gateways.holds import Holds
+from peer.gateways.holds import Holds, VersionGone
 from peer.gateways.http.responses import Responder, Unread, held_back
 from peer.gateways.s3 import calls, documents
-from peer.gateways.s3.bucket import Bucket
+from peer.gateways.s3.bucket import Bucket, version_gone
 from peer.gateways.s3.calls import Call, GetObject, ListObjects, S3Error
 from peer.gateways.s3.listing import page
 from peer.gateways.s3.manifests import Manifests
@@ -37,6 +37,7 @@ from tracker_raft.support.http.messages import Request, Response
 from tracker_raft.support.http.port import DATA, RECEIVE_BYTES
 
 _ERRORS: Final = (
+    (VersionGone, 410, "VersionGone"),  # a client would retry a 503, and mix two versions
     (NotFound, 404, "NoSuchKey"),
     ((Forbidden, NotTrusted), 403, "AccessDenied"),
     (BadRequest, 400, "InvalidArgument"),
@@ -128,6 +129,10 @@ class S3Gateway:
             return documents.error(error, request.path, *response.headers)
         if request.method == "HEAD" or not response.length:
             return response
+        is_rest = response.status == 206 and not request.range.startswith("bytes=0-")
+        switches = self._holds.switches(place.hold, place.path)
+        if switches and is_rest and "if-match" not in conditions:
+            raise version_gone(place.reference)
         with ExitStack() as ends:
             self._holds.reading(place.hold, 1)
             ends.callback(self._holds.reading, place.hold, -1)

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from peer.gateways.holds import BEHIND_S, PAUSE_S
+from peer.gateways.holds import BEHIND_S, PAUSE_S, VersionGone
 from peer.support import own_changes
 from peer.transfer.download.request import Resolved
 
@@ -32,7 +32,8 @@ class Process:
         self.scans.before_fork()
         child = Process(self.clock)
         child.scans._scans = {
-            key: replace(one, hold=copy.copy(one.hold)) for key, one in self.scans._scans.items()
+            key: replace(one, hold=copy.copy(one.hold), threads=one.threads.copy())
+            for key, one in self.scans._scans.items()
         }
         child.scans.in_child()
         return child
@@ -106,3 +107,10 @@ def test_a_reader_that_stays_behind_is_warned_once(parent, caplog):
         parent.reads(2, BEHIND_S / 2)
     (said,) = caplog.messages
     assert "p2p://d@t" in said and "invalidate_cache('d@t')" in said
+
+
+def test_each_worker_fails_once_on_a_dropped_version_and_all_agree_afterwards(parent):
+    for tagged, process in enumerate([parent.fork(), parent.fork(), parent], 2):
+        with pytest.raises(VersionGone):
+            process.reads(tagged, is_gone=b"\1".__eq__)
+        assert process.reads(tagged, is_gone=b"\1".__eq__) == 2
