@@ -251,6 +251,7 @@ placement_words = st.one_of(
     body("release_copies", peer=peers, contents=st.tuples(contents)),
     body("keep", name=references, copies=st.integers(0, 2), on=selectors, or_fewer=st.booleans()),
     body("stage", name=names, content=contents, push=st.just(1), or_fewer=st.booleans()),
+    body("keep_listing", name=names, hashes=contents),
     body("begin_job", name=names, job=contents, anew=st.booleans()),
     body("renew_stage", name=names, content=contents, push=st.just(1)),
     body("commit_stage", name=names, content=contents, push=st.just(1), tags=st.just(("a", "b"))),

@@ -237,6 +237,8 @@ NOT_DRAWN: dict[type[Operation], str] = {
     commands.ReportMirror: _BY_ITSELF,
     commands.QueueWrite: _BY_ITSELF,
     commands.QueueJob: _BY_ITSELF,
+    commands.KeepListing: "a cache that no rule reads",
+    commands.ReadListing: "a cache that no rule reads",
     commands.BeginJob: _OF_JOBS,
     commands.ReadLineage: _OF_JOBS,
     commands.ReadProof: _OF_STORES,

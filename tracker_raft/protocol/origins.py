@@ -50,6 +50,9 @@ PART_PIECES_MAX: Final = 1_024
 PIECES_MAX: Final = 1 << 20
 REASON_BYTES_MAX: Final = 256
 HASHED_BYTES_MAX: Final = 512 << 30
+MARK_BYTES: Final = 16
+MARKS_MAX: Final = 128
+"""The most hashes that the trackers keep of the listing of one name's origin."""
 
 _URL: Final = re.compile(r"[a-z][a-z0-9+.-]{0,31}://[!-~]+")
 _SECRETS: Final = re.compile(
@@ -320,3 +323,29 @@ class Origins(Operation):
         check_text("prefix", self.prefix, NAME_BYTES_MAX)
         check_text("after", self.after, NAME_BYTES_MAX)
         check_int("limit", self.limit, 1, 500)
+
+
+@write("keep_listing", since=10, role=PUBLISHER, names="name", phrase=None)
+class KeepListing(Operation):
+    """Record how the origin of a published name last listed its files, so that any publisher can
+    tell which have changed. Reply: ``{}``; ``not_found`` when the name is not published."""
+
+    name: str
+    hashes: bytes = b""
+    """The joined hashes, which only publishers interpret. Empty forgets the listing."""
+
+    def __post_init__(self) -> None:
+        check_name(self.name)
+        if type(self.hashes) is not bytes or len(self.hashes) % MARK_BYTES:
+            raise BadRequest(f"hashes: expected {MARK_BYTES} bytes for each group of files")
+        check_int("hashes", len(self.hashes) // MARK_BYTES, 0, MARKS_MAX)
+
+
+@read("listing", role=PUBLISHER)
+class ReadListing(Operation):
+    """What ``keep_listing`` has recorded. Reply: ``{"hashes": bytes}``, empty if nothing."""
+
+    name: str
+
+    def __post_init__(self) -> None:
+        check_name(self.name)

@@ -18,6 +18,8 @@ WORDS: Final = {
     "assignments": "asking for this host's assignments",
     "audit": "reading the audit trail",
     "authority": "asking for the cluster's authority",
+    "keep_listing": "recording the origin's listing",
+    "listing": "asking for the origin's last listing",
     "bind_stream": "announcing the layer's hash",
     "bind_hash": "announcing the file's hash",
     "bind_origin": "binding the name to its origin",

@@ -72,6 +72,18 @@ def origins(op: ops.Origins, tables: Tables, call: Call) -> Reply:
     return tables.origins.page(op, tables.namespaces.view(call.actor))
 
 
+@handler
+def keep_listing(op: ops.KeepListing, tables: Tables, call: Call) -> Reply:
+    tables.origins.listings.keep(op, tables.registry.is_new)
+    return {}
+
+
+@handler
+def listing(op: ops.ReadListing, tables: Tables, call: Call) -> Reply:
+    sees = tables.namespaces.sees(call.actor, op.name)
+    return {"hashes": tables.origins.listings.of(op.name) if sees else b""}
+
+
 def _seen(name: str, tables: Tables, call: Call) -> OriginTable:
     """Return the table of origins if the caller may see ``name``. Otherwise raise the same error as
     for a name without an origin."""

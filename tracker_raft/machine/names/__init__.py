@@ -12,5 +12,6 @@
   with a base have seen.
 * :mod:`.lineage` says which versions descend from which.
 * :mod:`.origins` stores the names that are bound to a URL and not published yet.
+* :mod:`.listings` keeps how the origins of published names last listed their files.
 * :mod:`.checks` validates the rows of a snapshot that hold versions.
 """

@@ -27,6 +27,7 @@ from sortedcontainers import SortedDict, SortedList
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import Conflict, LimitReached, NotFound
+from tracker_raft.machine.names.listings import Listings
 from tracker_raft.machine.part import StatePart
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
@@ -188,6 +189,7 @@ class OriginTable(StatePart):
         self._hashed: SortedList[tuple[int, str]] = SortedList()
         """(used_ms, name) of each binding by hash, least recently used first."""
         self._hashed_pieces = 0
+        self.listings = Listings(digest)
 
     def __len__(self) -> int:
         return len(self._bound)
@@ -534,12 +536,13 @@ class OriginTable(StatePart):
     def tables(self) -> tuple[Table, ...]:
         """Describe the snapshot tables ``origins`` and ``origin_parts``. The first has the fields
         of :class:`OriginRow`, by name. The second has name, part number and the fields of
-        :class:`PartRow`, in that order."""
+        :class:`PartRow`, in that order. The listings follow."""
         origins = "origins", "origin", itemgetter(1), self._rows_after
         parts = "origin_parts", "origin_part", itemgetter(1, 2), self._parts_after
         return (
             Table(*origins, row_checks.each(_check_origin), self.load, _bindings),
             Table(*parts, row_checks.each(_check_origin_part), self.load_parts, None),
+            self.listings.table(),
         )
 
     def _rows_after(self, name: str | None) -> Iterator[tuple[str, Row]]:

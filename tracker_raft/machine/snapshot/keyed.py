@@ -11,7 +11,7 @@ from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Row, Table
 
-V = TypeVar("V", int, str)
+V = TypeVar("V", int, str, bytes)
 
 
 class KeyedRows(Generic[V]):

@@ -205,6 +205,8 @@ EXAMPLES: list[Operation] = [
     UnbindOrigin("models/a"),
     BindHash(CONTENT, 1),
     BindStream(CONTENT, 1),
+    commands.KeepListing("models/a", CONTENT),
+    commands.ReadListing("models/a"),
     ClaimPart("models/a", "p1"),
     ClaimPart("models/a", "p1", CONTENT, 7),
     DescribeOrigin("models/a", "p1", 1, CONTENT, 100, 10, 4, 2, in_order=True),
