@@ -105,7 +105,7 @@ def publish_artifact(
     Raises:
         BadRequest: An argument is invalid.
         LocalError: The registry refuses, or the artifact is not a set of plain files.
-        Conflict: The name is bound to another origin, or the tag moved during the download.
+        Conflict: The name is bound to another origin, or the tag moved during each download.
         NotPushed: The name has a version, and no agent took the next one.
         Unavailable: No tracker answered, or the registry did not.
         OutcomeUnknown: The reply was lost, so the change may have happened.

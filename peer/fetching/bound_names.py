@@ -11,6 +11,7 @@ import math
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -89,8 +90,9 @@ def _hashed(
     sources: Sources, request: FetchRequest, state: OriginState, record: FileRecord
 ) -> FileRecord:
     # Imported here: they load libraries that others do not need.
+    from peer.transfer.origin.attempts import despite_changes
     from peer.transfer.origin.draft import listing_id
-    from peer.transfer.origin.files import OriginFile, describe_all, despite_lost_address
+    from peer.transfer.origin.files import OriginFile, describe_all
     from peer.transfer.origin.spool import Spool
     from peer.transfer.origin.whole import reading_alone
 
@@ -100,8 +102,8 @@ def _hashed(
         if request.stopped():
             raise Unavailable(f"deadline exceeded; {request.name} was not read. {MORE_TIME}")
 
-    def hashed(files: Sequence[OriginFile]) -> FileRecord:
-        note = origin_note(state.url, listing_id(files))
+    def hashed(files: Sequence[OriginFile], listed: Sequence[OriginFile]) -> FileRecord:
+        note = origin_note(state.url, listing_id(listed))
         for known in sources.origins.records() if all(o.is_pinned for o in files) else ():
             if (known.name, known.origin_note) == (record.name, note):
                 return known
@@ -113,4 +115,5 @@ def _hashed(
 
     terms = sources.settings.origins, pause, [sources.pool.down], state.readers
     with reading_alone(state.url, *terms) as reader:
-        return despite_lost_address(hashed, describe_all(reader.origin, pause, sha256=state.sha256))
+        listing = partial(describe_all, reader.origin, pause, sha256=state.sha256)
+        return despite_changes(hashed, listing(), listing)

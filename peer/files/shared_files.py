@@ -6,7 +6,8 @@ import hashlib
 import logging
 import os
 import stat
-from collections.abc import Callable, Iterator
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from typing import Protocol
 
@@ -53,6 +54,14 @@ class Content(Protocol):
     def read(self, span: Span, view: memoryview) -> None:
         """Fill ``view``, which has the length of ``span``, with that piece. Raises :class:`Damaged`
         if its file no longer matches the manifest, :class:`LocalError` if the file is too short."""
+
+
+class Unstored(ABC):
+    """The base of a :class:`Content` that has no files to open."""
+
+    @abstractmethod
+    def loaded(self, parts: Sequence[Span | bytes]) -> Iterator[bytes]:
+        """Yield the bytes of each part of an answer. Raises :class:`LocalError`."""
 
 
 class SharedFiles:

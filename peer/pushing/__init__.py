@@ -18,7 +18,9 @@ Each step is idempotent, so an interrupted push is repeated from its start.
 * :mod:`merging`: what such a job publishes, and when it conflicts (pure)
 * :mod:`turn`: its place in the queue of its name
 * :mod:`urls`: the files at a URL, which are bound or pushed
-* :mod:`unchanged`: which of them need not be read again
+* :mod:`unchanged`: which of them need not be read again (pure)
+* :mod:`listings`: where the listing of a version is kept for that
+* :mod:`relayed`: their push by a machine that has no room for them
 * :mod:`served`: whether a peer still serves the version that has those files
 * :mod:`interfaces`: what a push needs of its peer
 """

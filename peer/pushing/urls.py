@@ -2,7 +2,8 @@
 
 A new name is only bound: its first readers share the download, and an agent publishes the result.
 That cannot make a later version or move a tag, and agents with the reader role cannot sign. In
-those cases this machine reads the files and signs them. It hands them to agents if it can.
+those cases this machine reads the files and signs them. It hands them to agents if it can, and
+relays from the origin what its disk cannot hold.
 
 A version is reported only if it can be fetched: a peer serves it, or this machine has just hashed
 its files at the origin that the version remembers.
@@ -23,31 +24,40 @@ from typing import Final, TypeVar
 from peer.content.manifest import FileEntry, Kind, Manifest, content_id
 from peer.pushing import rollouts
 from peer.pushing.interfaces import PushingPeer
+from peer.pushing.listings import known_marks, renew_marks
+from peer.pushing.relayed import RelayedPush
 from peer.pushing.request import NotPushed, Pushed, PushRequest
 from peer.pushing.restarts import takers
 from peer.pushing.run import Push
 from peer.pushing.served import is_served
 from peer.pushing.staged import place_in_order
-from peer.pushing.unchanged import known_listing, patterns_for, remember_listing, unchanged
+from peer.pushing.unchanged import (
+    is_unchanged,
+    patterns_for,
+    unchanged,
+)
 from peer.support.scratch import scratch_directory
 from peer.support.throttle import Throttle
 from peer.tasks import Cancel, Scope
 from peer.tasks.foreign import call_aside, interrupted_after
 from peer.transfer.download.downloader import Cancelled
+from peer.transfer.origin.attempts import Files, despite_changes
 from peer.transfer.origin.draft import Draft, draft_of, listing_id
 from peer.transfer.origin.files import (
     IndexPage,
     Interrupted,
+    OriginChanged,
     OriginError,
     OriginFile,
     OriginRefused,
     describe_all,
-    despite_lost_address,
 )
 from peer.transfer.origin.oci.manifests import BadManifest
 from peer.transfer.origin.oci.names import Image, is_digest
 from peer.transfer.origin.oci.origin import ArtifactOrigin
 from peer.transfer.origin.opening import open_origin
+from peer.transfer.origin.relay import Relay, SetAside
+from peer.transfer.origin.sameness import has_changed, without_stated
 from peer.transfer.origin.urls import names_a_folder
 from peer.transfer.origin.whole import LoneReader, reading_alone
 from tracker_raft.client import VersionCopies
@@ -71,11 +81,17 @@ from tracker_raft.support.output.units import size
 from tracker_raft.support.system.cancel import interrupting
 
 T = TypeVar("T")
+P = TypeVar("P", bound=Push)
 ROOM_FACTOR: Final = 1.25
 """The files are downloaded if the temporary directory has this many times their size free."""
+WHEN_QUIET: Final = "Publish again when no program writes to the origin"
 
 _NEVER: Final = Cancel()
 _log = logging.getLogger(__name__)
+
+
+class _TagMoved(OriginChanged):
+    """An older artifact must not follow one that another job has published."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,13 +136,13 @@ class UrlPublication:
             terms = self.peer.settings.origins, self._pause, limits, self.readers
             with ExitStack() as ends:  # some packages connect when they open an origin
                 reader = self._in_time(lambda: ends.enter_context(reading_alone(self.url, *terms)))
-                origin = reader.origin
-                listing = partial(describe_all, origin, self._pause, sha256=self.sha256)
-                files, is_listed = self._in_time(listing), True
-                self.url = origin.pinned_url if isinstance(origin, ArtifactOrigin) else self.url
-                pushed = despite_lost_address(
-                    partial(self._publish, reader, is_new=not before), files
-                )
+                files, is_listed = self._list(reader), True
+                publish = partial(self._publish, reader, is_new=not before)
+                pushed = despite_changes(publish, files, partial(self._list, reader))
+        except _TagMoved as error:
+            raise Conflict(f"{error}; nothing was published. {WHEN_QUIET}") from None
+        except OriginChanged as error:
+            raise OriginChanged(f"{error}. Nothing was published. {WHEN_QUIET}") from error
         except OriginError as error:
             if is_listed or not may_bind:
                 raise
@@ -177,91 +193,138 @@ class UrlPublication:
 
     # -- a version --------------------------------------------------------------------------------
 
-    def _publish(self, reader: LoneReader, files: Sequence[OriginFile], *, is_new: bool) -> Pushed:
+    def _list(self, reader: LoneReader) -> Files:
+        origin = reader.origin
+        files = self._in_time(partial(describe_all, origin, self._pause, sha256=self.sha256))
+        self.url = origin.pinned_url if isinstance(origin, ArtifactOrigin) else self.url
+        return files
+
+    def _publish(self, reader: LoneReader, files: Files, listed: Files, *, is_new: bool) -> Pushed:
         if not files:  # a volume that is not mounted looks like this
             raise NotPushed(f"{self.url} has no files; nothing was published. Check the URL")
         _refuse_index_page(self.url, files)
-        draft, newest = draft_of(files), self._newest()
+        draft, last = draft_of(files), self._newest()
+        newest = last if last and self.request.meta in ({}, last.meta) else None
         if self.sha256 and draft.kind is not Kind.FILE:
             raise BadRequest(f"{self.url} is a directory; leave --sha256 out, which is for a file")
-        note = origin_note(self.url, listing_id(files))
-        is_pinned = all(one.is_pinned for one in files) and not self.request.anew
-        if newest and newest.origin_note == note and is_pinned and self._is_served(newest):
-            return self._tagged(newest)
-        meta, origin = self._meta(note), reader.origin
-        with scratch_directory() as directory:
-            top, has_room = (
-                directory / "files",
-                shutil.disk_usage(directory).free > ROOM_FACTOR * draft.size,
-            )
-            has_agents = bool(takers([*self.peer.client.agents()], None))
-            hands_over = (has_room and has_agents) or ORIGIN_KEY not in meta
-            _log.warning("this machine reads %s, to sign it as a version", self.url)
+        client = self.peer.client
+        last = None if self.request.anew else last
+        known = known_marks(client, last.name) if last else []
+        plain = without_stated(listed)
+        if last and plain != [*listed] and is_unchanged(self.url, plain, last, known):
+            files, listed = without_stated(files), plain  # an earlier read has disproved that hash
+        if newest and last and is_unchanged(self.url, listed, newest, known):
+            if self._needs_no_push(newest) and self._is_served(newest):
+                renew_marks(client, newest, self.url, listed)
+                return self._tagged(newest)
+            is_proved = all(one.digest for one in listed)
+            if is_proved and newest.origin == self.url and not self._has_agents():
+                return _only_at_origin(self._tagged(newest))
+        meta = self._meta(origin_note(self.url, listing_id(listed)))
+        reuse = partial(self._unchanged, listed, last, known)
+        pushed = self._read_and_sign(reader, files, reuse, meta, newest, is_new=is_new)
+        renew_marks(client, pushed.record, self.url, listed)
+        return pushed
+
+    def _read_and_sign(
+        self,
+        reader: LoneReader,
+        files: Files,
+        reuse: Callable[[Path | None], list[FileEntry]],
+        meta: Meta,
+        newest: FileRecord | None,
+        *,
+        is_new: bool,
+    ) -> Pushed:
+        total = sum(one.size for one in files)
+        hands_over = self._has_agents() or ORIGIN_KEY not in meta
+        _log.warning("this machine reads %s, to sign it as a version", self.url)
+        with scratch_directory() as directory, ExitStack() as ends:
+            room = shutil.disk_usage(directory).free / ROOM_FACTOR
+            relays = hands_over and room <= total and reader.origin.has_ranges
+            copies = hands_over and not relays and (room > total or ORIGIN_KEY not in meta)
+            top = directory / "files" if copies else None
+            aside = SetAside(room if relays else 0)
             with self._until_late():
-                manifest = self._read(reader, files, top if hands_over else None)
+                kept = reuse(top and top.with_name("old"))
+                manifest = _read(reader, files, kept, top, aside)
+            origin = reader.origin
             if isinstance(origin, ArtifactOrigin) and self._in_time(origin.has_moved):
-                raise Conflict(  # an older artifact must not follow one that another job published
-                    f"{origin.image.url} moved during the download; nothing was published. Run "
-                    f"'publish' again to take the new artifact"
-                )
+                raise _TagMoved(f"{origin.image.url} moved during the download")
+            source: Path | Relay | None = top
+            if relays:
+                source = ends.enter_context(closing(Relay(manifest, files, reader, aside)))
             same = newest if newest and newest.content == content_id(manifest.encode()) else None
-            if same and not self._has_moved(same) and self._is_served(same):
-                if same.origin != self.url and hands_over and has_agents:
-                    return self._checked(same, top)
-                return self._tagged(same)
             lost = same if same and same.origin == self.url else None
-            try:
-                if hands_over:
-                    return self._checked(lost, top) if lost else self._push(top, meta)
-            except NotPushed as error:
-                origin_suffices = lost or (is_new and ORIGIN_KEY in meta)
-                if not origin_suffices or (self.limit and self.limit.over):
-                    raise
-                _log.warning("no agent took the files, so hosts read the origin (%s)", error)
-        cure = "" if has_room else f". For copies at once, give TMPDIR room for {size(draft.size)}"
-        warning = f"only the origin has this version, so keep its files until hosts do{cure}"
-        pushed = self._tagged(lost) if lost else self._without_copies(manifest, meta)
-        return replace(pushed, warning=". ".join(filter(None, [pushed.warning, warning])))
+            origin_suffices = bool(lost) or (ORIGIN_KEY in meta and (is_new or not top))
+            done = self._with_copies(source, meta, same, origin_suffices)
+        if done is None:
+            self._check_still_there(reader, files)
+            done = self._tagged(lost) if lost else self._without_copies(manifest, meta)
+            done = _only_at_origin(done, total if hands_over and not source else 0)
+        return done
 
-    def _read(self, reader: LoneReader, files: Sequence[OriginFile], top: Path | None) -> Manifest:
-        """Hash the files that have changed. With ``top``, put all files there."""
-        draft, old = draft_of(files), top and top.with_name("old")
-        entries = {one.path: one for one in self._unchanged(files, old)}
-        rest = replace(draft, files=tuple(one for one in draft.files if one.path not in entries))
-        if top is None or old is None:
-            read = reader.manifest(files, Draft.of(rest))
-        else:
-            with _in_temporary_directory():
-                read = reader.copy(files, Draft.of(rest), top)
-                for path in entries:
-                    os.renames(old / path, top / path)
-        entries |= {one.path: one for one in read.files}
-        manifest = replace(draft, files=tuple(entries[one.path] for one in draft.files))
-        remember_listing(self.url, content_id(manifest.encode()), draft)
-        return manifest
+    def _with_copies(
+        self, source: Path | Relay | None, meta: Meta, same: FileRecord | None, may_fail: bool
+    ) -> Pushed | None:
+        """Publish the files so that peers have them, or return None. ``same`` is the newest
+        version, if it has these files."""
+        if same and not self._has_moved(same) and self._is_served(same):
+            if same.origin != self.url and isinstance(source, Path) and self._has_agents():
+                return self._checked(same, source)
+            return self._tagged(same)
+        if source is None:
+            return None
+        try:
+            if same and same.origin == self.url:
+                return self._checked(same, source)
+            return self._push(source, meta)
+        except NotPushed as error:
+            if not may_fail or (self.limit and self.limit.over):
+                raise
+            _log.warning("no agent took the files, so hosts read the origin (%s)", error)
+        return None
 
-    def _unchanged(self, files: Sequence[OriginFile], place: Path | None) -> list[FileEntry]:
+    def _check_still_there(self, reader: LoneReader, files: Files) -> None:
+        """A file may have changed while others were read. An artifact's files cannot."""
+        if files[0].path and not isinstance(reader.origin, ArtifactOrigin):
+            present = {one.path: one for one in self._list(reader)}
+            for file in files:
+                now = present.get(file.path)
+                if now is None or now.digest != file.digest or has_changed(file, now):
+                    raise OriginChanged(f"{file.path} changed after it was read")
+
+    def _unchanged(
+        self, files: Files, last: FileRecord | None, known: Sequence[bytes], place: Path | None
+    ) -> list[FileEntry]:
         """Return the files that peers have already, and fetch them to ``place``."""
         peer, limit = self.peer, self.limit
-        if self.request.anew:
+        if last is None or not (files[0].path or is_unchanged(self.url, files, last, known)):
             return []
         with suppress(P2PError, OSError):  # then the origin gives them
-            last = peer.resolve(self.request.name, fresh=True).record if files[0].path else None
-            if last is None or last.origin != self.url or not self._is_served(last):
+            if not self._is_served(last):
                 return []
             old = peer.list_files(last.content, deadline_s=limit.rest() if limit else None)
-            listing = known_listing(self.url, last.content)
-            found = unchanged(self.url, files, old, last.origin_note, listing)
+            found = unchanged(self.url, files, last, old, known)
             if found and place is not None:
-                include, exclude = patterns_for(found, old)
+                include, exclude = patterns_for(found, old) if files[0].path else ([], [])
                 left_s = limit.rest() if limit else None
                 peer.fetch(last.content, place, include=include, exclude=exclude, deadline_s=left_s)
                 for entry in {*old.files} - {*found}:
                     (place / entry.path).unlink(missing_ok=True)
             return found
         for rest in place.parent.iterdir() if place else ():
-            shutil.rmtree(rest, ignore_errors=True)
+            shutil.rmtree(rest, ignore_errors=True) if rest.is_dir() else rest.unlink()
         return []
+
+    def _has_agents(self) -> bool:
+        return bool(takers([*self.peer.client.agents()], None))
+
+    def _needs_no_push(self, record: FileRecord) -> bool:
+        """Return whether the version remembers this URL, or else has the copies that it can get."""
+        if record.origin == self.url or self._has_moved(record):
+            return record.origin == self.url
+        return not self._has_agents() or self.peer.client.copies(record.versioned).is_complete
 
     def _has_moved(self, record: FileRecord) -> bool:
         return record.origin not in ("", self.url) and not names_a_registry(self.url)
@@ -271,17 +334,15 @@ class UrlPublication:
             self._pause(0)  # the time limit may have ended the question
         return found
 
-    def _checked(self, record: FileRecord, path: Path) -> Pushed:
+    def _checked(self, record: FileRecord, source: Path | Relay) -> Pushed:
         """Push the files of a version again, to the hosts that were asked to keep it."""
         kept = self.peer.client.copies(record.versioned)
-        return self._push(path, record.signed_meta, kept)
+        return self._push(source, record.signed_meta, kept)
 
     def _newest(self) -> FileRecord | None:
-        """Return the newest version, if it may stand for this publication."""
+        """Return the newest version, if this machine trusts it."""
         with suppress(NotFound, NotTrusted):
-            found = self.peer.resolve(self.request.name, fresh=True).record
-            if found and self.request.meta in ({}, found.meta):
-                return found
+            return self.peer.resolve(self.request.name, fresh=True).record
         return None
 
     def _meta(self, note: str) -> Meta:
@@ -291,29 +352,32 @@ class UrlPublication:
             return meta
         return own
 
-    def _push(self, path: Path, meta: Meta, kept: VersionCopies | None = None) -> Pushed:
-        request = replace(self.request, path=path, selection=None, meta=meta)
+    def _push(self, source: Path | Relay, meta: Meta, kept: VersionCopies | None = None) -> Pushed:
+        request = replace(self.request, selection=None, meta=meta)
         if kept is not None:
             copies = kept.wanted if kept.is_complete else None
             request = replace(request, copies=copies, on=kept.on or None)
-        with self._job(request) as job:
+        if isinstance(source, Relay):
+            with self._job(RelayedPush, request) as relayed:
+                return relayed.relay(source)
+        with self._job(Push, replace(request, path=source)) as job:
             return job.run()
 
     def _without_copies(self, manifest: Manifest, meta: Meta) -> Pushed:
         encoded = manifest.encode()
         sizes = manifest.size, len(encoded), manifest.piece_bytes
-        with self._job(replace(self.request, meta=meta)) as job:
+        with self._job(Push, replace(self.request, meta=meta)) as job:
             return job.publish(NewFile(self.request.name, content_id(encoded), *sizes))
 
     def _tagged(self, record: FileRecord) -> Pushed:
         sizes = record.size, record.manifest_bytes, record.piece_bytes
-        with self._job(replace(self.request, meta=None)) as job:
+        with self._job(Push, replace(self.request, meta=None)) as job:
             return job.publish(NewFile(record.name, record.content, *sizes), record)
 
-    def _job(self, request: PushRequest) -> closing[Push]:
+    def _job(self, kind: type[P], request: PushRequest) -> closing[P]:
         left_s = None if self.limit is None else self.limit.rest()
         request, agent = replace(request, wait=False), self.peer.settings.agent
-        return closing(Push(self.peer, request, agent, left_s, began=self.began))
+        return closing(kind(self.peer, request, agent, left_s, began=self.began))
 
     # -- a binding --------------------------------------------------------------------------------
 
@@ -353,6 +417,32 @@ class UrlPublication:
                 return self.sha256 not in (b"", bound.sha256)
             return Image.parse(bound.url).repository == Image.parse(url).repository
         return False
+
+
+def _read(
+    reader: LoneReader, files: Files, kept: Sequence[FileEntry], top: Path | None, aside: SetAside
+) -> Manifest:
+    """Hash the files that are not ``kept``. With ``top``, put all files there."""
+    draft, entries = draft_of(files), {one.path: one for one in kept}
+    if changed := tuple(one for one in draft if one.path not in entries):
+        rest = Draft.of(replace(draft, files=changed))
+        if top is None:
+            read = reader.manifest(files, rest, aside.put)
+        else:
+            with _in_temporary_directory():
+                read = reader.copy(files, rest, top)
+        entries |= {one.path: one for one in read}
+    if top is not None:
+        with _in_temporary_directory():
+            for one in kept:
+                os.renames(top.with_name("old") / one.path, top / one.path)
+    return replace(draft, files=tuple(entries[one.path] for one in draft))
+
+
+def _only_at_origin(pushed: Pushed, lacking: int = 0) -> Pushed:
+    cure = f". For copies at once, give TMPDIR room for {size(lacking)}" if lacking else ""
+    warning = f"only the origin has this version, so keep its files until hosts do{cure}"
+    return replace(pushed, warning=". ".join(filter(None, [pushed.warning, warning])))
 
 
 @contextmanager

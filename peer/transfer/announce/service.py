@@ -15,6 +15,7 @@ from dataclasses import field, replace
 from functools import partial
 
 from peer.content.manifest import Manifest
+from peer.content.ranges import Ranges
 from peer.files.open_files import OpenFiles
 from peer.files.scan import Scanned
 from peer.files.shared_files import Content, MovingFiles, SharedFiles
@@ -321,15 +322,23 @@ class SharingService:
         self, manifest: Manifest, own: Scanned, *, only_ends: bool = False
     ) -> Iterator[SomeFiles]:
         """Serve the files ``own`` as a part of ``manifest`` during the block."""
-        running, files = self.start(), SharedFiles(own, self._open_files)
+        files = SharedFiles(own, self._open_files)
         content = SomeFiles(manifest, files, only_ends=only_ends)
         with contextlib.ExitStack() as ends:
             ends.callback(files.release)
+            ends.enter_context(self.serving(content, content.here if manifest.size else None))
+            yield content
+
+    @contextlib.contextmanager
+    def serving(self, content: Content, here: Ranges | None = None) -> Iterator[None]:
+        """Serve the pieces ``here`` of ``content``, or all, during the block."""
+        running = self.start()
+        with contextlib.ExitStack() as ends:
             if content.id not in self.contents and running.lease is not None:
                 ends.callback(self._leave, content.id)
-                running.seeder.add(content, content.here if manifest.size else None)
-                running.lease.join(content.id, complete=False)
-            yield content
+                running.seeder.add(content, here)
+                running.lease.join(content.id, complete=content.complete)
+            yield
 
     def release(self, content: bytes, holder: Hashable) -> None:
         """End the hold of ``holder``, and stop serving the content if that was the last one. It is

@@ -3,7 +3,7 @@
 ``STATE_DIR/pushed/CONTENT_ID`` is a JSON list with a row for each file: its path in the content,
 then the fields of :class:`SourceFile`. A record counts only while every file is unchanged, because
 a patch reveals the bytes of its base. Losing a record costs only traffic. The directory also
-has the listings of :mod:`peer.pushing.unchanged`.
+has the listings of :mod:`peer.pushing.listings`.
 """
 
 from __future__ import annotations

@@ -23,6 +23,10 @@ reading it.
   peer has learned by hashing origins. Every peer imports these two, so they load no HTTP library.
 * :mod:`whole`: reads without the swarm; :mod:`rereading`: reads a version whose copies are gone;
   :mod:`spool`: keeps the pieces that were hashed for that.
+* :mod:`attempts`: starts a read without the swarm over after a change.
+* :mod:`grown`: finds a version's files in a folder that has gained others. Pure.
+* :mod:`relay`: serves a content from its origin, without room for its files.
+* :mod:`sameness`: the rule for "the same file". Pure.
 * :mod:`redirects`: tells apart the files to which a redirect leads. Pure.
 * :mod:`patience`: time limits for the calls of other packages.
 * :mod:`replies`: compares the status, headers and body of a reply with each other.

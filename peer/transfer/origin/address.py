@@ -2,6 +2,9 @@
 
 The Hub counts each request for a file against a limit, and redirects to a signed address, which it
 does not count. So all ranges go to that address until it fails, which is how its end shows.
+
+An address may be signed only for the range that came with the request. So a server that is known to
+redirect to another one is asked without the range.
 """
 
 from __future__ import annotations
@@ -12,6 +15,7 @@ from typing import TYPE_CHECKING
 
 from peer.tasks import Cancel, Slots
 from peer.transfer.origin.files import Interrupted, OriginError
+from peer.transfer.origin.session import ForTarget, is_same_server
 from tracker_raft.support.system.cancel import interrupting
 
 if TYPE_CHECKING:
@@ -32,6 +36,11 @@ class KeptAddress:
         self.replies = 0
         """The number of replies received for this file so far."""
         self._asking = Slots(1)
+        self._leads_away = False
+
+    def ranged(self, is_own: bool, wanted: dict[str, str]) -> dict[str, str]:
+        """Return the headers that ask for a range, at the file's own URL or at the kept address."""
+        return ForTarget(wanted) if is_own and self._leads_away else wanted
 
     @contextmanager
     def request(
@@ -56,8 +65,10 @@ class KeptAddress:
                     ends.callback(self._asking.release)
                 if self.url not in ("", kept):
                     continue
+                self._leads_away |= bool(kept) and not is_same_server(url, kept)
                 self.url = ""
                 reply = send(url)
+                self._leads_away = not is_same_server(url, reply.url or url)
                 self.is_direct = reply.url == url
                 self.url = "" if self.is_direct else reply.url or ""
                 return reply

@@ -15,7 +15,8 @@ async def blobs_below(files: Any, top: str) -> list[dict[str, Any]]:
             marks = {name.lower(): value for name, value in (blob.metadata or {}).items()}
             if "true" not in (marks.get("hdi_isfolder"), marks.get("is_directory")):
                 name = f"{container}/{blob.name}"
-                rows.append({"name": name, "type": "file", "size": blob.size, "etag": blob.etag})
+                evidence = {"etag": blob.etag, "last_modified": blob.last_modified}
+                rows.append({"name": name, "type": "file", "size": blob.size, **evidence})
     return rows
 
 

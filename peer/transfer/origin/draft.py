@@ -17,13 +17,13 @@ from collections.abc import Iterable, Sequence
 from dataclasses import field, replace
 from typing import Final, Self
 
-from peer.content.manifest import FileEntry, Kind, Manifest, content_id, piece_bytes_for
+from peer.content.manifest import LIMITS, FileEntry, Kind, Manifest, content_id, piece_bytes_for
 from peer.content.pieces import HASH_BYTES, Run
 from peer.content.ranges import Ranges
 from peer.transfer.origin.files import OriginFile
-from peer.transfer.origin.redirects import unsigned
+from peer.transfer.origin.sameness import common_evidence, own_evidence, without_hints
 from tracker_raft.config import MIB
-from tracker_raft.errors import BadRequest
+from tracker_raft.errors import BadRequest, TooLarge
 from tracker_raft.protocol.origins import PARTS_MAX
 from tracker_raft.support.structs import dataclass
 
@@ -45,7 +45,8 @@ def draft_of(files: Sequence[OriginFile]) -> Manifest:
     """Return the draft of the files at an origin: a manifest with stand-ins for the piece hashes.
     Raises :class:`BadRequest` and :class:`~tracker_raft.errors.TooLarge` for what a manifest cannot
     hold."""
-    piece_bytes = piece_bytes_for(max((file.size for file in files), default=0))
+    check_size(files)
+    piece_bytes = _piece_bytes(files)
     entries = [
         FileEntry(file.path, file.size, file.executable, _stand_ins(file, piece_bytes))
         for file in sorted(files, key=lambda file: file.path.encode())
@@ -54,16 +55,39 @@ def draft_of(files: Sequence[OriginFile]) -> Manifest:
     return Manifest(kind, piece_bytes, tuple(entries))
 
 
+def check_size(
+    files: Sequence[OriginFile], pieces_max: int = LIMITS.manifest_bytes_max // HASH_BYTES
+) -> None:
+    """Raise :class:`TooLarge` for stated sizes beyond the limit, before they cost any memory."""
+    piece_bytes, sizes = _piece_bytes(files), [abs(one.size) for one in files]
+    if (pieces := sum(-(-size // piece_bytes) for size in sizes)) > pieces_max:
+        raise TooLarge(
+            f"the origin states {sum(sizes)} bytes in {pieces} pieces, limit {pieces_max}; "
+            f"nothing was read. Check its server, or publish fewer files under one name"
+        )
+
+
+def _piece_bytes(files: Sequence[OriginFile]) -> int:
+    return piece_bytes_for(max((file.size for file in files), default=0))
+
+
 def listing_id(files: Sequence[OriginFile]) -> bytes:
-    """Return a hash that stays the same only while pinned ``files`` do. Without a redirect, it is
-    the id of their draft. Hosts may be led to different targets, so a draft has at most a part."""
-    targets = "".join(unsigned(one.target) for one in files if not one.sha256).encode()
+    """Return a hash that stays the same only while pinned ``files`` do. It is the id of their
+    draft, if that has all the evidence."""
+    more = "".join(map(own_evidence, files)).encode()
     draft = content_id(draft_of(files).encode())
-    return hashlib.sha256(draft + targets).digest() if targets else draft
+    return hashlib.sha256(draft + more).digest() if more else draft
+
+
+def as_drafted(files: Sequence[OriginFile], draft: bytes) -> Sequence[OriginFile] | None:
+    """Return ``files`` with or without hints, as ``draft`` has them. None means that it has other
+    files."""
+    views = files, without_hints(files)
+    return next((one for one in views if content_id(draft_of(one).encode()) == draft), None)
 
 
 def _stand_ins(file: OriginFile, piece_bytes: int) -> bytes:
-    text = f"draft\0{file.path}\0{file.size}\0{file.version}{file.target_part}"
+    text = f"draft\0{file.path}\0{file.size}\0{common_evidence(file)}"
     if file.sha256:
         one = _SHA256 + file.sha256
     elif file.git_blob:

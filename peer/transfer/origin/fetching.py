@@ -12,8 +12,9 @@ The caller has an ordinary :class:`~peer.node.Peer`; :class:`BoundFetch` needs o
    the content id. A peer that goes on serving publishes the name; then the trackers forget the
    origin.
 
-If the files change meanwhile, all peers start over, for up to :data:`ATTEMPTS_MAX` attempts. If a
-redirect's address was lost, the last attempt reads the file from one reply.
+If the files change meanwhile, all peers start over, for up to :data:`ATTEMPTS_MAX` attempts. The
+last one ignores hints (:mod:`.sameness`). If a redirect's address was lost, it reads the file from
+one reply.
 """
 
 from __future__ import annotations
@@ -41,28 +42,31 @@ from peer.tasks.scope import Closing
 from peer.trackers import Trackers
 from peer.transfer.download import time_limits
 from peer.transfer.download.downloader import TICK_S, Download
+from peer.transfer.origin.attempts import despite_changes
 from peer.transfer.origin.claims import LISTING_S, ClaimHolder
-from peer.transfer.origin.draft import draft_of, part_pieces_for
+from peer.transfer.origin.draft import as_drafted, check_size, draft_of, listing_id, part_pieces_for
 from peer.transfer.origin.existing import completed, has_listed_hashes
 from peer.transfer.origin.files import (
     WITH_HASH,
+    Clock,
     Origin,
     OriginChanged,
     OriginError,
     OriginFile,
     describe_all,
-    despite_lost_address,
     from_one_reply,
     reason_of,
 )
 from peer.transfer.origin.given import GivenOrigin
 from peer.transfer.origin.opening import open_origin
+from peer.transfer.origin.sameness import without_hints
 from peer.transfer.origin.whole import reading_alone
 from peer.transfer.origin.work import JOIN_S, FinalManifest, OriginWork
 from tracker_raft.client import OriginState, PartClaim
 from tracker_raft.errors import LocalError, NotFound, P2PError
 from tracker_raft.protocol.commands import ContentId
 from tracker_raft.protocol.meta import NO_META
+from tracker_raft.protocol.origins import PIECES_MAX
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
 
@@ -97,6 +101,8 @@ class Read:
     meta: Mapping[str, str] = NO_META
     """The metadata that was given when the name was bound to its origin."""
     url: str = ""
+    listing: bytes = b""
+    """The id of the listing of which this peer has made the draft, or empty."""
 
     def scanned(self) -> Scanned:
         """Return the content where it was written, to be served. Raises
@@ -154,9 +160,7 @@ class BoundFetch:
         attempt = 1
         while True:
             try:
-                state, encoded = self._described(
-                    in_one_reply=self._has_lost_address and attempt == ATTEMPTS_MAX
-                )
+                state, encoded = self._described(is_last=attempt == ATTEMPTS_MAX)
                 if self._copy_of is None:
                     return self._fetch(state, encoded)
                 return self._obtain(state, encoded, self._copy_of(state.draft))
@@ -214,7 +218,8 @@ class BoundFetch:
         encoded = manifest.encode()
         content = ContentId(content_id(encoded))
         fetched = replace(fetched, content=content, bytes_read=work.bytes_read)
-        return Read(fetched, store.encoded, manifest, encoded, store, state.meta, state.url)
+        source = state.meta, state.url, listing_id(listed) if listed else b""
+        return Read(fetched, store.encoded, manifest, encoded, store, *source)
 
     def _has_ended(self, state: OriginState) -> bool:
         """Return whether the trackers are known to have dropped the draft of ``state``."""
@@ -255,8 +260,10 @@ class BoundFetch:
             self._cancel.wait(DESCRIBED_POLL_S)
         if (files := self._list_once(state)) is None:
             return None
+        files = as_drafted(files, state.draft) or files
         manifest = completed(self._trackers, self._name, listed := draft_of(files))
         may_be_there = any(one.target and _has_size(copy, one.size) for one in files)
+        may_be_there |= listed.size == state.size and any(one.clock is Clock.STORE for one in files)
         if manifest is None and may_be_there and not self._replaces:
             manifest = self._hashed(state, files)
         if manifest is None:
@@ -273,7 +280,7 @@ class BoundFetch:
         return None
 
     def _hashed(self, state: OriginState, files: Sequence[OriginFile]) -> Manifest:
-        """Hash the origin, because only the bytes show whether a new address has the same file."""
+        """Hash the origin, because only the bytes show if a new address or time is a new file."""
         limits, stop = [Throttle(state.bytes_s), *self._limits], Cancel(self._cancel)
         heard_s = time.monotonic()
 
@@ -291,7 +298,8 @@ class BoundFetch:
             scope.every("origin-timeout", watch)
             try:
                 with interrupted_by(stop):
-                    return despite_lost_address(reader.manifest, files)
+                    again = partial(describe_all, reader.origin, pause, sha256=state.sha256)
+                    return despite_changes(lambda some, _: reader.manifest(some), files, again)
             finally:
                 pause(0)  # raises why it has stopped
 
@@ -317,7 +325,7 @@ class BoundFetch:
 
     # -- the description --------------------------------------------------------------------------
 
-    def _described(self, *, in_one_reply: bool) -> tuple[OriginState, bytes]:
+    def _described(self, *, is_last: bool) -> tuple[OriginState, bytes]:
         """Wait until some peer has listed the origin's files. Return the origin's state, and the
         encoded draft if this peer made it.
 
@@ -333,12 +341,12 @@ class BoundFetch:
                 if claim is None:
                     self._wait(stop, DESCRIBED_POLL_S)
                 else:
-                    encoded = self._describe(state, claim, stop, in_one_reply=in_one_reply)
+                    encoded = self._describe(state, claim, stop, is_last=is_last)
                 state = self._trackers.origin(self._name).origin
         return state, encoded if encoded and content_id(encoded) == state.draft else b""
 
     def _describe(
-        self, state: OriginState, claim: PartClaim, stop: Cancel, *, in_one_reply: bool
+        self, state: OriginState, claim: PartClaim, stop: Cancel, *, is_last: bool
     ) -> bytes:
         wait = partial(self._wait, stop)
         holder = ClaimHolder(self._trackers, self._peer, state, wait)
@@ -358,7 +366,11 @@ class BoundFetch:
                 except Closing:
                     wait(0)  # raises why
                     raise
-                self._listed = files = from_one_reply(files) if in_one_reply else files
+                check_size(files, PIECES_MAX)
+                if is_last:
+                    files = without_hints(files)
+                    files = from_one_reply(files) if self._has_lost_address else files
+                self._listed = files
                 manifest = draft_of(files)
                 if state.sha256 and manifest.kind is not Kind.FILE:
                     raise OriginError(

@@ -7,7 +7,8 @@ import random
 import re
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from dataclasses import field, replace
-from typing import TYPE_CHECKING, Protocol, TypeVar
+from enum import Enum, auto
+from typing import TYPE_CHECKING, Protocol
 
 from tracker_raft.errors import LocalError, P2PError, Unavailable
 from tracker_raft.protocol.origins import REASON_BYTES_MAX
@@ -18,7 +19,6 @@ from tracker_raft.support.structs import dataclass
 if TYPE_CHECKING:
     from peer.transfer.origin.address import KeptAddress
 
-T = TypeVar("T")
 CHUNK_BYTES = 256 * 1024
 """The number of bytes that one read from an origin asks for."""
 TIMEOUT_S = 30.0
@@ -105,6 +105,21 @@ class TooSlow(Interrupted):
     """A connection was given up, because it was silent or only trickled."""
 
 
+class CannotResume(OriginError):
+    """The one reply from which a file had to come broke off."""
+
+
+class Clock(Enum):
+    """What a file's time adds to its version."""
+
+    NONE = auto()
+    """Nothing, because the version is made of it."""
+    STORE = auto()
+    """It is further evidence, and the same for all hosts."""
+    SERVER = auto()
+    """It is further evidence, but each server of the URL may have its own."""
+
+
 @dataclass(frozen=True, slots=True)
 class OriginFile:
     """One file at an origin."""
@@ -137,12 +152,24 @@ class OriginFile:
     is_index_page: bool = field(default=False, compare=False, repr=False)
     has_only_a_time: bool = field(default=False, compare=False, repr=False)
     """Whether the version is a time of modification, which a build may set to a fixed value."""
+    modified_s: float = field(default=0, compare=False, repr=False)
+    """The Unix time of the file's last change, or 0 if it is unknown."""
+    clock: Clock = field(default=Clock.NONE, compare=False, repr=False)
+    listed_s: float = field(default=0, compare=False, repr=False)
+    """The time of the listing by the origin's clock, or 0."""
+    stated: bytes = field(default=b"", compare=False, repr=False)
+    """The hash in a header of the reply. It is also the :attr:`digest`, until bytes disprove it."""
+
+    @property
+    def digest(self) -> bytes:
+        """The hash that the bytes must match, or empty."""
+        return self.sha256 or self.git_blob
 
     @property
     def is_pinned(self) -> bool:
         """Whether a change of the file would be noticed, so that bytes of separate requests can be
         combined."""
-        return bool(self.version or self.sha256 or not self.size)
+        return bool(self.version or self.digest or not self.size)
 
 
 class Origin(Protocol):
@@ -169,16 +196,6 @@ def from_one_reply(files: Sequence[OriginFile]) -> list[OriginFile]:
     """Drop the version of a single file. It is then read from one reply, so its
     address may change with each request."""
     return [one if one.path else replace(one, version="") for one in files]
-
-
-def despite_lost_address(
-    read: Callable[[Sequence[OriginFile]], T], files: Sequence[OriginFile]
-) -> T:
-    """Return ``read(files)``. If their address is lost, start over and read from one reply."""
-    try:
-        return read(files)
-    except AddressLost:
-        return read(from_one_reply(files))
 
 
 def reason_of(error: P2PError) -> str:
@@ -226,8 +243,8 @@ def read_all(
         except Interrupted as error:
             trouble = error
         if start < end:
-            if start > first and not (file.is_pinned or file.address or file.git_blob):
-                raise OriginError(
+            if start > first and not (file.is_pinned or file.address or file.has_piece_hashes):
+                raise CannotResume(
                     f"{trouble}, and a file without a version cannot resume. Try again"
                     + (f". {WITH_HASH}" if file.target else "")
                 )
@@ -252,7 +269,7 @@ def describe_all(
             back_off(failures, error, pause, asked)
         else:
             is_one = [file.path for file in files] == [""]
-            return [replace(files[0], sha256=sha256)] if sha256 and is_one else files
+            return [replace(files[0], sha256=sha256, stated=b"")] if sha256 and is_one else files
 
 
 def back_off(

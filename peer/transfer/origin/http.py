@@ -6,9 +6,11 @@ compared with that, so a file that changes between two requests is noticed.
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
+from dataclasses import replace
 from typing import Final
 
 from urllib3 import BaseHTTPResponse as Reply
@@ -18,19 +20,23 @@ from peer.transfer.origin.files import (
     PUSH_INSTEAD,
     AddressDown,
     AddressLost,
+    Clock,
     Interrupted,
     OriginChanged,
     OriginError,
     OriginFile,
     OriginRefused,
 )
-from peer.transfer.origin.redirects import selector, unsigned
-from peer.transfer.origin.replies import check_codings, contradiction, extent_of, up_to
+from peer.transfer.origin.redirects import selector
+from peer.transfer.origin.replies import check_codings, contradiction, extent_of, stated_hash, up_to
+from peer.transfer.origin.sameness import has_changed, seconds_of
 from peer.transfer.origin.session import Session, chunks_of, is_same_server
 from peer.transfer.origin.urls import names_a_folder
 
 CLOCK_STEP_S: Final = 1.0
 """The time resolution of ``Last-Modified``, and of the ETags that servers make of it."""
+_WEAK: Final = re.compile(r'W/.*|"?0{32}(-1)?"?')
+"""A weak ETag, or the placeholder of a bucket server over a plain directory."""
 
 
 class HttpOrigin:
@@ -64,13 +70,18 @@ class HttpOrigin:
             with self._get(0, 2) as reply:
                 if extent_of(self._url, reply.status, reply.headers).size != size:
                     raise contradiction(self._url, "its size depends on the range that is read")
-        if headers.get("Last-Modified", "") == headers.get("Date"):
+        file = _file_of(size, headers)
+        if _is_dated_now(headers):
             time.sleep(CLOCK_STEP_S)  # until then, another write may keep the version
+            if file.modified_s:
+                with self._get(0, 1) as reply:
+                    if _is_dated_now(reply.headers):  # it dates its replies, not the file
+                        file = replace(file, modified_s=0)
         is_page = headers.get("Content-Type", "").lower().startswith("text/html")
         is_shown = is_page and "Content-Disposition" not in headers
         is_elsewhere = selector(target) != selector(self._url)
-        file = OriginFile(
-            *("", size, _version_of(headers)),
+        file = replace(
+            file,
             target=target * (target != self._url),
             target_part=selector(target) if is_elsewhere and _version_of(headers) else "",
             is_index_page=is_shown and (names_a_folder(self._url) or names_a_folder(target)),
@@ -78,23 +89,19 @@ class HttpOrigin:
         return [file]
 
     def read(self, file: OriginFile, start: int, end: int) -> Iterator[bytes]:
-        """Yield a byte range of the file, and check that its size and version are unchanged.
-
-        The version is not compared if the file has none, or has a hash: servers behind one address
-        often have different ETags for the same bytes.
-        """
+        """Yield a byte range of the file, and check that the reply is of the same file."""
         with self._get_same(file, start, end) as reply:
             if reply.status == 416:
                 raise OriginChanged(f"{self._url} changed while it was read: it is shorter")
             known = file.size if file.sha256 else None
             extent = extent_of(self._url, reply.status, reply.headers, known)
-            version, size = _version_of(reply.headers), extent.size
+            now, size = _file_of(extent.size, reply.headers), extent.size
             is_known = bool(file.sha256) or (self._is_listed and size == file.size)
             check_codings(self._url, reply.headers, target=reply.url or "", is_known=is_known)
-            if size != file.size or (file.version not in ("", version) and not file.sha256):
+            if has_changed(file, now):
                 raise OriginChanged(
                     f"{self._url} changed while it was read: it has {size} bytes and version "
-                    f"{version!r}, but had {file.size} and {file.version!r}"
+                    f"{now.version!r}, but had {file.size} and {file.version!r}"
                     + (". If its servers differ, give --sha256" if size == file.size else "")
                 )
             at = extent.start
@@ -117,16 +124,17 @@ class HttpOrigin:
         """Request a range of the file that was described. Two files can have one ETag, so the first
         target is asked if the redirect now leads elsewhere."""
 
+        def is_at_first(reply: Reply) -> bool:
+            return selector(reply.url or self._url) == selector(file.target or self._url)
+
         def is_right(reply: Reply) -> bool:
-            first = file.target or self._url
-            return file.has_piece_hashes or selector(reply.url or self._url) == selector(first)
+            return file.has_piece_hashes or is_at_first(reply)
 
         with self._get(start, end, file.address) as reply:
-            is_twin = not file.sha256 and _version_of(reply.headers) == file.version != ""
+            is_twin = not file.digest and _version_of(reply.headers) == file.version != ""
             if is_twin and not file.target and not is_right(reply):
                 raise AddressLost(f"{self._url} changed while it was read: it now redirects")
-            is_elsewhere = file.target and unsigned(reply.url or self._url) != unsigned(file.target)
-            if not (is_twin and is_elsewhere):
+            if not (is_twin and file.target) or is_at_first(reply):
                 yield reply
                 return
         moved = f"{self._url} now redirects to another address, and the first one cannot be read"
@@ -154,15 +162,34 @@ class HttpOrigin:
         def send(url: str) -> AbstractContextManager[Reply]:
             is_own = url == self._url or is_same_server(self._url, url)
             credentials = self._credentials if is_own else None
-            return self._session.request(url, wanted, credentials=credentials, accept=[416])
+            headers = address.ranged(url == self._url, wanted) if address else wanted
+            return self._session.request(url, headers, credentials=credentials, accept=[416])
 
         return send(self._url) if address is None else address.request(self._url, send)
+
+
+def _file_of(size: int, headers: Mapping[str, str]) -> OriginFile:
+    version, stated = _version_of(headers), stated_hash(headers)
+    modified = headers.get("Last-Modified", "")
+    return OriginFile(
+        *("", size, version),
+        sha256=stated if len(stated) == 32 else b"",
+        git_blob=stated if len(stated) == 20 else b"",
+        stated=stated,
+        modified_s=0 if modified in version else seconds_of(modified),
+        clock=Clock.SERVER,
+        listed_s=seconds_of(headers.get("Date")),
+    )
+
+
+def _is_dated_now(headers: Mapping[str, str]) -> bool:
+    return headers.get("Last-Modified", "") == headers.get("Date")
 
 
 def _version_of(headers: Mapping[str, str]) -> str:
     """Return a file's version from its ``ETag`` or ``Last-Modified`` header. A weak ETag alone is
     no version: it may stay the same when the bytes change."""
     etag, modified = headers.get("ETag", ""), headers.get("Last-Modified", "")
-    if etag.startswith("W/"):
+    if _WEAK.fullmatch(etag):
         return modified and f"{etag} {modified}"
     return etag or modified

@@ -115,7 +115,8 @@ def _file(path: str, place: Path, sha256: bytes = b"") -> OriginFile:
             f"{place} is no regular file; nothing was read. Move it away, or push the files instead"
         )
     executable = bool(found.st_mode & stat.S_IXUSR)
-    return OriginFile(path, found.st_size, _version_of(found), executable, sha256, str(place))
+    facts = path, found.st_size, _version_of(found), executable, sha256, str(place)
+    return OriginFile(*facts, modified_s=found.st_ctime)
 
 
 def _version_of(found: os.stat_result) -> str:

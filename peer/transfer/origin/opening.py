@@ -30,13 +30,14 @@ def open_origin(url: str, allowed: Sequence[str]) -> Origin:
     from peer.transfer.origin.oci.origin import ArtifactOrigin
     from peer.transfer.origin.others import FsspecOrigin
     from peer.transfer.origin.s3 import S3Origin
-    from peer.transfer.origin.session import Session
+    from peer.transfer.origin.session import Login, Session
 
     if names_a_registry(url):
         return ArtifactOrigin(url, allowed)
     listed = is_listed(url, allowed)
     if url.startswith(WEB):
-        return HttpOrigin(url, Session(guarded=not listed), own_credentials(url) if listed else {})
+        login = Login(lambda: own_credentials(url)) if listed else None
+        return HttpOrigin(url, Session(guarded=not listed), login)
     if not listed:
         raise OriginError(
             f"{url} would be read with the rights of this user, and is not among the allowed "
@@ -45,7 +46,7 @@ def open_origin(url: str, allowed: Sequence[str]) -> Origin:
     if url.startswith("file://"):
         return LocalOrigin(url)
     if url.startswith("hf://") and not url.startswith("hf://buckets/"):  # those have no commits
-        return HubOrigin(url, hub_endpoint(), Session(guarded=False), hub_credentials())
+        return HubOrigin(url, hub_endpoint(), Session(guarded=False), Login(hub_credentials))
     return S3Origin(url) if url.startswith(_S3) else FsspecOrigin(url)
 
 

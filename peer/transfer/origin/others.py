@@ -7,7 +7,7 @@ Their reads do not say which version they return, so it is looked up again after
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
 from inspect import iscoroutinefunction
@@ -19,6 +19,7 @@ from peer.transfer.origin.files import (
     PUSH_INSTEAD,
     TIMEOUT_S,
     WITH_ACCESS,
+    Clock,
     Interrupted,
     OriginChanged,
     OriginError,
@@ -29,6 +30,7 @@ from peer.transfer.origin.files import (
     without_queries,
 )
 from peer.transfer.origin.patience import GROWTH, Overdue, Patience, in_loop, in_thread
+from peer.transfer.origin.sameness import has_changed, seconds_of
 from peer.transfer.origin.session import retry_after_s
 from peer.transfer.origin.urls import decoded_url, in_either_spelling
 from tracker_raft.config import MIB
@@ -43,10 +45,8 @@ STEP_S: Final = 5.0
 SHRINK: Final = 8
 """The factor by which a request that timed out is made smaller, down to ``PROGRESS_BYTES``."""
 _TAGS: Final = "ETag", "etag", "generation", "md5Hash", "checksum", "xet_hash", "sha", "hex"
-_VERSIONS: Final = (
-    *_TAGS,
-    *("LastModified", "last_modified", "mtime", "updated", "modify", "modificationTime"),
-)
+_TIMES: Final = "LastModified", "last_modified", "mtime", "updated", "modify", "modificationTime"
+_VERSIONS: Final = (*_TAGS, *_TIMES)
 """The keys under which file systems report the version of a file, the best first."""
 _WRONG_KIND: Final = (IsADirectoryError, NotADirectoryError)
 _DENIED: Final = re.compile("Credential|Authenticat")
@@ -145,13 +145,19 @@ class FsspecOrigin:
             )
         while start < end:
             size, begun_s = min(self._step_bytes, end - start), time.monotonic()
-            with failures(self._url, self._files):
-                chunk = self._step(file, start, size)
+            chunk = self._logged_in(partial(self._step, file, start, size))
             fitting = int(len(chunk) * STEP_S / max(time.monotonic() - begun_s, 0.001))
             if size == self._step_bytes:
                 self._step_bytes = min(max(fitting, min(size, STEP_BYTES_MIN)), STEP_BYTES_MAX)
             start += len(chunk)
             yield chunk
+
+    def _logged_in(self, read: Callable[[], bytes]) -> bytes:
+        with suppress(OriginRefused), failures(self._url, self._files):
+            return read()
+        self._files = file_system(decoded_url(self._url))  # the login may have been renewed
+        with failures(self._url, self._files):
+            return read()
 
     def _step(self, file: OriginFile, start: int, size: int) -> bytes:
         name, problem, chunk = file.path or self._url, None, b""
@@ -166,7 +172,7 @@ class FsspecOrigin:
             now = self._file(file.path, file.place, self._info(file.place))
         except FileNotFoundError:
             raise OriginChanged(f"{name} was removed while it was read") from None
-        if (now.size, now.version) != (file.size, file.version):
+        if has_changed(file, now):
             raise OriginChanged(f"{name} changed while it was read")
         if problem is not None:
             raise problem
@@ -223,7 +229,13 @@ class FsspecOrigin:
             with suppress(NotImplementedError):
                 version = str(self._ask("modified", place) or "")
         size, has_tag = int(info["size"]), any(map(info.get, _TAGS))
-        return OriginFile(path, size, version.strip('"'), place=place, has_only_a_time=not has_tag)
+        return OriginFile(
+            *(path, size, version.strip('"')),
+            place=place,
+            has_only_a_time=not has_tag,
+            modified_s=seconds_of(next(filter(None, map(info.get, _TIMES)), None)),
+            clock=Clock.STORE if has_tag else Clock.NONE,
+        )
 
 
 def file_system(url: str) -> Any:

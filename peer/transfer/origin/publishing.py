@@ -31,7 +31,7 @@ def publish_read(
     A peer that may not publish serves it all the same, and others get it under the id of its draft.
     Raises what trackers raise.
     """
-    meta = with_origin(read.meta, origin_note(read.url, content_id(read.draft)))
+    meta = with_origin(read.meta, origin_note(read.url, read.listing or content_id(read.draft)))
     try:
         trackers.require_meta(meta)
     except Refused:  # the trackers are too old

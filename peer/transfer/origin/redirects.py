@@ -11,33 +11,33 @@ import re
 from typing import Final
 from urllib.parse import urlsplit
 
-_SIGNED: Final = re.compile(r"(^|&)(x-amz-|x-goog-)?sig(nature)?=", re.IGNORECASE)
+_SIGNED: Final = re.compile(r"(x-[a-z]+-|q-)?sig(nature)?=", re.IGNORECASE)
 _SIGNING: Final = re.compile(
-    r"(x-amz-.*?|x-goog-.*?|sig|signature|expires|policy|key-pair-id|\w*accesskeyid|jwt|sk?[te])=",
+    r"(x-(amz|goog)-.*?|q-(ak|sign-time|key-time|signature)"
+    r"|x-[a-z]+-(date|expires|credential|security-token|signature)|sig"
+    r"|signature|expires|policy|key-pair-id|\w*accesskeyid|security-token|jwt|sk?[te])=",
     re.IGNORECASE,
 )
 _TOKEN: Final = re.compile(
-    r"(\w*token_*|hdnts|verify|auth_key|sign|hmac|md5|st|e|exp|expires)=", re.IGNORECASE
+    r"(\w*token_*|hdnts|verify|auth_key|authorization|sign|hmac|md5|st|e|exp|expires)=",
+    re.IGNORECASE,
 )
 _FILE: Final = re.compile(
     r"\.(bin|safetensors|gguf|pth?|ckpt|onnx|h5|np[yz]|parquet|arrow|csv|jsonl|tar|t?gz|bz2|xz|zst"
-    r"|zip|7z|whl|iso|img|qcow2)$",
+    r"|zip|7z|whl|iso|img|qcow2)$|/[0-9a-f]{60,64}$",
     re.IGNORECASE,
 )
-"""The extensions of large files. Any other path may be a script, whose token selects the file."""
-
-
-def unsigned(url: str) -> str:
-    """Return ``url`` without the parameters that object stores and CDNs sign anew each time."""
-    path, _, query = url.partition("?")
-    if not _SIGNED.search(query):
-        return url
-    return f"{path}?{'&'.join(one for one in query.split('&') if not _SIGNING.match(one))}"
+"""The extension of a large file, or its hash. Any other path may be a script, whose token selects
+the file."""
 
 
 def selector(url: str) -> str:
-    """Return what may select the file at ``url``. A token may, unless the path names a file."""
-    _, server, path, query, _ = urlsplit(unsigned(url))
+    """Return what may select the file at ``url``. A signature does not, nor does the order of
+    different parameters. A token may, unless the path names a file."""
+    _, server, path, query, _ = urlsplit(url)
+    pairs = sorted(query.split("&"), key=lambda one: one.partition("=")[0])
+    if any(map(_SIGNED.match, pairs)):
+        pairs = [one for one in pairs if not _SIGNING.match(one)]
     if _FILE.search(path):
-        query = "&".join(one for one in query.split("&") if not _TOKEN.match(one))
-    return f"{server}{path}?{query}"
+        pairs = [one for one in pairs if not _TOKEN.match(one)]
+    return f"{server}{path}?{'&'.join(pairs)}"

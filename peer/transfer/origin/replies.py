@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
@@ -13,6 +14,10 @@ from tracker_raft.support.structs import dataclass
 
 _RANGE: Final = re.compile(r"bytes (?:([0-9]{1,20})-([0-9]{1,20})|\*)/([0-9]{1,20})")
 _LENGTH: Final = re.compile("[0-9]{1,20}")
+HASH_HEADERS: Final = ("X-Linked-Etag", "X-Checksum-Sha256")
+"""The headers in which the Hub and Artifactory state a file's hash, also in a redirect."""
+_HASH: Final = re.compile("[0-9a-f]{64}|[0-9a-f]{40}")
+_DIGEST: Final = re.compile(r"(?:^|,)\s*sha-256=:?([a-z0-9+/]{43}=)", re.IGNORECASE | re.ASCII)
 _SUFFIXES: Final = {
     "gzip": (".gz", ".tgz", ".svgz", ".gzip", ".bgz"),
     "br": (".br",),
@@ -65,6 +70,17 @@ def extent_of(
     if sent not in (None, end - start):
         raise contradiction(url, f"it sends {sent} bytes as the range {stated!r}")
     return Extent(start, end, size)
+
+
+def stated_hash(headers: Mapping[str, str]) -> bytes:
+    """Return the SHA-256 or git blob id that a reply states for its whole file, or no bytes."""
+    if any(one in _SUFFIXES for one in _codings(headers.get("Content-Encoding", ""))):
+        return b""  # it may be that of a compressed form
+    for name in HASH_HEADERS:
+        if _HASH.fullmatch(text := headers.get(name, "").strip('"').lower()):
+            return bytes.fromhex(text)
+    found = _DIGEST.search(headers.get("Repr-Digest") or headers.get("Digest", ""))
+    return base64.b64decode(found[1]) if found else b""
 
 
 def check_codings(url: str, headers: Mapping[str, str], *, target: str, is_known: bool) -> None:

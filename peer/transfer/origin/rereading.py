@@ -1,7 +1,8 @@
 """Reads a version at its origin again when no peer has it, and accepts only the same bytes.
 
 The trackers keep no manifest. So if that is lost too, the files are hashed first, and must give the
-version's content id. One host reads at a time, and the others get the pieces from it.
+version's content id. Files that were added since are left out (:mod:`.grown`). One host reads at a
+time, and the others get the pieces from it.
 """
 
 from __future__ import annotations
@@ -17,15 +18,15 @@ from typing import Final
 from peer.content.manifest import content_id
 from peer.content.pieces import Span
 from peer.transfer.download.downloader import Cancelled, Download
-from peer.transfer.origin.draft import draft_of, listing_id
+from peer.transfer.origin.draft import listing_id
 from peer.transfer.origin.files import OriginChanged, OriginFile, describe_all
+from peer.transfer.origin.grown import files_of_version, is_as_noted
 from peer.transfer.origin.known import KnownOrigins
 from peer.transfer.origin.spool import Spool
 from peer.transfer.origin.turns import turn
 from peer.transfer.origin.whole import LoneReader, reading_alone
 from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.protocol.commands import FileRecord
-from tracker_raft.protocol.meta import origin_note
 
 ANNOUNCED_S: Final = 3.0
 """The time in which the host that has just read the origin becomes known as a peer."""
@@ -68,31 +69,28 @@ class Rereading:
         return self._is_needed(self._download)
 
     def _read(self, reader: LoneReader, files: Sequence[OriginFile]) -> None:
-        download, draft = self._download, draft_of(files)
-        state = (listing := listing_id(files)) + self._record.content
-        if draft.size != self._record.size or state in self._known.changed:
-            raise self._changed()
-        note = origin_note(self._record.origin, listing)
-        is_direct = not any(one.target for one in files)  # a target may differ for equal bytes
-        if is_direct and note != self._record.origin_note and self._is_superseded():
+        state = listing_id(files) + self._record.content
+        if state in self._known.changed:
             raise self._changed()
         try:
-            if download.store is None:
-                self._describe(reader, files)
+            if self._download.store is None:
+                self._describe(reader, files_of_version(files, self._record))
             self._bring(reader, {one.path: one for one in files})
         except OriginChanged:
             if all(one.is_pinned for one in files):
                 self._known.changed.append(state)
             raise
 
-    def _is_superseded(self) -> bool:
-        """Return whether a later version has found other files at the same URL."""
+    def _is_superseded(self, files: Sequence[OriginFile]) -> bool:
+        """Return whether a later version has found other bytes in exactly these files."""
         with suppress(P2PError):
             own, newest = self._record, self._known.trackers.lookup(self._record.name)
-            return newest.origin == own.origin and newest.content != own.content
+            return newest.content != own.content and is_as_noted(files, newest)
         return False
 
     def _describe(self, reader: LoneReader, files: Sequence[OriginFile]) -> None:
+        if not files or (not is_as_noted(files, self._record) and self._is_superseded(files)):
+            raise self._changed()
         spool = Spool(self._place, self._record.size)
         encoded = reader.manifest(files, sink=spool.put).encode()
         if content_id(encoded) != self._download.content:

@@ -6,7 +6,7 @@ range only when it is complete, and needs rights outside a prefix.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
@@ -14,6 +14,7 @@ from peer.transfer.origin.files import (
     CHUNK_BYTES,
     PUSH_INSTEAD,
     TIMEOUT_S,
+    Clock,
     OriginChanged,
     OriginError,
     OriginFile,
@@ -24,6 +25,7 @@ from peer.transfer.origin.files import (
 from peer.transfer.origin.others import failures, file_system
 from peer.transfer.origin.patience import Overdue, Patience, in_loop
 from peer.transfer.origin.replies import contradiction, up_to
+from peer.transfer.origin.sameness import has_changed, seconds_of
 from peer.transfer.origin.urls import in_either_spelling
 from tracker_raft.support.net.least_rate import PROGRESS_BYTES, Lag, too_slow
 from tracker_raft.support.system import real_time as time
@@ -57,7 +59,7 @@ class S3Origin:
             if self._version or not (below := self._below(f"{key}/")):
                 raise
             return without_markers(self._url, below)
-        alone = OriginFile("", head["ContentLength"], head.get("ETag", ""), place=key)
+        alone = _file("", head["ContentLength"], key, head)
         if alone.size or self._version:
             return [alone]
         is_marker = head.get("ContentType", "").startswith("application/x-directory")
@@ -77,7 +79,7 @@ class S3Origin:
             page = self._call("list_objects_v2", Prefix=prefix, **more)
             for row in page.get("Contents", ()):
                 path = row["Key"].removeprefix(prefix)
-                files.append(OriginFile(path, row["Size"], row.get("ETag", ""), place=row["Key"]))
+                files.append(_file(path, row["Size"], row["Key"], row))
             if not page.get("IsTruncated"):
                 return files
             if not page.get("NextContinuationToken"):
@@ -89,8 +91,7 @@ class S3Origin:
     def read(self, file: OriginFile, start: int, end: int) -> Iterator[bytes]:
         name = file.path or self._url
         try:
-            wanted = f"bytes={start}-{end - 1}"
-            reply = self._call("get_object", Key=file.place, Range=wanted, **self._version)
+            reply = self._get(Key=file.place, Range=f"bytes={start}-{end - 1}", **self._version)
         except OriginRefused as error:
             if error.status in (404, 416):
                 raise OriginChanged(f"{name} changed or was removed while it was read") from None
@@ -100,11 +101,8 @@ class S3Origin:
             sent, _, size = reply.get("ContentRange", "").partition("/")
             if not sent and not start:  # the whole object
                 sent, size = f"bytes 0-{reply['ContentLength'] - 1}", str(reply["ContentLength"])
-            is_same = file.sha256 or file.version.strip('"') in (
-                "",
-                reply.get("ETag", "").strip('"'),
-            )
-            if not is_same or size not in ("", str(file.size)):
+            now = _file(file.path, file.size, file.place, reply)
+            if has_changed(file, now) or size not in ("", str(file.size)):
                 raise OriginChanged(f"{name} changed while it was read")
             if sent != f"bytes {start}-{end - 1}":
                 raise OriginError(
@@ -116,6 +114,15 @@ class S3Origin:
                 yield from up_to(name, self._chunks(body), length)
         finally:
             self._files.loop.call_soon_threadsafe(body.close)  # a finished connection stays open
+
+    def _get(self, **arguments: str) -> Any:
+        try:
+            return self._call("get_object", **arguments)
+        except OriginRefused as error:
+            if error.status in (404, 416):
+                raise
+        self._files = file_system(f"s3://{self._bucket}")  # the login may have been renewed
+        return self._call("get_object", **arguments)
 
     def _chunks(self, body: Any) -> Iterator[bytes]:
         """Yield the body of an S3 reply in chunks. Raises :class:`Interrupted` if it only
@@ -140,3 +147,8 @@ class S3Origin:
             return self._patience.call(
                 lambda limit_s: in_loop(limit_s, files, files._call_s3, method, **given)
             )
+
+
+def _file(path: str, size: int, key: str, said: Mapping[str, Any]) -> OriginFile:
+    version, time_s = said.get("ETag", ""), seconds_of(said.get("LastModified"))
+    return OriginFile(path, size, version, place=key, modified_s=time_s, clock=Clock.STORE)

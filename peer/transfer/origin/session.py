@@ -11,7 +11,7 @@ import re
 import ssl
 import string
 import threading
-from collections.abc import Container, Iterator, Mapping
+from collections.abc import Callable, Container, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from email.utils import parsedate_to_datetime
 from typing import Final
@@ -33,6 +33,7 @@ from peer.transfer.origin.files import (
     how_to_allow,
     without_queries,
 )
+from peer.transfer.origin.replies import HASH_HEADERS
 from peer.transfer.origin.waking import make_wakeable, reading
 from tracker_raft.support.net.paced_http import Trickle, make_paced
 from tracker_raft.support.system import real_time as time
@@ -51,6 +52,24 @@ _BROKEN: Final = (OSError, http.client.HTTPException, urllib3.exceptions.HTTPErr
 
 class NotAllowed(OriginError):
     """A guarded request leads to an address that is not public."""
+
+
+class ForTarget(dict[str, str]):
+    """Headers that are sent only after a redirect to another server."""
+
+
+class Login(dict[str, str]):
+    """Credentials that may end. ``ask`` gives the present ones."""
+
+    def __init__(self, ask: Callable[[], Mapping[str, str]]) -> None:
+        super().__init__(ask())
+        self._ask = ask
+
+    def renew(self) -> bool:
+        """Ask for the credentials again, and return whether they have changed."""
+        before = dict(self)
+        self.update(self._ask())
+        return self != before
 
 
 class Session:
@@ -75,7 +94,8 @@ class Session:
         accept: Container[int] = (),
     ) -> Iterator[Reply]:
         """Send a request, follow its redirects, and yield the reply with its body unread
-        (:func:`chunks_of`). The reply's ``url`` is the final one.
+        (:func:`chunks_of`). The reply's ``url`` is the final one, and its headers include a hash
+        that a redirect has stated. A :class:`Login` that is refused is renewed once.
 
         ``credentials`` are headers that follow a redirect only while it stays on the same server.
         ``accept`` has statuses to return besides 200, 203 and 206, and such a redirect is not
@@ -86,16 +106,24 @@ class Session:
         redirect.
         """
         plain = {"User-Agent": f"p2p-cluster/{SOFTWARE}", "Accept-Encoding": "identity"}
-        plain.update(headers or {})
-        at = url
+        at, stated, may_renew = url, dict[str, str](), True
         for _ in range(REDIRECTS_MAX + 1):
+            is_withheld = isinstance(headers, ForTarget) and is_same_server(url, at)
+            sent = {**plain, **({} if is_withheld else headers or {}), **(credentials or {})}
             with _failures(url):
-                reply = self._send(method, at, {**plain, **(credentials or {})}, body)
+                reply = self._send(method, at, sent, body)
             try:
+                said = reply.headers
+                stated = {name: said[name] for name in HASH_HEADERS if name in said} | stated
                 if reply.status in (200, 203, 206) or reply.status in accept:
                     reply.url = at
+                    said.update(stated)
                     yield reply
                     return
+                if reply.status in (401, 403) and may_renew and isinstance(credentials, Login):
+                    may_renew = False
+                    if credentials.renew():
+                        continue
                 if not (location := reply.get_redirect_location()):
                     refusal = _refusal(url, reply)
                     if isinstance(refusal, OriginRefused):

@@ -3,6 +3,7 @@ again."""
 
 from __future__ import annotations
 
+import math
 import os
 import shutil
 import tempfile
@@ -22,9 +23,11 @@ SPOOL_FACTOR: Final = 4
 
 class Spool:
     """A file without a name in ``place``, or else in the temporary directory, for ``size`` bytes.
-    It only saves traffic, so it raises nothing. Any thread may use it."""
+    It only saves traffic, so it raises nothing. It takes up to ``bytes_max``. Any thread may use
+    it."""
 
-    def __init__(self, place: Path | None, size: int) -> None:
+    def __init__(self, place: Path | None, size: int, bytes_max: float = math.inf) -> None:
+        self._bytes_max = bytes_max
         self.offsets: dict[int, int] = {}
         """Where each piece lies that has not been taken."""
         self._fd, self._end, self._lock = -1, 0, threading.Lock()
@@ -42,12 +45,19 @@ class Spool:
     def put(self, span: Span, piece: bytes, _digest: bytes) -> None:
         self._used_s = time.monotonic()
         with self._lock, suppress(OSError):
-            if os.pwrite(self._fd, piece, self._end) == len(piece):
+            fits = self._end + len(piece) <= self._bytes_max
+            if fits and os.pwrite(self._fd, piece, self._end) == len(piece):
                 self.offsets[span.piece], self._end = self._end, self._end + len(piece)
 
     def take(self, span: Span) -> bytes:
         """Return a piece once, unverified, or else no bytes."""
+        piece = self.get(span)
+        self.offsets.pop(span.piece, None)
+        return piece
+
+    def get(self, span: Span) -> bytes:
+        """Return a piece, unverified, or else no bytes."""
         self._used_s = time.monotonic()
         with suppress(KeyError, OSError):
-            return os.pread(self._fd, span.length, self.offsets.pop(span.piece))
+            return os.pread(self._fd, span.length, self.offsets[span.piece])
         return b""

@@ -182,7 +182,7 @@ def reading_alone(
 def _checked(
     file: OriginFile, pieces: Iterator[tuple[Span, bytes]]
 ) -> Iterator[tuple[Span, bytes]]:
-    expected = file.sha256 or file.git_blob
+    expected = b"" if file.has_piece_hashes else file.digest
     wholes = new_hashes(len(expected), file.size)[: 1 if file.sha256 else 2] if expected else []
     for span, piece in pieces:
         for whole in wholes:

@@ -18,7 +18,7 @@ from functools import partial
 from itertools import islice
 from typing import Final
 
-from peer.content.manifest import Manifest, content_id
+from peer.content.manifest import Manifest
 from peer.files.store import PieceFiles
 from peer.support.boundary import BOUNDARY
 from peer.tasks import Scope, interrupted_by
@@ -27,7 +27,7 @@ from peer.trackers import Trackers
 from peer.transfer.origin.address import KeptAddress
 from peer.transfer.origin.checking import check_expected, damaged_file, digests_of
 from peer.transfer.origin.claims import LISTING_S, ClaimHolder
-from peer.transfer.origin.draft import PART_BYTES_MIN, Draft, draft_of
+from peer.transfer.origin.draft import PART_BYTES_MIN, Draft, as_drafted, draft_of
 from peer.transfer.origin.files import (
     AddressLost,
     Interrupted,
@@ -381,12 +381,11 @@ class OriginWork:
         holder.alive(LISTING_S)
         with closing(self._open_origin()) as origin:
             files = describe_all(origin, holder.pause, holder.hold_fleet, self._state.sha256)
-        encoded = draft_of(files).encode()
-        if content_id(encoded) != self._state.draft:
+        if (drafted := as_drafted(files, self._state.draft)) is None:
             self._twins = [one for one in files if one.target and one.size == self._state.size]
             raise OriginChanged(f"{self._state.url} changed since it was described")
-        self._keep(files)
-        return encoded
+        self._keep(drafted)
+        return draft_of(drafted).encode()
 
     def _keep(self, files: Sequence[OriginFile]) -> None:
         self._addresses = [

@@ -16,7 +16,7 @@ from collections import deque
 from collections.abc import Mapping, Sequence
 
 from peer.content.pieces import Run, Span, joined
-from peer.files.shared_files import Content
+from peer.files.shared_files import Content, Unstored
 from peer.limits import DELTA_BYTES_MAX, PEER_PROTOCOL_VERSION, RUN_BYTES_MAX
 from peer.support.boundary import BOUNDARY
 from peer.transfer.delta.base import Base
@@ -673,8 +673,8 @@ class UploadConnection:
             self._send_unsent()
             self._send_announcements()
             try:
-                for span in spans:
-                    if isinstance(span, bytes):  # a patch
+                for span in content.loaded(spans) if isinstance(content, Unstored) else spans:
+                    if isinstance(span, bytes):  # a patch, or a loaded piece
                         begun = True
                         self._channel.send(buffer[:filled], more=True)
                         self.bytes_sent += len(span)

@@ -106,7 +106,9 @@ class Registries:
         if not login:
             return self.anonymous(repository)
         is_token = login.startswith("Bearer ")
-        return self._client(repository, None if is_token else self._tokens, login)
+        client = self._client(repository, None if is_token else self._tokens, login)
+        client.present_login = lambda: own_login(repository)
+        return client
 
     def close(self) -> None:
         """Close the idle connections."""
@@ -143,6 +145,8 @@ class Client:
         self.has_login = bool(login)
         self.others: Callable[[], Iterable[Client]] = tuple
         """It gives the clients to try after the status 429."""
+        self.present_login: Callable[[], str] = str
+        """It gives the login again after a refusal, because a helper's password ends."""
 
     def head_manifest(self, reference: str) -> Descriptor:
         """Return the descriptor of the manifest that a tag or digest names now. Docker Hub counts
@@ -226,7 +230,7 @@ class Client:
         asked = url, headers, method, accept
         with self._explained(url), ExitStack() as ends:
             try:
-                reply = self._send(ends, *asked)
+                reply = self._logged_in(lambda: self._send(ends, *asked))
             except Interrupted as error:
                 for other in self.others() if error.status == 429 else ():
                     with suppress(OriginError, Interrupted):
@@ -235,6 +239,18 @@ class Client:
                 else:
                     raise
             yield reply
+
+    def _logged_in(self, send: Callable[[], Reply]) -> Reply:
+        used = self._login
+        try:
+            return send()
+        except OriginRefused as error:
+            if error.status not in (401, 403) or error.is_redirected:
+                raise
+            if (login := self.present_login()) in ("", used):
+                raise
+        self._login = login
+        return send()
 
     def _send(
         self,
@@ -377,6 +393,7 @@ class BlobOrigin(HttpOrigin):
     ) -> AbstractContextManager[Reply]:
         def send(url: str) -> AbstractContextManager[Reply]:
             part = {} if end - start == self.file.size else {"Range": f"bytes={start}-{end - 1}"}
+            part = address.ranged(url == self.url, part) if address else part
             return self._client.request(url, part, accept=[416])
 
         return send(self.url) if address is None else address.request(self.url, send)

@@ -198,7 +198,7 @@ def test_a_bad_url_is_refused_without_its_password(url):
     assert "secret" not in str(refused.value)
 
 
-def test_an_artifact_whose_tag_moves_during_the_download_is_not_pushed(world, registry):
+def test_an_artifact_whose_tag_moves_during_the_download_is_read_again(world, registry):
     registry.add_artifact(REPO, "v1", {"a": b"old"})
     world.client.publish(NAME, content=bytes(32), size=1, manifest_bytes=9, piece_bytes=524288)
 
@@ -208,8 +208,21 @@ def test_an_artifact_whose_tag_moves_during_the_download_is_not_pushed(world, re
         return False
 
     registry.answer_first = move_the_tag
-    with pytest.raises(Conflict, match="moved during the download"):
-        publish(world, registry)
+    assert publish(world, registry).pushed.version == 2
+    assert files_in(world.fetch(world.peer(registry.entry)).path) == {"a": b"new"}
+
+
+def test_a_login_that_ends_during_the_download_is_asked_for_again(world, registry, tmp_path):
+    def log_in(user):
+        registry.restrict(REPO, user)
+        logins = {"auths": {registry.host: {"auth": basic(user).split()[1]}}}
+        (tmp_path / "auth.json").write_text(json.dumps(logins))
+
+    registry.add_artifact(REPO, "v1", {"a": b"1"})
+    world.client.publish(NAME, content=bytes(32), size=1, manifest_bytes=9, piece_bytes=524288)
+    log_in("ann")
+    registry.answer_first = lambda _, request: "/blobs/" in request.path and log_in("bob")
+    assert publish(world, registry).pushed.version == 2
 
 
 @pytest.mark.parametrize("scheme", ["oras", "docker"])

@@ -100,7 +100,7 @@ def test_one_object_that_fails_publishes_nothing(world):
         ("new", "n", False, ["new"]),
         ("a", "A", True, ["a"]),
         ("a", None, True, []),
-        ("a", "A", False, ["a", "b", "d/c"]),
+        ("a", "A", False, ["a"]),
     ],
 )
 def test_only_objects_that_may_have_changed_are_read(world, path, text, is_same_machine, read):
