@@ -61,7 +61,8 @@ class Unstored(ABC):
 
     @abstractmethod
     def loaded(self, parts: Sequence[Span | bytes]) -> Iterator[bytes]:
-        """Yield the bytes of each part of an answer. Raises :class:`LocalError`."""
+        """Yield the bytes of an answer, in which a span is any range of a file. Raises
+        :class:`LocalError`."""
 
 
 class SharedFiles:

@@ -7,6 +7,7 @@ import json
 import re
 import threading
 from contextlib import suppress
+from email.utils import parsedate_to_datetime
 from http.server import BaseHTTPRequestHandler
 from urllib.parse import parse_qsl, quote, unquote, urlsplit
 from xml.sax.saxutils import escape
@@ -54,6 +55,10 @@ class StorageServer:
         self._server.shutdown()
         self._thread.join()
         self._server.server_close()
+
+
+def _iso_time():
+    return f"{parsedate_to_datetime(TIME):%Y-%m-%dT%H:%M:%S}.000Z"
 
 
 def _tag(data):
@@ -132,7 +137,7 @@ class _Handler(BaseHTTPRequestHandler):
         at, objects = int(query.get("continuation-token", 0)), [*self.listed(query)[0].items()]
         text = "".join(
             f"<Contents><Key>{escape(key)}</Key><Size>{len(data)}</Size>"
-            f'<ETag>"{_tag(data)}"</ETag></Contents>'
+            f'<ETag>"{_tag(data)}"</ETag><LastModified>{_iso_time()}</LastModified></Contents>'
             for key, data in objects[at : at + PAGE]
         )
         if at + PAGE < len(objects):
@@ -142,7 +147,8 @@ class _Handler(BaseHTTPRequestHandler):
 
     def gs(self, path, query):
         def row(key, data):
-            return {"kind": "storage#object", "name": key, "size": len(data), "etag": _tag(data)}
+            evidence = {"etag": _tag(data), "updated": _iso_time()}
+            return {"kind": "storage#object", "name": key, "size": len(data), **evidence}
 
         key = unquote(path.partition("/b/bucket/o")[2].removeprefix("/"))
         if status := self.refusal(key, query):

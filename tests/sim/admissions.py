@@ -38,9 +38,10 @@ LEAVES_NO_TRACE = (
     *(commands.OpenSession, commands.CloseSession, commands.RenewKey, commands.ReportAgent),
     *(commands.BeginRollover, commands.AdvanceRollover, commands.SetIdentity),
     *(commands.ClaimPart, commands.DescribeOrigin, commands.ReportPart, commands.ReleasePart),
-    *(commands.BindStream, commands.BeginBackup, commands.BeginJob, commands.KeepListing),
+    *(commands.BindStream, commands.BeginBackup, commands.BeginJob),
     *(commands.BindHash, commands.RegisterAgent, commands.ReportCopies, commands.ReleaseCopies),
     *(commands.ReportFailures, commands.RenewStage, commands.ReportTurn, commands.ReportRunning),
+    commands.KeepListing,
 )
 """Operations that the audit trail does not list."""
 

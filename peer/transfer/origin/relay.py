@@ -25,8 +25,8 @@ from peer.transfer.origin.spool import Spool
 from peer.transfer.origin.whole import LoneReader
 from tracker_raft.errors import LocalError
 
-RECENT_MAX: Final = 16
-"""The pieces that stay in memory, because a delta needs each more than once."""
+RECENT_BYTES: Final = 64 << 20
+"""The size of the last pieces that stay in memory, because a delta needs each more than once."""
 
 
 class SetAside:
@@ -63,7 +63,7 @@ class Relay(Unstored):
         """The first error of the origin."""
         self._files = {one.path: _for_relay(one) for one in files}
         self._reader, self._aside = replace(reader, pause=self._pause), aside
-        self._recent = deque[tuple[Span, bytes]](maxlen=RECENT_MAX)
+        self._recent = deque[tuple[Span, bytes]](maxlen=RECENT_BYTES // manifest.piece_bytes)
         self._slots, self._closed = Slots(reader.readers), Cancel()
         self._lock, self._idle = threading.Lock(), list[Origin]()
 
@@ -80,22 +80,23 @@ class Relay(Unstored):
         view[:] = b"".join(self.loaded([span]))
 
     def loaded(self, parts: Sequence[Span | bytes]) -> Iterator[bytes]:
+        for part in parts:
+            if isinstance(part, bytes):
+                yield part
+                continue
+            step, pieces = self.manifest.piece_bytes, self.manifest.pieces
+            first, start = divmod(part.offset, step)
+            end = start + part.length
+            run = [*pieces.spans(pieces.pieces_of(part.file).first + first, -(-end // step))]
+            for at, piece in enumerate(self._pieces(run)):
+                yield piece[max(start - at * step, 0) : end - at * step]
+
+    def _pieces(self, run: Sequence[Span]) -> Iterator[bytes]:
         recent = dict(self._recent.copy())
-        here = [
-            recent.get(one) or self._aside.get(self._hash(one)) or one
-            if isinstance(one, Span)
-            else one
-            for one in parts
-        ]
-
-        def request_of(at: int) -> tuple[int, int] | None:
-            return (one.file, one.piece - at) if isinstance(one := here[at], Span) else None
-
-        for _, places in groupby(range(len(here)), request_of):
-            group = [here[at] for at in places]
-            if run := [one for one in group if isinstance(one, Span)]:
-                yield from self._from_origin(run)
-            yield from (one for one in group if isinstance(one, bytes))
+        here = {one: recent.get(one) or self._aside.get(self._hash(one)) for one in run}
+        for is_here, group in groupby(run, lambda one: bool(here[one])):
+            spans = [*group]
+            yield from (here[one] for one in spans) if is_here else self._from_origin(spans)
 
     def close(self) -> None:
         self._closed.set()
@@ -104,7 +105,7 @@ class Relay(Unstored):
                 self._idle.pop().close()
 
     def _hash(self, span: Span) -> bytes:
-        return self.manifest.hash_of(span.file, span.offset // self.manifest.piece_bytes)
+        return self.manifest.hash_of(span.file, span.piece_of_file)
 
     def _from_origin(self, run: Sequence[Span]) -> Iterator[bytes]:
         file = self._files[self.manifest.files[run[0].file].path]

@@ -12,12 +12,14 @@ from origin_server import OriginServer
 from origin_world import NAME, quick_world
 from waiting import wait_until
 
+from peer.content.pieces import Span
 from peer.pushing import urls
 from peer.pushing.request import PushRequest
 from peer.transfer.origin import last_resort, relay, work
 from peer.transfer.origin.address import KeptAddress
 from peer.transfer.origin.local import LocalOrigin
 from peer.transfer.origin.opening import open_origin
+from peer.transfer.origin.whole import reading_alone
 from tracker_raft.errors import TooLarge
 
 pytestmark = pytest.mark.full
@@ -194,6 +196,17 @@ def test_no_version_has_a_file_that_changed_before_anybody_had_a_copy(world, has
     world.patch.setattr(urls, "_read", read_and_change)
     publish(world)
     assert fetched(world) == {"a": TWO, "b": b"b"}
+
+
+@pytest.mark.parametrize(("start", "end"), [(0, len(TWO)), (5, 9), (600_000, 1_100_000)])
+def test_a_relay_gives_joined_pieces_and_parts_of_pieces(world, start, end):
+    write(world, a=ONE, b=TWO)
+    with reading_alone(world.url, [world.url], lambda _: None, [], 1) as reader:
+        files, aside = reader.origin.describe(), relay.SetAside(len(ONE) + 600_000)
+        manifest = reader.manifest(files, sink=aside.put)
+        with closing(relay.Relay(manifest, files, reader, aside)) as served:
+            parts = [b"patch", Span(3, 1, 0, start, end - start)]
+            assert b"".join(served.loaded(parts)) == b"patch" + TWO[start:end]
 
 
 def test_a_folder_that_fits_nowhere_stays_at_its_origin(world):

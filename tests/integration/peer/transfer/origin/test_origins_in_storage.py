@@ -17,6 +17,7 @@ from origin_world import NAME, quick_world
 from waiting import wait_until
 
 from peer.transfer.origin import others, work
+from peer.transfer.origin.draft import listing_id
 from peer.transfer.origin.files import (
     OriginChanged,
     OriginError,
@@ -266,3 +267,28 @@ def test_a_file_that_the_hub_lists_with_two_sizes_is_refused(store, monkeypatch)
         pytest.raises(OriginError, match=f"lists 0 and {len(OLD)} bytes for a"),
     ):
         origin.describe()
+
+
+@buckets
+def test_a_later_time_under_the_same_etag_is_a_change(store, monkeypatch):
+    store.objects = {"a": b"a"}
+    with closing(open_origin(store.top, [store.top])) as origin:
+        files = origin.describe()
+        monkeypatch.setattr(storage_server, "TIME", "Tue, 02 Jan 2024 00:00:00 GMT")
+        assert listing_id(origin.describe()) != listing_id(files)
+        with pytest.raises(OriginChanged):
+            list(read_all(origin, files[0], 0, 1, never))
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("store", ["s3"], indirect=True)
+def test_a_key_that_ends_during_a_read_is_looked_up_again(store, monkeypatch):
+    def refusal(handler, *_):
+        return 0 if "renewed" in handler.headers["Authorization"] else 403
+
+    store.objects = {"a": b"a"}
+    with closing(open_origin(store.top, [store.top])) as origin:
+        (file,) = origin.describe()
+        monkeypatch.setenv("AWS_ACCESS_KEY_ID", "renewed")
+        monkeypatch.setattr(storage_server._Handler, "refusal", refusal)
+        assert list(read_all(origin, file, 0, 1, never)) == [b"a"]
