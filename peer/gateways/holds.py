@@ -13,6 +13,7 @@ import logging
 import math
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import field
 from typing import Final, TypeVar
 
@@ -53,6 +54,15 @@ def is_dropped(trackers: Trackers, content: bytes) -> bool:
         trackers.lookup(content, deadline_s=LOOKUP_S)
     except P2PError as error:
         return isinstance(error, NotFound)
+    return False
+
+
+def is_freed(trackers: Trackers, content: bytes) -> bool:
+    """Return whether ``content`` is dropped, and no peer serves it any longer."""
+    with suppress(P2PError):
+        if is_dropped(trackers, content):
+            peers = trackers.peers(content, limit=1, deadline_s=LOOKUP_S).peers
+            return not any(one.complete for one in peers)
     return False
 
 

@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple
 from peer.content.tree import FileTree, is_one_file
 from peer.fetching.resolver import Resolved
 from peer.gateways.fsspec.scans import Scans
-from peer.gateways.holds import is_dropped
+from peer.gateways.holds import is_freed
 from peer.node import Peer, opener_of
 from peer.reading.references import meanings
 from peer.support.loads import LOADS
@@ -114,11 +114,11 @@ class Names:
         return self._inside(found.content, inside) if inside else self._top(found.record)
 
     def _is_gone(self, found: Resolved, asked: int, content: bytes) -> bool:
-        """Return whether neither this host nor the trackers have ``content``. They are asked once
+        """Return whether ``content`` is dropped, and no host has it. The trackers are asked once
         for each look-up."""
         if found.is_local or self._present.get(content, -1) >= asked:
             return False
-        if self.peer.host.store_with(content) is None and is_dropped(self.peer.trackers, content):
+        if self.peer.host.store_with(content) is None and is_freed(self.peer.trackers, content):
             return True
         if len(self._present) >= LOOKUPS_MAX:
             self._present.clear()

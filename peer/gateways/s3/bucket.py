@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 from peer.content.tree import is_one_file
 from peer.fetching.resolver import Resolved
 from peer.gateways.access import Access
-from peer.gateways.holds import Hold, Holds, VersionGone, is_dropped
+from peer.gateways.holds import Hold, Holds, VersionGone, is_dropped, is_freed
 from peer.gateways.s3.calls import KEYS_MAX, ListObjects
 from peer.gateways.s3.listing import Entry, Object, Prefix, common_prefix, in_key_order
 from peer.gateways.s3.manifests import Manifests
@@ -149,7 +149,9 @@ class Bucket:
         return ResolvedKey(found.asked, path, hold, is_local, record, found.age_s is not None)
 
     def _is_gone(self, content: bytes) -> bool:
-        return not self._reader.is_stored(content) and is_dropped(self._trackers, content)
+        # With identity, the agent fetches only contents that have a name.
+        is_out_of_reach = is_freed if self._trackers.identity is None else is_dropped
+        return not self._reader.is_stored(content) and is_out_of_reach(self._trackers, content)
 
     def _index(self, place: ResolvedKey, *, is_hurried: bool = False) -> Index:
         content = place.hold.content

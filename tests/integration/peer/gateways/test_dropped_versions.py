@@ -22,9 +22,12 @@ def site(tmp_path, monkeypatch):
         yield site
 
 
-def replace_version(site):
+def replace_version(site, *, is_served=False):
+    old = site.trackers.lookup("d@v1").content
     site.publish("d", {"a": b"22", "b": b"22"}, "t")
     site.trackers.remove("d@v1")
+    for one in () if is_served else site.trackers.peers(old).peers:
+        site.trackers.leave(one.peer, old)
 
 
 def file_system(site):
@@ -32,6 +35,14 @@ def file_system(site):
     made = fsspec.filesystem("p2p", agent=site.socket, skip_instance_cache=True)
     site.ends.callback(made.close)
     return made
+
+
+def test_a_scan_goes_on_while_a_peer_serves_its_dropped_version(site):
+    fs = file_system(site)
+    assert fs.cat_file("d@t/a") == b"11"
+    replace_version(site, is_served=True)
+    fs.names._lookups.clear()
+    assert fs.cat_file("d@t/b") == b"11"
 
 
 def test_each_thread_of_a_scan_fails_once_and_a_new_thread_does_not(site):
