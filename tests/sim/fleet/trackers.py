@@ -67,6 +67,10 @@ class Trackers:
         driver.index += 1000
         self.machine = driver.machine = saved.for_new_cluster(driver.index)
         self.load_snapshot()
+        self.open_session()
+
+    def open_session(self):
+        driver = self._driver
         (opened,) = self._apply([pack_operation(0, 0, 0, {"op": "open_session"})])
         driver.session, driver.seq = opened["ok"]["session"], 0
 

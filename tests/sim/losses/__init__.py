@@ -6,6 +6,8 @@
 * :mod:`nights` repeats one release command for 60 nights.
 * :mod:`jobs` runs the real ``push`` there.
 * :mod:`data_sets` interleaves the jobs of one data set, and :mod:`serial` is their oracle.
+* :mod:`nightly_jobs` repeats fixed command lines among faults, and :mod:`due` says which must
+  succeed.
 * :mod:`workers` starts, forks and ends the workers of Python servers during releases.
 * :mod:`seeded` runs one of those state machines as a short test.
 
