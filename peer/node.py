@@ -439,6 +439,7 @@ class Peer:
         base: Reference | None = None,
         remove: str | Sequence[str] = (),
         expect: int | None = None,
+        replace: bool = False,
         progress: Callable[[VersionCopies], object] | None = None,
         deadline_s: Duration | None = None,
         cancel: threading.Event | None = None,
@@ -456,7 +457,7 @@ class Peer:
             meta: Your own facts about the version, such as ``{"step": 120}``. They become text.
                 Unchanged files with other metadata make a new version.
             copies: How many agents keep the version. None means two on other hosts, or as many as
-                exist, or else the agent of this machine.
+                exist, or else the agent of this machine. A ``base`` of this name may raise that.
             on: Labels that those agents must have, as ``{"zone": "a"}`` or ``"zone=a"``.
             follow_links: Publish the targets of symbolic links instead of the links.
             rehash: Hash every file again, and ignore the hash cache.
@@ -478,6 +479,7 @@ class Peer:
             remove: With ``base``: drop its matching files. One pattern or a list.
             expect: Raise :class:`Conflict` unless the first tag, or else the name, is at this
                 version. 0 expects none.
+            replace: With ``base``: the tags may lose files that they had at the first try.
             progress: Receives the state of the copies.
             deadline_s: Fail after this time in total, including ``wait``. None sets no limit.
             cancel: Set this event from another thread to stop the call.
@@ -523,6 +525,7 @@ class Peer:
             base=base,
             remove=remove,
             expect=expect,
+            replace=replace,
         )
         job = Push(self, request, self.settings.agent, in_seconds(deadline_s), cancel)
         with closing(job):

@@ -178,6 +178,15 @@ class Features:
     """The trackers remember the name of a dropped content, so that its downloads go on."""
     failure_codes = Feature(10)
     """An agent's failure carries a code (:mod:`tracker_raft.protocol.failure_codes`)."""
+    narrow_wins = Feature(10)
+    """A commit that makes no version overtakes other pushes only on the references that it asks
+    for (:mod:`tracker_raft.machine.push_order`)."""
+    rolled_out_pushes = Feature(10)
+    """A push is finished once its rollout has completed, unless that is rolled back."""
+    reference_histories = Feature(10)
+    """Each reference has a history of its own (:mod:`tracker_raft.machine.names.lineage`)."""
+    job_results = Feature(10)
+    """The trackers remember what an unfinished job has published."""
 
 
 # The same numbers, for code that has only a number: requests, clients and messages.

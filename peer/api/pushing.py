@@ -38,6 +38,7 @@ def push(
     base: Reference | None = None,
     remove: str | Sequence[str] = (),
     expect: int | None = None,
+    replace: bool = False,
     progress: Callable[[VersionCopies], object] | None = None,
     deadline_s: Duration | None = None,
     cancel: threading.Event | None = None,
@@ -56,7 +57,7 @@ def push(
         meta: Your own facts about the version, such as ``{"step": 120}``. They become text.
             Unchanged files with other metadata make a new version.
         copies: How many agents keep the version. None means two on other hosts, or as many as
-            exist, or else the agent of this machine.
+            exist, or else the agent of this machine. A ``base`` of this name may raise that.
         on: Labels that those agents must have, as ``{"zone": "a"}`` or ``"zone=a"``.
         follow_links: Publish the targets of symbolic links instead of the links.
         rehash: Hash every file again, and ignore the hash cache.
@@ -76,6 +77,7 @@ def push(
         remove: With ``base``: drop its matching files. One pattern or a list.
         expect: Raise :class:`Conflict` unless the first tag, or else the name, is at this
             version. 0 expects none.
+        replace: With ``base``: the tags may lose files that they had at the first try.
         progress: Receives the state of the copies.
         deadline_s: Fail after this time in total, including ``wait``. None sets no limit.
         cancel: Set this event from another thread to stop the call.
@@ -118,6 +120,7 @@ def push(
         base=base,
         remove=remove,
         expect=expect,
+        replace=replace,
     )
     with Peer(**own) as peer:
         return peer.push(
@@ -140,6 +143,7 @@ def push(
             base=base,
             remove=remove,
             expect=expect,
+            replace=replace,
             progress=progress,
             deadline_s=deadline_s,
             cancel=cancel,

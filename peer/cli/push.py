@@ -102,6 +102,9 @@ SILENT_S = 10.0
     help="With --base: drop its matching files; PATH may then be left out. Repeatable.",
 )
 @click.option(
+    "--replace", is_flag=True, help="With --base: drop the files of its tags that the base lacks."
+)
+@click.option(
     "--expect",
     type=click.IntRange(0),
     metavar="N",
@@ -111,7 +114,7 @@ SILENT_S = 10.0
     "--copies",
     type=click.IntRange(1, COPIES_MAX),
     metavar="K",
-    help="Keep exactly K copies; fail if fewer agents run.",
+    help="Keep exactly K copies; fail if fewer agents run. Default: 2, or more if --base has.",
 )
 @click.option(
     "--keep",
@@ -151,6 +154,7 @@ def push(
     path: Path | None,
     base: str | None,
     remove: tuple[str, ...],
+    replace: bool,
     expect: int | None,
     name: str | None,
     tags: tuple[str, ...],
@@ -192,6 +196,7 @@ def push(
             base=base,
             remove=remove,
             expect=expect,
+            replace=replace,
         )
     except BadRequest as error:
         raise click.UsageError(str(error)) from None

@@ -12,10 +12,15 @@ Each step is idempotent, so an interrupted push is repeated from its start.
 * :mod:`rollouts`: which placements a push with ``wait`` waits for
 * :mod:`ownership`: which releases a push may undo (pure)
 * :mod:`undoing`: how it takes them back
+* :mod:`withdrawal`: what that takes for a push with a base
 * :mod:`staged`: its version at the trackers, as a transaction
 * :mod:`unstaged`: the same for older trackers, and for a version that exists
 * :mod:`based`: a push that adds to a version which this machine lacks
 * :mod:`merging`: what such a job publishes, and when it conflicts (pure)
+* :mod:`bare_name`: what it may take from the bare name (pure)
+* :mod:`surroundings`: what it reads about other versions
+* :mod:`past_moves`: which tags are behind, where older trackers have recorded no lineage
+* :mod:`base_copies`: its number of copies
 * :mod:`turn`: its place in the queue of its name
 * :mod:`urls`: the files at a URL, which are bound or pushed
 * :mod:`unchanged`: which of them need not be read again (pure)

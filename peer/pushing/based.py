@@ -11,35 +11,38 @@ from __future__ import annotations
 
 import logging
 import random
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Mapping
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 from typing import Final, NamedTuple
 
-from peer.content.edits import Edits, Files, files_of, matching
+from peer.content.edits import Edits, files_of, matching
 from peer.content.manifest import Kind, Manifest
 from peer.files.destination import explained
 from peer.files.listing import SourceFile
 from peer.files.scan import Scanned, share_name
+from peer.pushing.base_copies import BaseCopies
 from peer.pushing.decisions import POLL_S
 from peer.pushing.interfaces import PushingPeer
 from peer.pushing.merging import NOTHING, FirstTry, Merge, Named
 from peer.pushing.request import NotPushed, PushRequest
 from peer.pushing.restarts import takers
 from peer.pushing.staged import Terms, Transaction, place_in_order, push_rules
+from peer.pushing.surroundings import Surroundings
 from peer.pushing.turn import JobTurn
 from peer.pushing.unstaged import Unstaged
+from peer.pushing.withdrawal import Withdrawal
 from peer.support.scratch import scratch_directory
 from peer.transfer.announce.some_files import SomeFiles
 from tracker_raft.client import VersionCopies
-from tracker_raft.errors import BadRequest, Conflict, LimitReached, NotFound
+from tracker_raft.errors import BadRequest, Conflict, LimitReached, NotFound, OutcomeUnknown
 from tracker_raft.protocol.batches import NewFile
-from tracker_raft.protocol.commands import BeginJob, FileRecord, ReadLineage
+from tracker_raft.protocol.commands import BeginJob, FileRecord
 from tracker_raft.protocol.inherited import inherited_text
 from tracker_raft.protocol.staging import bases_unsupported
 from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.output.hints import quoted_command
-from tracker_raft.versions import REASONS_SINCE
+from tracker_raft.versions import REASONS_SINCE, Features
 
 LARGE_BYTES: Final = 64 << 20
 PAUSE_MAX_S: Final = 5.0
@@ -94,6 +97,9 @@ class BasedRelease:
         self._serving, self._apart, self._losses, self._refusals = ExitStack(), "", 0, 0
         self._try: Transaction | Unstaged | None = None
         self._turn = JobTurn(self._client, request.name)
+        self._copies = BaseCopies(self._client, request)
+        self._doubted: tuple[dict[str, Named], int, bytes] | None = None
+        """The references, the base and the result of the first commit whose reply was lost."""
 
     def _read(self, reference: str) -> Base:
         """Verify the signature of a version, and fetch its manifest."""
@@ -122,6 +128,7 @@ class BasedRelease:
         if not (version := push_rules(self._client, self._request.name)):
             raise bases_unsupported()
         self._is_guarded = version >= REASONS_SINCE
+        self._can_withdraw = Features(version).reference_histories
         self._began = place_in_order(self._client, self._request)
 
     def add(self, scanned: Scanned) -> None:
@@ -149,7 +156,10 @@ class BasedRelease:
     def poll(self, now_s: float) -> VersionCopies:
         while True:
             try:
-                return self._stage(now_s) if self._try is None else self._try.poll(now_s)
+                found = self._stage(now_s) if self._try is None else self._try.poll(now_s)
+                if not self._copies.settles(found):
+                    return found
+                self.abort()
             except Conflict:
                 if not self._has_lost():
                     raise
@@ -171,10 +181,14 @@ class BasedRelease:
         elif now[tag] != self._base.named:
             self._base = self._read(self._merge.reference(tag))
             now[tag] = self._base.named
-        base, own = self._base, self._own.manifest
-        manifest, self._behind = self._merge.result(
-            own, (base.named, base.manifest), now, self._first_try(), self
-        )
+        around = self._surroundings()
+        if earlier := self._merge.way_around(self._base.named, now, around.lineage):
+            self._base = self._read(f"{self._request.name}@v{earlier}")
+            around = self._surroundings()
+        base, own, self._lineage = self._base, self._own.manifest, around.lineage
+        source = base.named, base.manifest
+        self._plan = self._merge.result(own, source, now, self._first_try(), around)
+        manifest = self._plan.manifest
         self._check_result(base.manifest, manifest)
         self._require_holder(base.record)
         paths = {one.path for one in own.files}
@@ -183,10 +197,19 @@ class BasedRelease:
         self._serving.close()
         served = self._serve(manifest)
         sizes = manifest.size, len(served.encoded), self.piece_bytes
-        attempt = self._attempt(served.id, inherited)
-        found = attempt.begin(NewFile(self._request.name, served.id, *sizes), self._apart, now_s)
+        existing, self._result, self._bare_warning = self._existing(served.id), served.id, ""
+        if existing is None and self._merge.followed != "":
+            self._bare_warning = around.check_bare_name(Edits(own, self._request.remove), manifest)
+        copies, apart = self._copies.plan(base.record, around.lineage.copies, self._apart)
+        attempt = self._attempt(existing, inherited, copies)
+        found = attempt.begin(NewFile(self._request.name, served.id, *sizes), apart, now_s)
         self._try = attempt
         return found
+
+    def _surroundings(self) -> Surroundings:
+        known = {bytes(one.record.content): one.manifest for one in (self._first, self._base)}
+        job = self._peer, self._request, self._base.record
+        return Surroundings(*job, known, self._pause, has_lineage=self._is_guarded)
 
     def _await_turn(self) -> None:
         is_due = self._losses or self._own.manifest.size <= LARGE_BYTES
@@ -203,40 +226,34 @@ class BasedRelease:
         found = self._client.call(BeginJob(self._request.name, self._job, *terms)).body
         self._is_new, self._paths, earlier = False, found["paths"], dict(found["seen"])
         self._seen = {tag: earlier.get(tag, content) for tag, content in self._seen.items()}
-        return FirstTry(self._seen, self._paths, {*earlier} if found["committed"] else ())
+        result = found.get("result", b"")
+        if result and found["committed"]:  # an undo of the next try leads there
+            self._seen |= {tag: result for tag, one in self._now.items() if one.content == result}
+        return FirstTry(self._seen, self._paths, {*earlier} if found["committed"] else (), result)
 
-    def files(self, content: bytes) -> Files | None:
-        for known in self._base, self._first:
-            if content == known.record.content:
-                return files_of(known.manifest)
-        if not content:
-            return {}
-        with suppress(NotFound):
-            return files_of(self._peer.list_files(self._client.lookup(content).content))
-        return None
+    def _reopen(self) -> None:
+        """Begin the job anew, but with what its first try saw."""
+        self._is_new = True
+        self._first_try()
 
-    def ancestors(self, version: int) -> Collection[int]:
-        if not self._is_guarded:
-            return ()
-        return [*self._client.call(ReadLineage(self._request.name, version)).body["versions"]]
-
-    def _attempt(self, content: bytes, inherited: str) -> Transaction | Unstaged:
+    def _attempt(
+        self, existing: FileRecord | None, inherited: str, copies: int
+    ) -> Transaction | Unstaged:
         request, base, now = replace(self._request, anew=True), self._base.record, self._now
-        existing = self._existing(content)
-        terms = Terms(base.content, inherited)
+        terms = Terms(base.content, inherited, copies=copies, bare_job=self._lineage.bare_job)
         if self._is_guarded:
             terms = terms._replace(
                 began=self._began,
                 job=self._job,
                 guards={tag: one.content for tag, one in now.items()},
-                behind=self._behind,
+                behind=self._plan.behind,
                 parent=base.version if self._merge.is_own_name else 0,
             )
             if existing is not None:
                 terms = terms._replace(base=b"", existing=existing.version)
         elif existing is not None and request.expect is None:
             others = [tag for tag in request.tags if now[tag].version != existing.version]
-            return Unstaged(self._client, replace(request, tag=others), existing, inherited)
+            return Unstaged(self._client, replace(request, tag=others), existing, inherited, copies)
         elif now and request.expect is None:  # older trackers guard only one reference
             tag = max(now, key=lambda one: now[one] != NOTHING)
             terms = terms._replace(expected=(self._merge.reference(tag), now[tag].version))
@@ -293,6 +310,9 @@ class BasedRelease:
         try:
             if (attempt := self._try) is None or (done := attempt.commit()) is None:
                 return None
+        except OutcomeUnknown:
+            self._doubted = self._doubted or (self._now, self._base.record.version, self._result)
+            raise
         except Conflict:
             # The next plan says whether the job must end, except for what --expect forbids.
             if self._has_lost(is_known=self._is_guarded and self._request.expect is None):
@@ -303,11 +323,38 @@ class BasedRelease:
         self.is_newest = attempt.is_newest or self._merge.followed == ""
         record, before, warning = done
         before = {tag: one.version for tag, one in self._now.items()} | before
-        if not self.is_created:
-            return record, before, ""
         if (tag := self._merge.followed) and tag not in self._request.tags:
             warning = f"{self._request.base} lacks these changes; to move it too, add --tag {tag}"
-        return record, before, warning
+        warnings = [warning, self._bare_warning * self.is_newest] if self.is_created else []
+        warnings += self._left_out(record), self._copies.committed(record)
+        return record, before, ". ".join(filter(None, warnings))
+
+    def _left_out(self, record: FileRecord) -> str:
+        withdrawn = dict(self._lineage.withdrawn).keys() - {
+            record.version,
+            self._base.record.version,
+        }
+        for tag, one in self._now.items():
+            if one.version in withdrawn:
+                return (
+                    f"{self._merge.reference(tag)} was at v{one.version}, which its job has "
+                    f"undone, so v{record.version} does not build on it"
+                )
+        return ""
+
+    def withdrawal(self, record: FileRecord, before: Mapping[str, int]) -> Withdrawal:
+        """Return the undo of the job, for the record and the tags that :meth:`commit` gave."""
+        base = self._base.record.version
+        is_own = self.is_created or record.version in dict(self._lineage.withdrawn)
+        if self._doubted is not None and self._doubted[2] == record.content and not self.is_created:
+            now, base, _ = self._doubted  # the second reply shows no change
+            before = {tag: one.version for tag, one in now.items()}
+        moved = {tag: before[tag] for tag in self._request.tags if before[tag] != record.version}
+        if not self._merge.is_own_name:
+            base = max(moved.values(), default=0)
+        behind = *self._plan.behind, *self._plan.passed
+        terms = base * (base != record.version), behind, is_own, self._can_withdraw
+        return Withdrawal(self._client, record, moved, *terms, self._reopen)
 
     def _has_lost(self, *, is_known: bool = False) -> bool:
         """End the present try if a reference has moved, and return whether one has."""

@@ -11,7 +11,9 @@ Rules
   retry counts from its first try. Once a try was published, only the second is allowed.
 * Each tag must get what the job would make of that tag's own files, unless it is merely behind: an
   ancestor of the version on which the job builds. The files of another name count as the job's.
+  ``--replace`` spares a tag that is where the first try saw it, or where a try has put it.
 * ``--expect`` replaces one version on purpose, so the last two rules spare that version.
+* A job takes no tag to a version that a job has withdrawn. It builds on the one before.
 """
 
 from __future__ import annotations
@@ -27,6 +29,7 @@ from peer.content.manifest import Manifest
 from peer.pushing.request import PushRequest
 from tracker_raft.errors import Conflict
 from tracker_raft.protocol.commands import split_reference
+from tracker_raft.protocol.jobs import Lineage
 from tracker_raft.support.output.hints import quoted_command
 
 
@@ -43,10 +46,13 @@ NOTHING: Final = Named(0, b"")
 class Versions(Protocol):
     """What the rules ask about the versions of the job's name."""
 
+    lineage: Lineage
+
     def files(self, content: bytes) -> Files | None:
         """Return the files of a content, or None if it is no longer published."""
 
-    def ancestors(self, version: int) -> Collection[int]: ...
+    def was_passed(self, tag: str, version: int) -> bool:
+        """Whether the tag is merely behind, although the lineage is too old to show it."""
 
 
 class FirstTry(NamedTuple):
@@ -55,7 +61,17 @@ class FirstTry(NamedTuple):
     paths: bytes
     """The :meth:`~peer.content.edits.Edits.paths_hash` of its base."""
     published: Collection[str] = ()
-    """Its references, if a try was published."""
+    """Its references, if a try was published and not undone by the job."""
+    result: bytes = b""
+    """The content that a try has last published, if the trackers know it."""
+
+
+class Plan(NamedTuple):
+    manifest: Manifest
+    behind: tuple[str, ...]
+    """The tags that are merely behind by the lineage, which the commit checks again."""
+    passed: tuple[str, ...]
+    """The tags that are merely behind by their past moves."""
 
 
 class Merge:
@@ -97,6 +113,13 @@ class Merge:
             (tag for tag in now if self._is_past(now[tag])), key=now.__getitem__, default=None
         )
 
+    def way_around(self, source: Named, now: Mapping[str, Named], lineage: Lineage) -> int:
+        """Return the version to build on in place of a withdrawn ``source``, or 0."""
+        is_asked_for = self.source(now) is None or self._request.expect is not None
+        if is_asked_for or not any(0 < one.version < source.version for one in now.values()):
+            return 0
+        return dict(lineage.withdrawn).get(source.version, 0)
+
     def result(
         self,
         added: Manifest,
@@ -104,9 +127,8 @@ class Merge:
         now: Mapping[str, Named],
         first: FirstTry,
         versions: Versions,
-    ) -> tuple[Manifest, tuple[str, ...]]:
-        """Return the manifest to publish, and the tags that are merely behind. Raises
-        :class:`Conflict`."""
+    ) -> Plan:
+        """Return what to publish. Raises :class:`Conflict`."""
         request, (named, manifest) = self._request, source
         edits = Edits(added, request.remove)
         first_tag = (*request.tags, "")[0]
@@ -115,9 +137,10 @@ class Merge:
             for tag, one in now.items()
             if request.expect is None or (tag != first_tag and one.version != request.expect)
         }
+        base_saw = None if self.followed is None else first.seen[self.followed]
         for tag, one in checked.items():
             is_repeat = tag in first.published and (tag in request.tags or not tag)
-            if is_repeat or one.content != first.seen[tag]:
+            if is_repeat or one.content not in (first.seen[tag], base_saw):
                 files = versions.files(one.content) or {}
                 seen = None if is_repeat else _seen(edits, files, first, tag, versions)
                 if (path := edits.clash(seen, files)) is not None:
@@ -128,17 +151,22 @@ class Merge:
         except Conflict as error:
             raise self._overtaken(self.source(now) or "", named, str(error), first) from None
         whole = edits if self.is_own_name else Edits(result, request.remove)
-        behind = []
+        behind, passed = [], []
         for tag, one in checked.items():
-            if one == NOTHING or one.content == named.content:
+            if one == NOTHING or one.content == named.content or tag not in request.tags:
                 continue
-            if self.is_own_name and one.version in versions.ancestors(named.version):
+            if tag in versions.lineage.behind or one.version in versions.lineage.versions:
                 behind.append(tag)
+                continue
+            is_unmoved = one.content in (first.seen[tag], first.result)
+            if request.replace and is_unmoved:
                 continue
             own = whole.after(versions.files(one.content) or {})
             if (path := first_difference(own, files_of(result))) is not None:
-                raise self._diverged(tag, one, named, path)
-        return result, tuple(behind)
+                if not versions.was_passed(tag, one.version):
+                    raise self._diverged(tag, one, named, path, is_unmoved=is_unmoved)
+                passed.append(tag)
+        return Plan(result, tuple(behind), tuple(passed))
 
     def _overtaken(self, tag: str, named: Named, what: str, first: FirstTry) -> Conflict:
         base = f"--base {self.reference(tag)} " * self._is_pinned
@@ -149,18 +177,22 @@ class Merge:
             f"was published. To replace that on purpose, push with {base}--anew"
         )
 
-    def _diverged(self, tag: str, named: Named, source: Named, path: str) -> Conflict:
-        reference = self.reference(tag)
-        base, move = self._request.base, quoted_command("untag", reference)
+    def _diverged(
+        self, tag: str, named: Named, source: Named, path: str, *, is_unmoved: bool
+    ) -> Conflict:
+        reference, base, move = self.reference(tag), self._request.base, ""
         if self.is_own_name:
             base = f"{self._request.name}@v{source.version}"
-            move = quoted_command("tag", base, tag)
+            move = f"If that tag is only behind, first run {quoted_command('tag', base, tag)}. "
+        drop = "To drop them, now and in later runs, add --replace"
+        if self._is_past(named):
+            drop = f"To drop them, push with --base {base} --replace"
+        elif not is_unmoved:
+            drop = "They came after this job's first try; to drop them, push with --replace --anew"
         return Conflict(
             f"{reference} is at v{named.version}, and building on {base} would also change "
-            f"{path!r} there, which this job does not name; nothing was published. If that tag is "
-            f"only behind, first run {move}. To add to its own files, push to it alone, with "
-            f"--base {reference}. To replace them, make it the first --tag, and add --expect "
-            f"{named.version}"
+            f"{path!r} there, which this job does not name; nothing was published. {move}To add to "
+            f"its own files, push to it alone, with --base {reference}. {drop}"
         )
 
 

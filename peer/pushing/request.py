@@ -137,6 +137,7 @@ class PushRequest:
     base: str | None = None
     remove: Sequence[str] = ()
     expect: int | None = None
+    replace: bool = False
 
     def __post_init__(self) -> None:
         self._check_base()
@@ -176,6 +177,10 @@ class PushRequest:
             split_reference(self.base)
         elif self.remove:
             raise BadRequest("--remove needs --base; to leave out files of PATH, use --exclude")
+        elif self.replace:
+            raise BadRequest(
+                "--replace needs --base; omit it, as any other push replaces all files"
+            )
         if self.expect is not None:
             check_int("expect", self.expect, 0, VERSION_MAX)
         if "@" in self.name and (self.base or self.expect is not None):

@@ -29,6 +29,11 @@ def check_placed(client: TrackerClient, request: PushRequest) -> None:
     unmoved = f" (it does not move {others})" if others else ""
     tags = [tag for one in placed if isinstance(tag := split_reference(one.name)[1], str)]
     cure = f"Run {place_command(request)} first, or push without --wait"
+    base_tag = split_reference(request.base)[1] if request.base else None
+    if base_tag in tags or (tags and not request.tags):
+        cure = f"To release it there, add --tag {base_tag if base_tag in tags else tags[0]}"
+    elif tags:
+        cure = f"{cure}, or add --tag {tags[0]}"
     for typed in request.tags:
         if near := get_close_matches(typed, tags, 1, cutoff=0.75):
             cure = f"Did you mean the tag {near[0]!r} instead of {typed!r}?"

@@ -186,7 +186,7 @@ class Push:
         """The error of a commit that may have taken effect."""
         self._undoing: Undoing | None = None
         if request.undo_on_failure:
-            self._undoing = Undoing(self._client, self._patiently, is_job=request.base is not None)
+            self._undoing = Undoing(self._client, self._patiently)
         self.moved: list[str] = []
         """The placed names that the push has moved. :meth:`run` sets it, for a push that waits."""
 
@@ -260,6 +260,8 @@ class Push:
                 or ownership.is_changed_by_commit(one, before, record.version, release.is_created)
             ]
             self._undoing.committed(self.moved, changed_now, record)
+            if self._based is not None:
+                self._undoing.job = self._based.withdrawal(record, before)
         holders = tuple(one for one in found.hosts if one.state is RolloutState.HAS)
         failed = tuple(one for one in found.hosts if one.state is RolloutState.FAILED)
         is_local = [one.peer for one in holders] == [self._local]
@@ -488,9 +490,7 @@ class Push:
         said += [f"{record.versioned} is pushed and stays published", ownership.cause(failed)]
         try:
             undoing.undo_all(self.moved, record)
-            references = (f"{record.name}@{tag}" for tag in self._request.tags)
-            if unplaced := [one for one in references if one not in self.moved]:
-                said.append(f"Not placed, and so not moved back: {', '.join(unplaced)}")
+            undoing.return_tags(self._request.tags, self.moved, record)
             if on_undone is not None:
                 for done in undoing.undone:
                     on_undone(done)

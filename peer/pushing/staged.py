@@ -65,6 +65,9 @@ class Terms(NamedTuple):
     behind: tuple[str, ...] = ()
     existing: int = 0
     without_copies: bool = False
+    bare_job: int | None = None
+    copies: int = COPIES
+    """The number of copies if the request has none. Fewer hosts suffice."""
 
 
 class Transaction:
@@ -82,7 +85,7 @@ class Transaction:
         self._client, self._request, self.what = client, request, request.name
         self._wish: dict[str, Any] = {
             "tags": request.tags,
-            "copies": request.copies or COPIES,
+            "copies": request.copies or terms.copies,
             "or_fewer": request.copies is None,
             **({} if request.on is None else {"on": request.on}),
         }
@@ -179,6 +182,7 @@ class Transaction:
                 guards=self._terms.guards,
                 parent=self._terms.parent,
                 behind=self._terms.behind,
+                bare_job=self._terms.bare_job,
                 finishes=not self._request.wait,
             )
         except NotFound:  # its lease has ended, or it needs another number

@@ -11,6 +11,7 @@ from functools import partial
 from typing import Any
 
 from peer.pushing import ownership
+from peer.pushing.withdrawal import Withdrawal
 from peer.transfer.download.downloader import Cancelled
 from tracker_raft.client import Release, Rollout, TrackerClient, Undone
 from tracker_raft.client.calls.steering import cluster_version
@@ -34,21 +35,19 @@ def check_cluster(client: TrackerClient) -> None:
 
 
 class Undoing:
-    """The undo of one push. ``patiently`` repeats a call while the trackers are absent. ``is_job``
-    says that the push has a base."""
+    """The undo of one push. ``patiently`` repeats a call while the trackers are absent."""
 
     def __init__(
-        self,
-        client: TrackerClient,
-        patiently: Callable[[Callable[[], Any]], Any],
-        *,
-        is_job: bool = False,
+        self, client: TrackerClient, patiently: Callable[[Callable[[], Any]], Any]
     ) -> None:
-        self._client, self._patiently, self._is_job = client, patiently, is_job
+        self._client, self._patiently = client, patiently
+        self.job: Withdrawal | None = None
+        """A push with a base sets this after its commit."""
         self._before: dict[str, Rollout] = {}
         self.own: list[str] = []
         """The references whose release the push began."""
         self.undone: list[Undone] = []
+        self._removed: list[str] = []
         self.said: list[str] = []
         """The sentences for the user that say, for each reference, what was undone or why nothing
         was."""
@@ -103,6 +102,24 @@ class Undoing:
                     f"{reference} was not undone ({error}). Run {_by_hand(reference, record)}"
                 )
 
+    def return_tags(self, tags: Sequence[str], moved: Collection[str], record: FileRecord) -> None:
+        """After :meth:`undo_all`, take back the ``tags`` that are not placed. They stay with the
+        placed references if none of those has gone back, so that the next job finds them alike."""
+        unplaced = [tag for tag in tags if f"{record.name}@{tag}" not in moved]
+        if self.job is None or not (self.undone or self._removed):
+            if left := ", ".join(f"{record.name}@{tag}" for tag in unplaced):
+                self.said.append(f"Not placed, and so not moved back: {left}")
+            return
+        restored = self.undone[0].file.version if self.undone else 0
+        for tag in filter(self.job.before.__contains__, unplaced):
+            try:
+                self.said.append(self._patiently(partial(self.job.return_tag, tag, restored)))
+            except Cancelled:
+                raise
+            except P2PError as error:
+                was = "may not have been" if isinstance(error, OutcomeUnknown) else "was not"
+                self.said.append(f"{record.name}@{tag} {was} moved back: {error}")
+
     def _undo(self, reference: str, record: FileRecord) -> None:
         client, version = self._client, record.version
         found: Rollout = self._patiently(lambda: client.rollout(reference))
@@ -111,7 +128,14 @@ class Undoing:
         releases = self._patiently(lambda: client.releases(reference)).get(reference, ())
         if ownership.is_released_again(self._before[reference], releases, version):
             raise Conflict(f"another job has released v{version} again")
+        tag = reference.partition("@")[2]
+        if self.job is not None and self._is_new_tag(reference):
+            self.said.append(self._patiently(partial(self.job.return_tag, tag, 0)))
+            self._removed.append(reference)
+            return
         goal, skipped = self._goal(found, releases, record)
+        if self.job is not None:
+            self._patiently(partial(self.job.announce, tag, goal))
         doubts: list[OutcomeUnknown] = []
 
         def attempt() -> Undone:
@@ -139,6 +163,9 @@ class Undoing:
         warning = done.warning and f"Warning: {done.warning}"
         self.said += filter(None, [described(done, found.undo), skipped, warning])
 
+    def _is_new_tag(self, reference: str) -> bool:
+        return self.job is not None and self.job.before.get(reference.partition("@")[2]) == 0
+
     def _goal(
         self, found: Rollout, releases: Sequence[Release], record: FileRecord
     ) -> tuple[int, str]:
@@ -153,7 +180,7 @@ class Undoing:
                 return before.version, ""
             except NotFound:
                 why = "is no longer kept"
-        if self._is_job:
+        if self.job is not None:
             raise Conflict(
                 f"v{before.version}, which came before, {why}, and going back to v{found.undo} "
                 f"would drop the work of other jobs. Push a correction, or give that up too with "
@@ -176,7 +203,7 @@ class Undoing:
                 f"{name} named v{version} before this push, so the release is not its own. To "
                 f"undo it, run {_by_hand(name, record)}"
             )
-        if not found.undo:
+        if not (found.undo or self._is_new_tag(name)):
             return f"{name} has no earlier good version to go back to"
         return ""
 

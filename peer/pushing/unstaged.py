@@ -27,8 +27,9 @@ class Unstaged:
         request: PushRequest,
         version: FileRecord | None,
         inherited: str = "",
+        copies: int = COPIES,
     ) -> None:
-        self._inherited = inherited
+        self._inherited, self._copies = inherited, copies
         self._client, self._request, self._record = client, request, version
         self._at_start: dict[str, int] = {}
         self.is_newest = self.is_created = version is None
@@ -76,7 +77,7 @@ class Unstaged:
         request = self._request
         return self._client.keep(
             self.what,
-            request.copies or COPIES,
+            request.copies or self._copies,
             OMITTED if request.on is None else request.on,
             apart=apart,
             or_fewer=request.copies is None,

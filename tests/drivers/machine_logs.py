@@ -253,6 +253,7 @@ placement_words = st.one_of(
     body("stage", name=names, content=contents, push=st.just(1), or_fewer=st.booleans()),
     body("keep_listing", name=names, hashes=contents),
     body("begin_job", name=names, job=contents, anew=st.booleans()),
+    body("withdraw", name=names, version=st.integers(1, 3), content=contents, parent=st.just(1)),
     body("renew_stage", name=names, content=contents, push=st.just(1)),
     body("commit_stage", name=names, content=contents, push=st.just(1), tags=st.just(("a", "b"))),
     body("end_stage", name=names, content=contents, push=st.just(1), finished=st.booleans()),

@@ -372,6 +372,20 @@ def slow_push_is_overtaken(log):
     log.wait(31 * DAY_MS)
 
 
+@story(7)
+def push_is_repeated_after_its_rollout(log):
+    log.serve("a")
+    log.say("a", 2, "ask", "done")
+    push = "m", content("3"), 1
+    log.write(stage := ops.Stage(*push, 10, 100, 524_288, ("stable",), copies=1))
+    log.hold("a", "3")
+    log.write(ops.CommitStage(*push, ("stable",)).to_wire() | {"bare_job": -1}, ops.EndStage(*push))
+    log.say("a", 3, "ask", "done")
+    log.push("4", ("stable",))
+    log.write(stage, ops.Tag("m", "stable", 3))
+    log.write(publish("m", "1", replace=True) | {"expected_newest": 4})
+
+
 @story(6)
 def way_back_gives_way(log):
     log.write(ops.SetRetention(1))

@@ -38,7 +38,7 @@ LEAVES_NO_TRACE = (
     *(commands.OpenSession, commands.CloseSession, commands.RenewKey, commands.ReportAgent),
     *(commands.BeginRollover, commands.AdvanceRollover, commands.SetIdentity),
     *(commands.ClaimPart, commands.DescribeOrigin, commands.ReportPart, commands.ReleasePart),
-    *(commands.BindStream, commands.BeginBackup, commands.BeginJob),
+    *(commands.BindStream, commands.BeginBackup, commands.BeginJob, commands.Withdraw),
     *(commands.BindHash, commands.RegisterAgent, commands.ReportCopies, commands.ReleaseCopies),
     *(commands.ReportFailures, commands.RenewStage, commands.ReportTurn, commands.ReportRunning),
     commands.KeepListing,

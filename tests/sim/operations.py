@@ -240,6 +240,7 @@ NOT_DRAWN: dict[type[Operation], str] = {
     commands.KeepListing: "a cache that no rule reads",
     commands.ReadListing: "a cache that no rule reads",
     commands.BeginJob: _OF_JOBS,
+    commands.Withdraw: _OF_JOBS,
     commands.ReadLineage: _OF_JOBS,
     commands.ReadProof: _OF_STORES,
     commands.Invite: _BY_ITSELF,

@@ -79,7 +79,7 @@ def test_a_tag_with_work_of_its_own_is_not_replaced(world, base, own, remove):
     done(world, own, tags="side", remove=remove)
     done(world, "p4/a=4")
     said = refusal(job(world, "p5/a=5", base=base, tags="latest side"))
-    assert "d@side is at v2" in said and "--expect 2" in said
+    assert "d@side is at v2" in said and "--replace" in said
     world.start(files("p5/a=5"), "d", base="d@latest", tag="side", expect=2)
     assert world.operator.lookup("d@side").version > 3
 

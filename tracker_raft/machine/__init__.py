@@ -24,7 +24,8 @@ Modules, in reading order
 2. :mod:`.sessions` makes each write run once. It keeps replies (:mod:`.kept_reply`) for retries.
 3. :mod:`.handlers` runs the operations on the :mod:`.tables`. :mod:`.part` is their interface.
 4. :mod:`.names` stores names, versions and tags, and :mod:`.swarm` stores who serves them.
-5. :mod:`.pushes` stages a version until it has its copies, and :mod:`.placement` decides which
+5. :mod:`.pushes` stages a version until it has its copies, :mod:`.push_order` says whom its commit
+   overtakes, and :mod:`.placement` decides which
    hosts keep it and when they switch to it.
 6. :mod:`.access` stores keys, rights and the audit trail, and :mod:`.settings` the settings of the
    cluster.

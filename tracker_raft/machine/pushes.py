@@ -4,8 +4,9 @@ Rules
 -----
 * A staged version has its number, which nothing else gets while the push is remembered. It is a
   kept version for agents. Only look-ups by that number or by its content find it.
-* A push is *unfinished* until its publisher has seen the commit. Staging the content of an
-  unfinished push is a *retry*: it has the number of the first try, and its place in the order.
+* A push is *unfinished* until its publisher has seen the commit, or it has rolled out
+  (:mod:`.push_order`). Staging the content of an unfinished push is a *retry*: it has the number of
+  the first try, and its place in the order.
 * A commit takes no tag from a push that began later, or from a higher version. Then it changes
   nothing. Below a higher version it adds an older one, and the bare name stays.
 * A job (:mod:`tracker_raft.protocol.jobs`) has merged the work of later pushes, so they do not
@@ -22,11 +23,14 @@ from collections.abc import Iterable, Sequence
 from itertools import repeat
 from typing import Any, Final, NamedTuple
 
-from tracker_raft.errors import Conflict, LimitReached, NotFound, Outdated
+from tracker_raft.errors import Conflict, LimitReached, NotFound, Outdated, Unsupported
+from tracker_raft.machine import push_order
+from tracker_raft.machine.legacy import pushes9
 from tracker_raft.machine.names import lineage
 from tracker_raft.machine.names import record as naming
 from tracker_raft.machine.names.about import about_of
 from tracker_raft.machine.names.attempts import BASE_NAMES_MAX, NEWEST, Attempt, Step
+from tracker_raft.machine.names.descent import Descent
 from tracker_raft.machine.names.jobs import Jobs
 from tracker_raft.machine.names.record import VersionHistory
 from tracker_raft.machine.names.registry import Registry
@@ -73,9 +77,15 @@ class PushTable(TimedPart):
     """Stages, commits and ends pushes. A method that raises has changed nothing."""
 
     def __init__(
-        self, registry: Registry, copies: CopyTable, jobs: Jobs, features: Features
+        self,
+        registry: Registry,
+        copies: CopyTable,
+        jobs: Jobs,
+        features: Features,
+        releases_of: push_order.Releases,
     ) -> None:
         self.jobs = jobs
+        self._releases_of = releases_of
         self._registry = registry
         self._attempts = registry.attempts
         self._copies = copies
@@ -95,8 +105,8 @@ class PushTable(TimedPart):
         earlier, order = self._earlier(wanted), self.next_order(name, now_ms)
         if earlier is None:
             order = min(wanted.began or order, order)
-            later = (one for one in self._attempts.of_name(name) if one.won_order > order)
-            lost = _present((tag for one in later for tag in one.won), history)
+            wins = (pair for one in self._attempts.of_name(name) for pair in one.wins.items())
+            lost = _present((tag for tag, won_at in wins if won_at > order), history)
         else:
             order, lost = earlier.order, earlier.lost
         if wanted.existing:
@@ -134,7 +144,13 @@ class PushTable(TimedPart):
         found = self._attempts.get(wanted.name, wanted.content)
         if found is None or wanted.anew or found.step == Step.FINISHED:
             return None
-        return None if self._has_other_meta(found, wanted.meta) else found
+        if self._has_rolled_out(found) or self._has_other_meta(found, wanted.meta):
+            return None
+        return found
+
+    def _has_rolled_out(self, attempt: Attempt) -> bool:
+        is_awaited = attempt.step == Step.COMMITTED and self._features.rolled_out_pushes
+        return is_awaited and push_order.has_rolled_out(attempt, self._releases_of)
 
     def _has_other_meta(self, attempt: Attempt, meta: str) -> bool:
         """Whether the version of ``attempt`` is published, and ``meta`` asks for another one."""
@@ -193,6 +209,7 @@ class PushTable(TimedPart):
             lost=lost,
             won=present.won if present else (),
             won_order=present.won_order if present else 0,
+            won_orders=present.won_orders if present else (),
             kept=kept,
             meta=wanted.meta,
             keep=wanted.keep,
@@ -279,13 +296,21 @@ class PushTable(TimedPart):
         if not is_newest and keep is not None:  # it must not drop what later pushes have asked for
             asked = registry.versions_kept(history._replace(keep=keep))
             keep = keep if asked > max(len(history.kept), registry.versions_kept(history)) else None
-        parent = wanted.parent or max(map(history.tagged, wanted.tags), default=0)
+        if self._features.reference_histories:
+            parent, descent = _descent(wanted, history, attempt)
+            if not is_new:
+                registry.set_lineage(name, lineage.committed_again(history, number))
+        else:
+            parent, descent = (
+                wanted.parent or max(map(history.tagged, wanted.tags), default=0),
+                None,
+            )
         parent *= self._features.lineage and parent < number and history.has(parent)
-        registry.release(name, version if is_new else None, tags, actor, keep, parent)
-        self.jobs.committed(name, wanted.job)
+        registry.release(name, version if is_new else None, tags, actor, keep, parent, descent)
+        self.jobs.committed(name, wanted.job, wanted.content if self._features.job_results else b"")
         self._copies.checks.settle(attempt.versioned)
         self._release_base(attempt)
-        self._won(attempt, [*wanted.tags, *[NEWEST] * is_newest])
+        self._won(attempt, wanted, history)
         self._copies.follow_names(now_ms)
         return {
             "committed": True,
@@ -295,16 +320,23 @@ class PushTable(TimedPart):
             "created": is_new,
         }
 
-    def _won(self, winner: Attempt, taken: Sequence[str]) -> None:
-        """Record that ``winner`` has committed and taken these tags. Earlier pushes can no longer
-        have the tags while they exist."""
-        history = self._registry.history(winner.name)
-        won, step = _present((*winner.won, *taken), history), max(winner.step, Step.COMMITTED.value)
-        order = max(winner.order, winner.won_order) if self._features.lasting_wins else winner.order
-        self._attempts.put(winner._replace(step=step, won=won, won_order=order))
+    def _won(self, winner: Attempt, wanted: ops.CommitStage, before: VersionHistory) -> None:
+        """Record that ``winner`` has committed. Earlier pushes can no longer have the tags that it
+        has taken, while those exist."""
+        history, number = self._registry.history(winner.name), winner.version
+        if self._features.narrow_wins:
+            taken = push_order.taken_by(wanted, before, number)
+            won = _present((*winner.won, *taken), history)
+            winner = push_order.with_wins(winner, won, taken, is_new=not before.has(number))
+        else:
+            taken = [*wanted.tags, *[NEWEST] * (lineage.newest_of(before) <= number)]
+            won = _present((*winner.won, *taken), history)
+            winner = pushes9.with_wins(winner, won, self._features)
+        self._attempts.put(winner._replace(step=max(winner.step, Step.COMMITTED.value)))
         for one in self._attempts.of_name(winner.name):
             if one.order < winner.order:
-                self._attempts.put(one._replace(lost=_present((*one.lost, *taken), history)))
+                lost, is_done = _present((*one.lost, *taken), history), self._has_rolled_out(one)
+                self._attempts.put(one._replace(lost=lost, has_rolled_out=is_done))
 
     # -- ending -----------------------------------------------------------------------------------
 
@@ -387,17 +419,41 @@ def _require_unmoved(wanted: ops.CommitStage, history: VersionHistory, attempt: 
     now = version_of(wanted.expects.partition("@")[2])
     if wanted.expects and now not in (wanted.expected, attempt.version):
         raise ops.unexpected(wanted.expects, now, wanted.expected)
-    ancestors = lineage.tagged_ancestors(history, wanted.parent) if wanted.behind else []
+    behind = lineage.tags_behind(history, wanted.parent) if wanted.behind else []
     for tag, content in wanted.guards:
         found = history.find(version := version_of(tag))
         now_has = found.content if found else b""
         is_repeat = wanted.job and attempt.step != Step.OPEN and tag in (*wanted.tags, NEWEST)
-        is_cut_off = tag in wanted.behind and version not in ancestors
+        is_cut_off = tag in wanted.behind and tag not in behind
         is_passed = tag == NEWEST and version > attempt.version
         if now_has != wanted.content and (
             now_has != content or is_repeat or is_cut_off or is_passed
         ):
             raise ops.moved_meanwhile(f"{wanted.name}@{tag}" if tag else wanted.name)
+
+
+def _descent(
+    wanted: ops.CommitStage, history: VersionHistory, attempt: Attempt
+) -> tuple[int, Descent | None]:
+    """Return the parent and the descent of a new version. Raises :class:`Conflict` or
+    :class:`Unsupported` if a tagged job has not looked at the work that it takes from the bare
+    name."""
+    if not (wanted.job or attempt.base):
+        return lineage.of_push(history, wanted.tags)
+    base, newest = wanted.parent, lineage.newest_of(history)
+    if not wanted.job:  # release 0.7.0 names only the content
+        base = max((one.version for one in history.kept if one.content == attempt.base), default=0)
+    if wanted.tags and attempt.version > newest and lineage.bare_work(history, base):
+        if wanted.bare_job is None:
+            raise Unsupported(
+                f"untagged jobs have changed {wanted.name!r} up to v{newest}, and this job would "
+                f"make a newest version without their work; nothing was published. Push it under "
+                f"another --name, or with release 0.9.0, which compares the files"
+            )
+        if wanted.bare_job != lineage.descent_of(history, newest).bare_job:
+            raise ops.moved_meanwhile(wanted.name)
+    follows_bare = NEWEST in dict(wanted.guards) or wanted.expects == wanted.name
+    return lineage.of_job(history, attempt.version, base, wanted.tags, follows_bare=follows_bare)
 
 
 def _require_turn(

@@ -61,7 +61,13 @@ class Tables:
         self.origins = OriginTable(limits, digest)
         self.placements.is_bound = self.origins.__contains__
         self.placements.bound_to = self.origins.url_of
-        self.pushes = PushTable(self.registry, self.placements.copies, Jobs(digest), features)
+        self.pushes = PushTable(
+            self.registry,
+            self.placements.copies,
+            Jobs(digest),
+            features,
+            self.placements.rollouts.releases_of,
+        )
         self.parts: tuple[StatePart, ...] = (
             self.changes,  # first: they are written soon, and later ones then need not be tracked
             self.registry,

@@ -5,7 +5,8 @@
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Sequence
+from typing import Final, NamedTuple
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.fields import (
@@ -45,7 +46,7 @@ class BeginJob(Operation):
     """Remember what a job has seen, until ``end_stage`` says that it has finished.
 
     Reply: ``{"seen": [[tag, content]...], "paths": bytes, "committed": bool}``: what the first try
-    of this job saw, and whether a try was published.
+    of this job saw, and whether a try was published. ``result`` is the content that it published.
     """
 
     name: str
@@ -67,12 +68,34 @@ class BeginJob(Operation):
         check_bool("may_recur", self.may_recur)
 
 
+class Lineage(NamedTuple):
+    """The reply to ``lineage``. Its lists have only tagged versions, and the newest one."""
+
+    versions: Sequence[int] = ()
+    behind: Sequence[str] = ()
+    """The tags that can advance to the version without a loss."""
+    recorded: Sequence[int] = ()
+    """The versions that were pushed from cluster version 10 on."""
+    withdrawn: Sequence[tuple[int, int]] = ()
+    """The versions that their jobs have undone, each with its base, or with 0 if that is gone."""
+    newest: int = 0
+    is_bare_job: bool = False
+    """Whether a job has made the newest version without a tag, or from the bare name."""
+    bare_job: int = 0
+    """The version of the last untagged job on the bare name whose work the newest one has."""
+    bare_work: Sequence[tuple[int, int]] = ()
+    """Such work that the version lacks, as pairs of any version and an earlier one, or 0."""
+    copies: int = 0
+    """The copies of the version that were asked for, even if fewer hosts could take one."""
+
+
 @read("lineage", role=PUBLISHER)
 class ReadLineage(Operation):
-    """List the tagged versions from which ``version`` descends, with no rollback in between.
+    """Say how the references of a name stand to ``version``, on which a job wants to build.
 
-    Reply: ``{"versions": [int...]}``, the highest first. Only versions that were pushed from
-    cluster version 9 on have ancestors.
+    Reply: ``{"versions": [int...]}``: the versions whose tags are all behind it, the highest first.
+    Only versions that were pushed from cluster version 9 on have ancestors. Release 0.9.0 adds the
+    fields of :class:`Lineage`.
     """
 
     name: str
@@ -81,3 +104,29 @@ class ReadLineage(Operation):
     def __post_init__(self) -> None:
         check_name(self.name)
         check_int("version", self.version, 1, VERSION_MAX)
+
+
+@write("withdraw", since=10, role=PUBLISHER, names="name", phrase=None)
+class Withdraw(Operation):
+    """Announce that a job undoes its own release of ``version``, before it moves a reference.
+
+    Reply: ``{}``, also if that version is gone.
+    """
+
+    name: str
+    version: int
+    content: bytes
+    parent: int = 0
+    """The version on which the job has built this one. 0: it has only moved tags there."""
+    tag: str = ""
+    goal: int = 0
+    """The version to which ``tag`` will return. That move is then no rollback."""
+
+    def __post_init__(self) -> None:
+        check_name(self.name)
+        check_int("version", self.version, 1, VERSION_MAX)
+        check_content("content", self.content)
+        check_int("parent", self.parent, 0, VERSION_MAX)
+        check_int("goal", self.goal, 0, VERSION_MAX)
+        if self.tag != "":
+            check_tag(self.tag)

@@ -60,6 +60,7 @@ WORDS: Final = {
     "queue_write": "waiting for other writers of the name",
     "queue_job": "waiting for other jobs of the name",
     "begin_job": "beginning the job",
+    "withdraw": "announcing the undo of the job",
     "lineage": "asking what the base descends from",
     "proof": "asking what the rollout has proved",
     "next_versions": "asking for the next version numbers",

@@ -251,8 +251,12 @@ class CommitStage(Operation):
     without_copies: bool = False
     behind: tuple[str, ...] = ()
     """The guarded tags whose versions must still be ancestors of ``parent``."""
+    bare_job: int | None = None
+    """That of ``lineage``, when the job checked what the bare name would lose. None: it has not."""
 
     def __post_init__(self) -> None:
+        if self.bare_job is not None:
+            check_int("bare_job", self.bare_job, 0, VERSION_MAX)
         check_tag_contents("guards", self.guards)
         _check_tags(self.behind)
         _check_job(self.job)

@@ -25,6 +25,7 @@ from tracker_raft.errors import (
     from_wire,
 )
 from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.names.history import unpack
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.entries import pack_entry, pack_operation
 from tracker_raft.support.system.cancel import interrupting
@@ -97,6 +98,11 @@ class Trackers:
             if (left_ms := self.machine.lease_left_ms(operation.peer)) is None:
                 raise NotFound(f"{operation.peer} has no lease")
             return {"lease_ms": left_ms}
+        if isinstance(operation, commands.WatchChanges):
+            place = operation.index, operation.position
+            found, after = self.machine.changes.read(operation.prefix, place, operation.limit)
+            changes = [unpack(one).to_wire() for one in found]
+            return {"changes": changes, "next": after or (self.index + 1, 0)}
         if not isinstance(operation, commands.WRITES):
             return self.machine.query(operation, None, self._now_ms())
         driver.seq += 1

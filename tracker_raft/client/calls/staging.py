@@ -208,14 +208,15 @@ class StagingCalls:
         guards: Mapping[str, bytes] | None = None,
         parent: int = 0,
         behind: Sequence[str] = (),
+        bare_job: int | None = None,
         finishes: bool = True,
         deadline_s: Duration | None = None,
     ) -> Committed | None:
         """Publish the staged version and move its tags, in one step. Return None if copies are
         still missing. From cluster version 9 on, ``keep`` sets the retention in the same step,
         each tag in ``guards`` must still name that content, and ``parent`` is the base's number.
-        The tags ``behind`` must name its ancestors. Without ``finishes``, a repeat counts as a
-        retry until :meth:`finish_stage`.
+        The tags ``behind`` must name its ancestors, and ``bare_job`` is as ``lineage`` gave it.
+        Without ``finishes``, a repeat counts as a retry until :meth:`finish_stage`.
 
         Raises :class:`Conflict` if a later push has one of the tags, :class:`NotFound` if the
         lease has ended or the version needs another number, :class:`Forbidden` and
@@ -233,6 +234,7 @@ class StagingCalls:
             job=staged.job,
             parent=parent,
             behind=tuple(behind),
+            bare_job=bare_job,
             without_copies=staged.without_copies,
         )
 

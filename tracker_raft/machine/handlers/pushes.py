@@ -50,4 +50,12 @@ def begin_job(op: ops.BeginJob, tables: Tables, call: Call) -> Reply:
 @handler
 def read_lineage(op: ops.ReadLineage, tables: Tables, call: Call) -> Reply:
     tables.namespaces.check(call.actor, (op.name,))
-    return {"versions": lineage.tagged_ancestors(tables.registry.history(op.name), op.version)}
+    found = lineage.shown(tables.registry.history(op.name), op.version)
+    kept = tables.placements.copies.asked(f"{op.name}@v{op.version}")
+    return found | {"copies": kept[1] if kept else 0}
+
+
+@handler
+def withdraw(op: ops.Withdraw, tables: Tables, call: Call) -> Reply:
+    tables.registry.set_lineage(op.name, lineage.withdrawn(tables.registry.history(op.name), op))
+    return {}

@@ -66,3 +66,5 @@ def _unknown_fields(op: str, features: Features) -> Iterator[str]:
         yield "only_duplicates"
     if not features.failure_codes:
         yield "codes"
+    if op == "commit_stage" and not features.reference_histories:
+        yield "bare_job"

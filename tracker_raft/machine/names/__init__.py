@@ -10,7 +10,7 @@
 * :mod:`.history` keeps the newest changes for watches.
 * :mod:`.attempts` remembers the pushes that run or did not finish, and :mod:`.jobs` what those
   with a base have seen.
-* :mod:`.lineage` says which versions descend from which.
+* :mod:`.lineage` says which versions descend from which, and :mod:`.descent` encodes that.
 * :mod:`.origins` stores the names that are bound to a URL and not published yet.
 * :mod:`.listings` keeps how the origins of published names last listed their files.
 * :mod:`.checks` validates the rows of a snapshot that hold versions.

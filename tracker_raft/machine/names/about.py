@@ -3,7 +3,8 @@
 A version stores them as one field, ``(wall_ms, publisher)`` or ``(wall_ms, publisher, meta)``.
 Versions from before cluster version 7 lack that field. ``wall_ms`` is from the leader's clock, and
 0 in a staged version. Clients get the time of the signature instead if there is one, because they
-can verify that. From cluster version 9 on, the number of its parent (:mod:`.lineage`) may follow.
+can verify that. From cluster version 9 on, the number of its parent (:mod:`.lineage`) may follow,
+and from version 10 on its packed :mod:`.descent`.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+from tracker_raft.machine.names.descent import Descent, check_descent, unpack_descent
 from tracker_raft.protocol.fields import LABEL_BYTES_MAX, VERSION_MAX, check_int, check_text
 from tracker_raft.protocol.meta import (
     NO_META,
@@ -41,9 +43,23 @@ def parent_in(about: About) -> int:
     return about[3] if len(about) > 3 else 0
 
 
+def descent_in(about: About) -> Descent:
+    return unpack_descent(about[4] if len(about) > 4 else b"")
+
+
 def with_parent(about: About, parent: int) -> About:
+    return _with_lineage(about, parent, descent_in(about))
+
+
+def with_descent(about: About, descent: Descent) -> About:
+    return _with_lineage(about, parent_in(about), descent)
+
+
+def _with_lineage(about: About, parent: int, descent: Descent) -> About:
     wall_ms, publisher = about[:2] or (0, "")
     fields = wall_ms, publisher, meta_in(about)
+    if packed := descent.packed():
+        return *fields, parent, packed
     return (*fields, parent) if parent else about_of(*fields)
 
 
@@ -75,5 +91,7 @@ def check_about(about: About) -> None:
     check_text("publisher", publisher, LABEL_BYTES_MAX)
     check_meta_text(meta_in(about))
     parent = check_int("the parent of a version", parent_in(about), 0, VERSION_MAX)
+    for packed in about[4:]:
+        check_descent(packed)
     if tuple(about) != with_parent(about, parent):
         raise ValueError("a version with an invalid description")

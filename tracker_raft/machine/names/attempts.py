@@ -28,6 +28,7 @@ from tracker_raft.protocol.commands import (
     check_int,
     check_tag,
 )
+from tracker_raft.protocol.fields import check_bool
 from tracker_raft.protocol.signatures import version_of
 
 NEWEST: Final = ""
@@ -74,9 +75,9 @@ class Attempt(NamedTuple):
     lost: tuple[str, ...]
     """The tags, and :data:`NEWEST`, that later pushes have taken."""
     won: tuple[str, ...]
-    """The tags, and :data:`NEWEST`, that the last commit of this content has taken."""
+    """The tags, and :data:`NEWEST`, that commits of this content have taken."""
     won_order: int
-    """The :attr:`order` of the last commit of this content, or 0 if there was none."""
+    """The :attr:`order` of the last commit that made a version of this content, or 0."""
     kept: Kept | None
     """The copies that were requested for this version before the push took its lease."""
     meta: str = ""
@@ -85,6 +86,15 @@ class Attempt(NamedTuple):
     """The retention that the push will give its name, if any."""
     base: bytes = b""
     """The content on which the push builds, from cluster version 9 on."""
+    won_orders: tuple[int, ...] = ()
+    """The :attr:`order` at which each of :attr:`won` was taken, from cluster version 10 on."""
+    has_rolled_out: bool = False
+    """Whether its rollout stood complete at the last commit of its name."""
+
+    @property
+    def wins(self) -> dict[str, int]:
+        orders = self.won_orders or [self.won_order] * len(self.won)
+        return dict(zip(self.won, orders, strict=True))
 
     @property
     def versioned(self) -> str:
@@ -105,7 +115,9 @@ class Attempt(NamedTuple):
 
     @property
     def row(self) -> Row:
-        unused = 0 if self.keep is not None or self.base else 2 if self.meta else 3
+        unused = 2 if self.keep is not None or self.base else 4 if self.meta else 5
+        if self.won_orders or self.has_rolled_out:
+            unused = 0
         return self.name, self.content, msgpack.packb(self[2 : len(self) - unused])
 
 
@@ -210,12 +222,13 @@ def _check_attempt(name: str, content: bytes, packed: bytes) -> None:
     Stage(name, content, 1, base=one.base, keep=one.keep)
     check_int("version", one.version, 1, VERSION_MAX)
     check_int("step", one.step, min(Step), max(Step))
-    row_checks.numbers(one.order, one.won_order, one.until_ms)
+    row_checks.numbers(one.order, one.won_order, one.until_ms, *one.wins.values())
+    check_bool("has_rolled_out", one.has_rolled_out)
     if one.signature and version_of(one.signature) != one.version:
         raise ValueError("a signature of another version")
     if one.key != "":
         check_key(one.key)
-    if {*map(type, (one.pushes, one.lost, one.won))} != {tuple}:
+    if {*map(type, (one.pushes, one.lost, one.won, one.won_orders))} != {tuple}:
         raise ValueError("a push with invalid lists")
     for push in one.pushes:
         check_int("push", push, 1, INTEGER_MAX)

@@ -12,7 +12,7 @@ from sortedcontainers import SortedDict, SortedList
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Row, Table, all_rows
-from tracker_raft.protocol.fields import check_bool
+from tracker_raft.protocol.fields import check_bool, check_content
 from tracker_raft.protocol.jobs import BeginJob, TagContents
 
 REMEMBERED_MS: Final = 30 * 86_400_000
@@ -32,10 +32,12 @@ class Job(NamedTuple):
     paths: bytes
     is_committed: bool
     until_ms: int
+    result: bytes = b""
+    """The content that a try has last published, from cluster version 10 on."""
 
     @property
     def row(self) -> Row:
-        return self.name, self.job, msgpack.packb(self[2:])
+        return self.name, self.job, msgpack.packb(self[2:] if self.result else self[2:-1])
 
 
 class Jobs:
@@ -48,16 +50,18 @@ class Jobs:
         found = self._rows.get((wanted.name, wanted.job))
         if found is None or wanted.anew or found.until_ms <= now_ms:
             until_ms = now_ms + (RECURRING_MS if wanted.may_recur else REMEMBERED_MS)
-            found = Job(wanted.name, wanted.job, wanted.seen, wanted.paths, False, until_ms)
+            result = found.result if found and found.until_ms > now_ms else b""
+            found = Job(wanted.name, wanted.job, wanted.seen, wanted.paths, False, until_ms, result)
             self._put(found)
             if len(self._rows) > JOBS_MAX or self._by_age[0][0] <= now_ms:
                 self.drop(*self._by_age[0][1:])
         seen = [[*pair] for pair in found.seen]
-        return {"seen": seen, "paths": found.paths, "committed": found.is_committed}
+        reply = {"seen": seen, "paths": found.paths, "committed": found.is_committed}
+        return reply | {"result": found.result} if found.result else reply
 
-    def committed(self, name: str, job: bytes) -> None:
+    def committed(self, name: str, job: bytes, result: bytes) -> None:
         if (found := self._rows.get((name, job))) is not None:
-            self._put(found._replace(is_committed=True))
+            self._put(found._replace(is_committed=True, result=result))
 
     def forget(self, name: str) -> None:
         for key in [*self._rows.irange((name, b""), (name, b"\xff" * 32))]:
@@ -97,3 +101,5 @@ def _check_job(name: str, job: bytes, packed: bytes) -> None:
     BeginJob(name, job, one.seen, paths=one.paths)
     check_bool("is_committed", one.is_committed)
     row_checks.numbers(one.until_ms)
+    if one.result != b"":
+        check_content("result", one.result)

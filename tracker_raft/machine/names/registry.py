@@ -36,15 +36,16 @@ from tracker_raft.config import MachineLimits
 from tracker_raft.errors import BadRequest, Conflict, LimitReached, NotFound
 from tracker_raft.machine.access.accounts import Account, AccountTable
 from tracker_raft.machine.access.namespaces import View
-from tracker_raft.machine.legacy import retention7
+from tracker_raft.machine.legacy import pushes9, retention7
 from tracker_raft.machine.names import lineage
 from tracker_raft.machine.names import record as naming
-from tracker_raft.machine.names.about import About, about_of, meta_in, with_parent
+from tracker_raft.machine.names.about import About, about_of, meta_in, with_descent, with_parent
 from tracker_raft.machine.names.about import to_wire as about_to_wire
 from tracker_raft.machine.names.attempts import Attempts
 from tracker_raft.machine.names.backed_up import BackedUp
 from tracker_raft.machine.names.checks import check_files
 from tracker_raft.machine.names.content_index import ContentIndex
+from tracker_raft.machine.names.descent import Descent
 from tracker_raft.machine.names.history import ChangeHistory
 from tracker_raft.machine.names.name_index import NameIndex
 from tracker_raft.machine.names.overdue import Overdue
@@ -176,6 +177,9 @@ class Registry(StatePart):
         if is_repeat:
             return {"file": newest.record(wanted.name, history.tags).to_wire(), "created": False}
         version = Version.of(history.highest + 1, file, account.id)
+        is_undo = isinstance(wanted, Publish) and wanted.expected_newest
+        if is_undo and self._features.reference_histories:
+            version = lineage.published_again(history, version)
         stay = self._staying(wanted.name, history, version.version)
         self._replace(wanted.name, history, version.version, [*stay, version], drops=True)
         self._note_overdue(wanted.name)
@@ -360,6 +364,7 @@ class Registry(StatePart):
         actor: Actor | None,
         keep: int | None = None,
         parent: int = 0,
+        descent: Descent | None = None,
     ) -> None:
         """Add a staged version and move tags, which the caller has checked. Each change has a log
         position of its own. ``keep`` becomes the name's retention when the entry ends."""
@@ -369,6 +374,7 @@ class Registry(StatePart):
             self._pack_again(name, history._replace(keep=len(history.kept) + 1))
         if version is not None:
             about = with_parent(self.about(actor, meta_in(version.about)), parent)
+            about = with_descent(about, descent or Descent())
             self._add(name, version._replace(account=self._account_of(actor).id, about=about))
         for at, tag in enumerate(tags, position + 1):
             self._changes.place = index, at
@@ -600,8 +606,10 @@ class Registry(StatePart):
         naming.require_signed(f"{name}@{tag}", wanted.pointer, record.version, after_ms)
         tags = tuple(sorted({**dict(history.tags), tag: record.version}.items()))
         left = history._replace(tags=tags).with_pointers({tag: wanted.pointer})
-        if record.version < before:
-            left = left._replace(kept=lineage.rolled_back(history, before, record.version))
+        if self._features.reference_histories:
+            left = left._replace(kept=lineage.tag_moved(history, tag, record.version))
+        elif record.version < before:
+            left = left._replace(kept=pushes9.rolled_back(history, before, record.version))
         self._pack_again(name, left)
         self._note_move(f"{name}@{tag}", history.find(before))
         self.overdue.put(name, self.overdue.of(name) - {record.version})
@@ -625,6 +633,11 @@ class Registry(StatePart):
             self.backed_up.moved(reference, former.content, self.index)
         elif self._features.young_references:
             self.backed_up.created(reference, self.index)
+
+    def set_lineage(self, name: str, versions: Sequence[Version]) -> None:
+        """Store the versions of ``name`` as a function of :mod:`.lineage` has returned them."""
+        if versions:
+            self._pack_again(name, self.history(name)._replace(kept=versions))
 
     def _pack_again(self, name: str, history: VersionHistory) -> None:
         """Store the history of ``name``, which must be bound."""

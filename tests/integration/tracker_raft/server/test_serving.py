@@ -106,6 +106,8 @@ GOOD: Final[dict[str, Any]] = {
     "job": bytes(32),
     "guards": [],
     "behind": [],
+    "bare_job": 0,
+    "goal": 0,
     "paths": bytes(32),
     "may_recur": False,
     "existing": 0,

@@ -259,6 +259,7 @@ EXAMPLES: list[Operation] = [
     commands.Stage("models/a", CONTENT, 7, 5, tags=("stable",), apart="p1", lease_ms=2_000),
     commands.RenewStage("models/a", CONTENT, 7),
     commands.BeginJob("models/a", CONTENT, (("stable", CONTENT), ("", b"")), True),
+    commands.Withdraw("models/a", 2, CONTENT, 1, "stable", 1),
     commands.ReadLineage("models/a", 2),
     commands.ReadProof("models/a@stable"),
     commands.QueueJob("models/a", 7, True),

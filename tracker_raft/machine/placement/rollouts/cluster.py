@@ -18,6 +18,7 @@ from tracker_raft.machine.placement.agents.table import AgentTable
 from tracker_raft.machine.placement.copies.table import CopyTable
 from tracker_raft.machine.placement.rollouts.limits import Limit, LimitTable
 from tracker_raft.machine.placement.rollouts.members import Members
+from tracker_raft.machine.placement.rollouts.releases import History
 from tracker_raft.machine.placement.rollouts.replies import RolloutReplies
 from tracker_raft.machine.placement.rollouts.table import RolloutTable, Signals
 from tracker_raft.machine.snapshot.digest import Digest
@@ -70,6 +71,10 @@ class Rollouts:
     @property
     def replies(self) -> TurnTable | RolloutReplies:
         return self.current_replies if self._features.host_records else self.version5
+
+    def releases_of(self, reference: str) -> History:
+        rollout = self.current.all.get(reference)
+        return () if rollout is None else rollout.history
 
     def uses(self, name: str) -> Uses:
         """Return the versions of ``name`` that its rollouts keep from retention."""
