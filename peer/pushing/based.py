@@ -128,7 +128,7 @@ class BasedRelease:
         if not (version := push_rules(self._client, self._request.name)):
             raise bases_unsupported()
         self._is_guarded = version >= REASONS_SINCE
-        self._can_withdraw = Features(version).reference_histories
+        self._features = Features(version)
         self._began = place_in_order(self._client, self._request)
 
     def add(self, scanned: Scanned) -> None:
@@ -251,6 +251,9 @@ class BasedRelease:
             )
             if existing is not None:
                 terms = terms._replace(base=b"", existing=existing.version)
+                is_idle = all(one.version == existing.version for one in now.values())
+                if is_idle and not self._features.narrow_wins:  # the first place overtakes nobody
+                    terms = terms._replace(began=1)
         elif existing is not None and request.expect is None:
             others = [tag for tag in request.tags if now[tag].version != existing.version]
             return Unstaged(self._client, replace(request, tag=others), existing, inherited, copies)
@@ -353,7 +356,7 @@ class BasedRelease:
         if not self._merge.is_own_name:
             base = max(moved.values(), default=0)
         behind = *self._plan.behind, *self._plan.passed
-        terms = base * (base != record.version), behind, is_own, self._can_withdraw
+        terms = base * (base != record.version), behind, is_own, self._features.reference_histories
         return Withdrawal(self._client, record, moved, *terms, self._reopen)
 
     def _has_lost(self, *, is_known: bool = False) -> bool:

@@ -13,7 +13,8 @@ Rules
   ancestor of the version on which the job builds. The files of another name count as the job's.
   ``--replace`` spares a tag that is where the first try saw it, or where a try has put it.
 * ``--expect`` replaces one version on purpose, so the last two rules spare that version.
-* A job takes no tag to a version that a job has withdrawn. It builds on the one before.
+* If an undo has left the job's base at a withdrawn version, and another of its tags before that,
+  the job builds on the version before. That needs a base which the job moves.
 """
 
 from __future__ import annotations
@@ -115,7 +116,8 @@ class Merge:
 
     def way_around(self, source: Named, now: Mapping[str, Named], lineage: Lineage) -> int:
         """Return the version to build on in place of a withdrawn ``source``, or 0."""
-        is_asked_for = self.source(now) is None or self._request.expect is not None
+        is_moved = self.source(now) in ("", *self._request.tags)
+        is_asked_for = not is_moved or self._request.expect is not None
         if is_asked_for or not any(0 < one.version < source.version for one in now.values()):
             return 0
         return dict(lineage.withdrawn).get(source.version, 0)

@@ -432,13 +432,15 @@ class Push:
             self._close_base(published=True)
         pushed = replace(pushed, rollouts=seen)
         has_failed = isinstance(error, RolloutFailed) and error.reason is WaitFailure.FAILED
-        if error is None or (has_failed and self._based is None):  # such files may be tried again
+        failed = [] if undoing is None else undoing.failed(seen, record)
+        may_try_again = (has_failed or failed) and self._based is None
+        if error is None or may_try_again:
             self._released.finish()
         if error is None:
             if untested := rollouts.unproven(self._client, record, seen):
                 _log.warning("%s", untested)
             return replace(pushed, warning=". ".join(filter(None, [pushed.warning, untested])))
-        if undoing is not None and (failed := undoing.failed(seen, record)):
+        if undoing is not None and failed:
             raise self._undo(undoing, pushed, failed[0], show, on_undone) from error
         found = error.rollout if isinstance(error, RolloutFailed) else None
         reason = error.reason if isinstance(error, RolloutFailed) else WaitFailure.BLOCKED

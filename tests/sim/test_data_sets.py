@@ -354,9 +354,9 @@ def test_a_push_that_is_killed_while_it_waits_is_retried_as_unfinished(placed, b
     first.stands_at = None
     placed.run(2)
     first.kill()
-    placed.is_loading = False
-    done(placed, "p3/a=corrected", wait=True)
+    done(placed, "p3/a=corrected")
     assert "--anew" in refusal(again(placed, first))
+    placed.is_loading = False
     done(placed, "p3/a=other")
     done(placed, "p3/a=corrected")
 

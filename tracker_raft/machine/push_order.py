@@ -8,6 +8,7 @@ Rules
 * Otherwise a job wins only the tags that it moves. A push without a base may be a revert, so it
   wins the tags that it names, or the bare name if it names none.
 * A push has *rolled out* once each release that it began is complete, until one is rolled back.
+* The retry of a committed push has lost the tags that were rolled back since.
 """
 
 from __future__ import annotations
@@ -42,6 +43,13 @@ def with_wins(
     orders = tuple(max(wins.get(tag, 0), winner.order * (tag in taken)) for tag in won)
     order = max(winner.won_order, winner.order * is_new)
     return winner._replace(won=won, won_order=order, won_orders=orders)
+
+
+def lost_by(attempt: Attempt, history: VersionHistory) -> tuple[str, ...]:
+    """Return the references that a retry of a committed push may not take."""
+    own = (tag for tag, order in attempt.wins.items() if order >= attempt.order)
+    rolled_back = (tag for tag in own if 0 < history.tagged(tag) < attempt.version)
+    return tuple(sorted({*attempt.lost, *rolled_back}))
 
 
 def has_rolled_out(attempt: Attempt, releases_of: Releases) -> bool:

@@ -107,6 +107,8 @@ class PushTable(TimedPart):
             order = min(wanted.began or order, order)
             wins = (pair for one in self._attempts.of_name(name) for pair in one.wins.items())
             lost = _present((tag for tag, won_at in wins if won_at > order), history)
+        elif self._is_awaited(earlier):
+            order, lost = earlier.order, push_order.lost_by(earlier, history)
         else:
             order, lost = earlier.order, earlier.lost
         if wanted.existing:
@@ -148,9 +150,12 @@ class PushTable(TimedPart):
             return None
         return found
 
+    def _is_awaited(self, attempt: Attempt) -> bool:
+        """Whether the fate of its release decides what a repeat of ``attempt`` may do."""
+        return attempt.step == Step.COMMITTED and self._features.rolled_out_pushes
+
     def _has_rolled_out(self, attempt: Attempt) -> bool:
-        is_awaited = attempt.step == Step.COMMITTED and self._features.rolled_out_pushes
-        return is_awaited and push_order.has_rolled_out(attempt, self._releases_of)
+        return self._is_awaited(attempt) and push_order.has_rolled_out(attempt, self._releases_of)
 
     def _has_other_meta(self, attempt: Attempt, meta: str) -> bool:
         """Whether the version of ``attempt`` is published, and ``meta`` asks for another one."""

@@ -1,4 +1,4 @@
-"""Draws jobs that change one data set, and interleaves their steps. Any job may be refused."""
+"""Draws jobs that change one data set, and interleaves their steps."""
 
 import tempfile
 from contextlib import ExitStack, suppress

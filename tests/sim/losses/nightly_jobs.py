@@ -3,6 +3,7 @@
 import random
 import tempfile
 from contextlib import suppress
+from dataclasses import replace
 from itertools import count
 from pathlib import Path
 
@@ -38,6 +39,11 @@ class NightlyWorld(World):
             return load(switch, cancel)
 
         return run
+
+    def _after_write(self, sent, reply):
+        if sent.op == "publish":  # the undo of a bare name is no commit of its job
+            sent = replace(sent)
+        super()._after_write(sent, reply)
 
     def pass_day(self):
         """All leases end, so the agents come back as after an outage."""

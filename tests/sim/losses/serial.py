@@ -1,4 +1,4 @@
-"""What jobs may do to the tags of a data set, written from docs/reading.md.
+"""What jobs may and must do to the tags of a data set, written from docs/reading.md.
 
 Files are a dict from path to bytes, and ``tags`` a dict from tag to version number.
 """
@@ -38,8 +38,12 @@ class Serial:
         self.rolled_back = defaultdict(set)  # by tag
         self.works, self.first_saw, self.replaced = {}, {}, {}  # by job
         self.has_held = set()  # the jobs whose tags have had their result since they began
+        self.contested = set()  # the jobs that another's change gives a reason to fail
 
     def began(self, job, work, retry_of=None):
+        tries = {one for one, other in self.works.items() if other[:3] == work[:3]}
+        if tries & self.contested:
+            self.contested.add(job)
         self.works[job] = work
         self.first_saw[job] = self.first_saw.get(retry_of) or {**self.tags}
         self._note_results()
@@ -50,7 +54,21 @@ class Serial:
             if all(one is not None and applied(work, one) == one for one in present):
                 self.has_held.add(job)
 
-    def moved_by_hand(self, tags):
+    def _note_change(self, tags, by=None):
+        """The tags are about to become ``tags``, through the job ``by`` or by hand."""
+        is_revert = by is not None and self.works[by].base is None
+        for job, work in self.works.items():
+            old, new = (self.files.get(one.get(work.base), {}) for one in (self.tags, tags))
+            changed = {path: None for path, _ in old.items() ^ new.items()}
+            if work.base is None:
+                is_hit = is_revert or tags != self.tags
+            else:
+                is_hit = not changed.items() <= applied(work, changed).items()
+            if is_hit and job != by:
+                self.contested.add(job)
+
+    def moved_by_hand(self, tags, by=None):
+        self._note_change(tags, by)
         for tag, version in tags.items():
             before = self.jobs_in[self.tags.get(tag)]
             if version < self.tags.get(tag, 0):
@@ -76,6 +94,7 @@ class Serial:
             for tag, old in before.items():
                 self._check_tag(job, tag, old, sources, result)
         self.jobs_in[version] |= {job}.union(*(self.jobs_in[one] for one in sources))
+        self._note_change(tags, job)
         self.replaced[job], self.tags = before, tags
         self._note_results()
 
@@ -98,10 +117,13 @@ class Serial:
             if version != self.tags[tag] and self.works[job].base is not None:
                 former = self.files.get(self.replaced[job].get(tag))
                 require(self.files[version] == former, "undid the work of another job", tag, former)
-        self.moved_by_hand(tags)
+        self.moved_by_hand(tags, job)
 
     def acknowledged(self, job):
         require(job in self.has_held, "acknowledged, but not applied", self.works[job])
 
     def refused(self, job):
         require(job not in self.replaced, "refused, but applied", self.works[job])
+        work = self.works[job]
+        has_other_tags = work.base is not None and (self.tags.keys() & work.tags) - {work.base}
+        require(job in self.contested or has_other_tags, "refused without a conflict", work)

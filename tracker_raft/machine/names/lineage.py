@@ -9,7 +9,8 @@ Rules
 * A tag is *behind* a version if it names an ancestor, and has *given up* no version in between. A
   tag gives up the versions from which it is rolled back. That does not concern other tags.
 * A job that undoes itself gives up only the version that it has made. That version is *withdrawn*:
-  a tag that is left there counts as naming the version before. The next commit of it ends that.
+  a tag that is left there counts as naming the version before. That ends when somebody pushes or
+  tags it again.
 * The newest version carries the work of untagged jobs on the bare name, for as long as each new
   version builds on one that has it.
 """
@@ -154,7 +155,7 @@ def tag_moved(history: VersionHistory, tag: str, version: int) -> Sequence[Versi
     former = history.tagged(tag)
     left, line = descent_of(history, former), {one.version for one in line_of(history, former)}
     given_up = {one for one in line if one > version}
-    if (tag, version) in left.returns:
+    if is_return := (tag, version) in left.returns:
         given_up &= {former} if left.stands_for else set()
     taken = {one.version for one in line_of(history, version)}
 
@@ -166,6 +167,8 @@ def tag_moved(history: VersionHistory, tag: str, version: int) -> Sequence[Versi
             one = _changed(one, given_up=(*sorted({*was.given_up} - {tag}),))
         if one.version == former and was.returns:
             one = _changed(one, returns=tuple(pair for pair in was.returns if pair[0] != tag))
+        if one.version == version and was.stands_for and not is_return:
+            one = _changed(one, stands_for=0)
         is_adopted = one.version == version > former and was.maker == Maker.BARE_PUSH
         return _changed(one, former) if is_adopted and parent_in(one.about) in {0, *line} else one
 

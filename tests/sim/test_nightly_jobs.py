@@ -1,0 +1,357 @@
+"""A push conflicts only with another's change: a short search of nights, and stories."""
+
+from dataclasses import replace
+
+import pytest
+
+from peer.pushing import NotPushed, NotRolledOut, PushRequest, run
+from peer.pushing.request import NOTHING
+from tests.sim.losses.due import Blocked
+from tests.sim.losses.nightly_jobs import UNDOES, NightlyWorld, run_nights
+from tracker_raft.errors import BadRequest, Conflict, Unsupported
+from tracker_raft.machine.placement.rollouts import releases
+from tracker_raft.versions import NEWEST
+
+pytestmark = pytest.mark.full
+each_version = pytest.mark.parametrize("world", [8, 9, NEWEST], indirect=True)
+with_jobs = pytest.mark.parametrize("world", [9, NEWEST], indirect=True)
+
+
+@pytest.mark.parametrize("seed", [1, 3, 5])
+def test_the_next_good_run_needs_no_operator(seed):
+    run_nights(seed, 14)
+
+
+@pytest.mark.extended
+@pytest.mark.seconds(40)
+@pytest.mark.parametrize("seed", [2, 7])
+def test_sixty_nights_need_no_operator(seed):
+    run_nights(seed)
+
+
+def test_the_search_notices_the_refusals_of_older_trackers():
+    with pytest.raises(Blocked, match="--anew"):
+        run_nights(17, 5, cluster_version=9)
+
+
+@pytest.fixture
+def world(request, tmp_path):
+    """The tags ``latest`` and ``old`` have v1, with the file ``a``."""
+    with NightlyWorld(tmp_path, getattr(request, "param", NEWEST)) as world:
+        done(world, "a", None, "latest old")
+        yield world
+
+
+def files(text):
+    return {one.partition("=")[0]: one.encode() for one in text.split()}
+
+
+def push(world, text, base="d@latest", tags="latest", name="d", **options):
+    world.run(1)
+    return world.start(files(text) or NOTHING, name, base=base, tag=tags.split(), **options)
+
+
+def done(*arguments, **options):
+    ended = push(*arguments, **options)
+    assert ended.error is None
+    return ended.pushed
+
+
+def refusal(*arguments, **options):
+    error = push(*arguments, **options).error
+    assert isinstance(error, Conflict)
+    return str(error)
+
+
+def undone(*arguments, **options):
+    assert isinstance(push(*arguments, **UNDOES, **options).error, NotRolledOut)
+
+
+def place(world, reference="d@latest"):
+    world.operator.place(reference, at_once=1)
+    assert world.run(20, lambda: world.operator.rollout(reference).last_good)
+
+
+def tags_of(world):
+    return dict(world.operator.lookup("d").tags)
+
+
+# -- unchanged runs -------------------------------------------------------------------------------
+
+
+@each_version
+@pytest.mark.parametrize("step", ["stage", "commit_stage"])
+def test_a_job_that_changes_nothing_overtakes_nobody(world, step):
+    slow = push(world, "new", None, stands_at=step)
+    done(world, "", remove="tmp")
+    slow.go_on()
+    assert world.files_at("d@latest") == files("new")
+
+
+@pytest.mark.parametrize("step", ["stage", "commit_stage"])
+@pytest.mark.parametrize(
+    ("base", "tags", "wins"),
+    [(None, "old", False), (None, "latest", True), (None, "", True), ("d", "latest run", False)],
+)
+def test_an_unchanged_push_wins_only_what_it_names(world, step, base, tags, wins):
+    slow = push(world, "new", None, stands_at=step)
+    done(world, "a", base, tags)
+    slow.go_on()
+    assert world.files_at("d@latest") == files("a" if wins else "new")
+
+
+# -- repeats --------------------------------------------------------------------------------------
+
+
+def release_late(world):
+    place(world)
+    world.is_loading = True
+    assert isinstance(push(world, "b", None, wait=True).error, NotRolledOut)
+    world.is_loading = False
+    assert world.run(20, lambda: world.operator.rollout("d@latest").last_good == 2)
+
+
+@pytest.mark.parametrize("later", ["c", "cdefghij"], ids=["remembered", "forgotten"])
+def test_a_push_is_finished_once_its_rollout_completes(world, later, monkeypatch):
+    monkeypatch.setattr(releases, "RELEASES_KEPT", 6)
+    release_late(world)
+    for text in later:
+        done(world, text, None, wait=True)
+    done(world, "b", None)
+
+
+def test_a_push_that_was_rolled_back_stays_unfinished(world):
+    release_late(world)
+    world.operator.undo_rollout("d@latest")
+    assert "--anew" in refusal(world, "b", None)
+    done(world, "fix", None)
+    assert "--anew" in refusal(world, "b", None)
+    done(world, "b", None, anew=True)
+
+
+@with_jobs
+@pytest.mark.parametrize("other", ["c", "a=corrected"])
+def test_a_repeat_ignores_its_own_undo_but_no_correction(world, other):
+    place(world)
+    done(world, "a=2", wait=True)
+    world.is_sick = True
+    undone(world, "a=3", tags="latest old")
+    world.is_sick = False
+    done(world, other)
+    assert (push(world, "a=3", tags="latest old").error is None) == (other == "c")
+
+
+# -- undos ----------------------------------------------------------------------------------------
+
+
+@each_version
+def test_the_undo_of_a_job_returns_its_tags_and_removes_new_ones(world):
+    place(world)
+    undone(world, "broken", tags="run latest old")
+    assert tags_of(world) == {"latest": 1, "old": 1}
+    done(world, "b", tags="run latest old")
+
+
+def test_a_lost_reply_to_the_commit_leaves_the_undo_whole(world):
+    place(world)
+    job = push(world, "broken", tags="run latest old", stands_at="commit_stage", **UNDOES)
+    losses = ["unanswered"]
+    job.client.fails = lambda one: losses.pop() if losses and one.op == "commit_stage" else None
+    job.go_on()
+    assert tags_of(world) == {"latest": 1, "old": 1}
+
+
+def test_an_undo_leaves_a_tag_that_another_job_has_moved(world):
+    place(world)
+    job = push(world, "broken", tags="latest old", stands_at="end_stage", **UNDOES)
+    done(world, "b", "d@old", "old")
+    job.go_on()
+    assert tags_of(world) == {"latest": 1, "old": 3} and "d@old was not moved" in str(job.error)
+    assert "d@old" in refusal(world, "c", tags="latest old")
+
+
+def test_an_undo_removes_a_placed_tag_that_the_job_has_created(world):
+    world.operator.place("d@new", at_once=1, ahead=True)
+    undone(world, "broken", tags="latest new")
+    assert tags_of(world) == {"latest": 1, "old": 1}
+    done(world, "b", tags="latest new", **UNDOES)
+
+
+@pytest.mark.parametrize("placed", ["d@latest", "d@old", "d"])
+@pytest.mark.parametrize("base", ["d@latest", "d"])
+def test_a_tag_that_was_behind_returns_and_advances_again(world, placed, base):
+    place(world, placed)
+    done(world, "b index=2")
+    world.run(10)
+    for night in "34":
+        undone(world, f"broken index={night}", base, "latest old")
+        assert tags_of(world) == {"latest": 2, "old": 1}
+    done(world, "index=5", base, "latest old", **UNDOES)
+    assert world.files_at("d@old") == files("a b index=5")
+
+
+@pytest.mark.parametrize("base", ["d@latest", "d@old"])
+def test_a_killed_undo_blocks_no_job(world, base):
+    place(world)
+    push(world, "broken", base, "latest run old", stands_at="untag", **UNDOES).kill()
+    assert "has undone" in done(world, "b", base, "latest run old").warning
+    assert world.files_at("d@old") == files("a b")
+
+
+def test_an_undone_version_that_is_tagged_again_is_protected(world):
+    place(world)
+    undone(world, "broken")
+    world.operator.tag("d", "old", 2)
+    assert "'broken'" in refusal(world, "b", tags="latest old")
+
+
+def test_the_undo_of_a_promotion_withdraws_no_work_of_others(world):
+    place(world, "d@old")
+    done(world, "b broken")
+    undone(world, "a", tags="old")
+    done(world, "", tags="latest old", remove="broken")
+    assert world.files_at("d@old") == files("a b")
+
+
+# -- the history of each reference ----------------------------------------------------------------
+
+
+@each_version
+@pytest.mark.parametrize("upgrades", [False, True])
+def test_a_rollback_concerns_only_its_own_tag(world, upgrades):
+    done(world, "b", tags="latest stable", remove="a")
+    world.operator.tag("d", "stable", 1)
+    if upgrades:
+        world.trackers.upgrade()
+    done(world, "c", keep=1)
+    assert "d@stable" in refusal(world, "e", tags="latest stable")
+    done(world, "e", tags="latest old")
+
+
+def test_untagged_pushes_continue_the_history_of_their_references(world):
+    world.operator.tag("d", "latest", done(world, "b", None, "").version)
+    done(world, "c", "d", "old")
+    done(world, "e", None, "")
+    done(world, "f", "d", "old")
+
+
+@pytest.mark.parametrize("keep", [None, 1])
+def test_a_tagged_job_drops_no_files_of_untagged_jobs(world, keep):
+    for text in "bc":
+        done(world, text, "d", "", keep=keep)
+    for flags in ({}, {"replace": True}, {"anew": True}, {"expect": 1}):
+        said = refusal(world, "a=fix", "d@old", "old", **flags)
+        assert "'b'" in said and "--replace" not in said
+    done(world, "a=fix", "d@old", "old", name="other")
+    done(world, "e", "d", "latest")
+    assert "'b'" in refusal(world, "a=fix", "d@old", "old")
+    assert "lacks 'b'" in done(world, "a=fix", "d@old", "old", anew=True).warning
+    for tag in ("latest", "old"):
+        assert not done(world, "f", f"d@{tag}", tag).warning
+
+
+def test_the_bare_name_is_guarded_until_the_commit(world):
+    slow = push(world, "a=fix", "d@old", "old", stands_at="stage")
+    done(world, "b", "d", "")
+    slow.go_on()
+    assert isinstance(slow.error, Conflict) and world.files_at("d") == files("a b")
+
+
+def test_trackers_guard_the_bare_name_for_an_older_client(world):
+    slow = push(world, "a=fix", "d@old", "old", stands_at="stage")
+    done(world, "b", "d", "")
+    call = slow.client.call
+    slow.client.call = lambda one, **options: call(
+        replace(one, bare_job=None) if one.op == "commit_stage" else one, **options
+    )
+    slow.go_on()
+    assert isinstance(slow.error, Unsupported)
+
+
+def test_an_untagged_job_that_only_removes_blocks_nobody(world):
+    done(world, "b")
+    done(world, "", "d", "", remove="a")
+    done(world, "c", "d@old", "old")
+
+
+@each_version
+def test_a_forgotten_tag_blocks_no_later_job(world):
+    done(world, "b", tags="")
+    assert "--base d@v2" in done(world, "c").warning
+    done(world, "e", "d@v2", "")
+    assert world.files_at("d") == files("a b e")
+
+
+def test_a_wait_names_the_forgotten_tag(world):
+    place(world)
+    error = push(world, "b", tags="", wait=True).error
+    assert isinstance(error, NotPushed) and str(error).endswith("add --tag latest")
+
+
+# -- replace --------------------------------------------------------------------------------------
+
+
+@each_version
+def test_replace_drops_only_what_the_first_try_saw(world):
+    done(world, "labels", name="e")
+    done(world, "b", remove="a")
+    assert "add --replace" in refusal(world, "labels", name="e")
+    done(world, "labels", name="e", replace=True)
+    slow = push(world, "labels=2", name="e", replace=True, stands_at="commit_stage")
+    done(world, "theirs", "e@latest", name="e")
+    slow.go_on()
+    assert "--replace --anew" in str(slow.error)
+    done(world, "labels=2", name="e", replace=True, anew=True)
+    assert world.files_at("e@latest") == files("b labels=2")
+
+
+def test_a_repeat_replaces_its_own_result(world):
+    push(world, "labels", name="e", replace=True, stands_at="end_stage").kill()
+    done(world, "b", remove="a")
+    done(world, "labels", name="e", replace=True)
+
+
+def test_the_cure_for_a_tag_past_a_pinned_base_works(world):
+    done(world, "b", "d@old", "old")
+    done(world, "c")
+    assert "--base d@v3 --replace" in refusal(world, "e", "d@v1", "latest old")
+    done(world, "e", "d@v3", "latest old", replace=True)
+
+
+def test_replace_needs_a_base():
+    with pytest.raises(BadRequest, match="needs --base"):
+        PushRequest("path", "d", replace=True)
+
+
+# -- copies ---------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(("version", "local"), [(8, ""), (9, ""), (NEWEST, ""), (NEWEST, "h0")])
+def test_a_job_keeps_the_copies_of_its_base(tmp_path, monkeypatch, version, local):
+    monkeypatch.setattr(run, "_local_agent", lambda *_: {"peer": local})
+    with NightlyWorld(tmp_path, version, hosts=3) as world:
+        done(world, "a", None, copies=3)
+        for text in "ab":
+            assert not done(world, text).warning
+            assert world.operator.copies("d@latest").wanted == 3
+        assert len(done(world, "c", name="e").holders) == 2
+        assert len(done(world, "c", copies=1).holders) == 1
+
+
+@pytest.mark.parametrize("fault", ["stops", "dies", "fails"])
+def test_too_few_hosts_for_the_copies_of_the_base_only_warn(tmp_path, fault):
+    with NightlyWorld(tmp_path, hosts=3) as world:
+        done(world, "a", None, copies=3)
+        host = world.hosts["h2"]
+        if fault == "fails":
+            host.distrusts |= {(f"d@v{number}", number) for number in (2, 3)}
+        elif fault == "stops":
+            host.stop(1000)
+        else:
+            host.crash(None, 1000)
+            world.run(30)  # its lease ends during the job
+        assert "2 of its base's 3 copies" in done(world, "b").warning
+        host.distrusts.clear()
+        host.heal()
+        world.run(10)
+        assert len(done(world, "c").holders) == 3
