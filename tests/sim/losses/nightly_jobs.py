@@ -45,6 +45,10 @@ class NightlyWorld(World):
             sent = replace(sent)
         super()._after_write(sent, reply)
 
+    def _acknowledged(self, job):
+        if job.error is None:  # retention may drop an undone version before its push has ended
+            super()._acknowledged(job)
+
     def pass_day(self):
         """All leases end, so the agents come back as after an outage."""
         self.pass_time(DAY_S)
