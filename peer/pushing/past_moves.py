@@ -33,6 +33,10 @@ def changes_of(client: TrackerClient, name: str, pause: Callable[[float], object
     return found
 
 
+def was_tagged(changes: Iterable[Change], version: int) -> bool:
+    return any(one.tag and one.file.version == version for one in changes)
+
+
 def has_passed(changes: Iterable[Change], base: tuple[str, int], other: tuple[str, int]) -> bool:
     """Whether only pushes have taken the tag ``base`` from the version of the tag ``other`` to its
     own, and ``other`` has never been further. Each is a tag with its version. Pure."""

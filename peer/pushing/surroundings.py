@@ -11,7 +11,7 @@ from peer.content.edits import Edits, Files, files_of
 from peer.content.manifest import Manifest
 from peer.pushing import bare_name
 from peer.pushing.interfaces import PushingPeer
-from peer.pushing.past_moves import changes_of, has_passed
+from peer.pushing.past_moves import changes_of, has_passed, was_tagged
 from peer.pushing.request import PushRequest
 from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.protocol.changes import Change
@@ -87,5 +87,8 @@ class Surroundings:
             bare_name.require_kept(newest, dropped(None), lineage, self._files_of_version)
         elif not is_derived and bare_name.may_have_work(newest, lineage):
             with suppress(P2PError):
-                return bare_name.warning(newest, dropped(WARNING_S))
+                if newest.version in lineage.recorded or not was_tagged(
+                    self._changes, newest.version
+                ):
+                    return bare_name.warning(newest, dropped(WARNING_S))
         return ""

@@ -386,6 +386,13 @@ def push_is_repeated_after_its_rollout(log):
     log.write(publish("m", "1", replace=True) | {"expected_newest": 4})
 
 
+@story(9)
+def published_job_begins_again(log):
+    push, terms = ("m", content("1"), 1), {"job": content("job"), "without_copies": True}
+    log.write(begin := ops.BeginJob("m", terms["job"]))
+    log.write(ops.Stage(*push, 10, 100, 524_288, **terms), ops.CommitStage(*push, **terms), begin)
+
+
 @story(6)
 def way_back_gives_way(log):
     log.write(ops.SetRetention(1))

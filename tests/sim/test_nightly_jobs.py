@@ -149,7 +149,7 @@ def test_the_undo_of_a_job_returns_its_tags_and_removes_new_ones(world):
     place(world)
     undone(world, "broken", tags="run latest old")
     assert tags_of(world) == {"latest": 1, "old": 1}
-    done(world, "b", tags="run latest old")
+    assert not done(world, "b", tags="run latest old").warning
 
 
 def test_a_lost_reply_to_the_commit_leaves_the_undo_whole(world):
