@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from selectors import DefaultSelector
 
+from peer.pushing import bare_name
 from tests.defects import corrections as without
 from tests.defects.corrections import both, instead, never
 from tests.defects.defect import ByFleet, BySimulation, ByTest, Covered, Defect
@@ -1107,6 +1108,16 @@ RECORD: dict[str, dict[str, Defect]] = {
             "2026-12-26",
             TRIAL,
             ByFleet("gc-gives-up"),
+        ),
+        "old-tag-takes-the-bare-name": Defect(
+            "A job on an old tag became the newest version, without the files of untagged jobs.",
+            "2027-01-01",
+            TRIAL,
+            ByTest(
+                never(bare_name, "require_kept"),
+                "sim/test_nightly_jobs.py::test_the_bare_name_is_guarded_until_the_commit",
+                "Conflict",
+            ),
         ),
     },
 }

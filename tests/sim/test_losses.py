@@ -1,17 +1,16 @@
 """Nothing is lost that nobody asked to delete: a short search, and stories under its oracle."""
 
-from contextlib import ExitStack
-from random import Random
-
 import pytest
 
 from peer.agent.fetches import Fetches
 from tests.sim.fleet.turns import wait_until
-from tests.sim.fleet.versions import SIZE, read
+from tests.sim.fleet.versions import read
 from tests.sim.losses.commands import Commands
 from tests.sim.losses.oracle import Lost
 from tests.sim.losses.seeded import search
-from tests.sim.losses.world import BROKEN, World
+from tests.sim.losses.steps import attempt, killed, listed, model, push, stored
+from tests.sim.losses.steps import fleet as fleet
+from tests.sim.losses.world import BROKEN
 from tracker_raft.errors import Conflict
 from tracker_raft.machine.names import backed_up
 from tracker_raft.protocol import commands
@@ -23,42 +22,6 @@ from tracker_raft.versions import NEWEST
 @pytest.mark.parametrize("number", range(1, 9))
 def test_no_sequence_of_commands_loses_data(number):
     search(Commands, number, examples=5, steps=12)
-
-
-@pytest.fixture
-def fleet(tmp_path):
-    def make(*places, version=NEWEST, placed=False):
-        world = ends.enter_context(World(tmp_path / "fleet", places, version))
-        if placed:
-            world.operator.place("m@stable", at_once=1, ahead=True)
-        return world
-
-    with ExitStack() as ends:
-        yield make
-
-
-def model(number, **more):
-    return {"weights": Random(number).randbytes(SIZE - 1000), **more}
-
-
-def attempt(world, files, name="m", **options):
-    job = world.start(files, name, **options)
-    world.run(8)
-    return job
-
-
-def push(world, files, name="m", **options):
-    job = attempt(world, files, name, **options)
-    assert job.error is None
-    return job.pushed
-
-
-def listed(world, name="m"):
-    return [one.version for one in world.operator.versions(name)]
-
-
-def stored(world):
-    return sorted(number for _, number in world.oracle.before.stored)
 
 
 @pytest.mark.full
@@ -273,13 +236,6 @@ def test_a_tag_that_moves_while_the_backup_is_written_keeps_its_version(fleet):
     world.operator.call(commands.NoteBackup(1, index))
     world.run(40)
     assert stored(world) == [1, 2]
-
-
-def killed(world, files, **options):
-    job = attempt(world, files, stands_at="commit_stage", **options)
-    world.run(15)
-    job.kill()
-    world.run(100)
 
 
 @pytest.mark.full

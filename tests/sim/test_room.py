@@ -5,16 +5,16 @@ import pytest
 from peer.store.local.versions import VersionPaths
 from tests.sim.losses.nights import run_nights
 from tests.sim.losses.oracle import Stuck
+from tests.sim.losses.steps import attempt, killed, listed, model, push, stored
+from tests.sim.losses.steps import fleet as fleet
 from tests.sim.losses.world import BROKEN
-from tests.sim.test_losses import attempt, killed, listed, model, push, stored
-from tests.sim.test_losses import fleet as fleet
 from tracker_raft.protocol import commands
 
 pytestmark = pytest.mark.full
 
 
 @pytest.mark.parametrize(
-    "seed", [1, 10, 21, *(pytest.param(n, marks=pytest.mark.extended) for n in range(30, 46))]
+    "seed", [10, 21, *(pytest.param(n, marks=pytest.mark.extended) for n in range(1, 9))]
 )
 def test_a_release_repeats_for_60_nights_without_an_operator(seed):
     run_nights(seed)

@@ -9,6 +9,7 @@
 * :mod:`nightly_jobs` repeats fixed command lines among faults, and :mod:`due` says which must
   succeed.
 * :mod:`workers` starts, forks and ends the workers of Python servers during releases.
+* :mod:`steps` has the steps of written stories.
 * :mod:`seeded` runs one of those state machines as a short test.
 
 ``python -m tests.sim.losses --help`` searches for longer.
