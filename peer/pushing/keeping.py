@@ -18,6 +18,7 @@ from tracker_raft.protocol.commands import (
     SetOwnRetention,
 )
 from tracker_raft.protocol.failure_codes import FailureCode
+from tracker_raft.protocol.reasons import Reason
 from tracker_raft.support.output.units import size
 
 ASK_S: Final = 2.0
@@ -64,7 +65,14 @@ def taking_the_room(client: TrackerClient, name: str, hosts: Iterable[RolloutHos
     """Say which versions fill the hosts that have no room, or return empty text."""
     full = [one.peer for one in hosts if one.has_failed_with(FailureCode.NO_ROOM)][:HOSTS_ASKED]
     with suppress(P2PError):
-        return listed(in_the_way((o for peer in full for o in staying_on(client, peer, ())), name))
+        found = in_the_way((o for peer in full for o in staying_on(client, peer, ())), name)
+        old = [one.version for one in found if one.reasons == [Reason.RUNNING, Reason.SURPLUS]]
+        return listed(found) + (
+            f". {old[0]} stays for a host that last ran it. If 'p2p-cluster agents' shows that "
+            f"host as gone, 'p2p-cluster drain HOST' frees the room"
+            if old
+            else ""
+        )
     return ""
 
 
@@ -89,29 +97,14 @@ def misfit(client: TrackerClient, record: FileRecord, agents: Sequence[str], cop
     if not record.size or not 0 < copies <= len(rooms):
         return ""
     slots = [rooms[at % len(rooms)] // record.size for at in range(len(agents))]
-    fit = fitting(slots, copies)
-    # Hosts can share the versions of a failed release, which need only one copy each.
-    lacks_way_back = fit > kept and sum(slots) == kept + 1 and _is_placed(client, record.name)
-    if fit > kept and not lacks_way_back:
+    if (fit := fitting(slots, copies)) > kept:
         return ""
     keep = max(1, fit - BESIDE)
-    cure = (
-        f"Push with --keep {keep} (keep={keep})"
-        if fit > 1 + lacks_way_back
-        else "Give the agents larger stores"
-    )
+    cure = f"Push with --keep {keep} (keep={keep})" if fit > 1 else "Give the agents larger stores"
     if (tagged := len({version for _, version in record.tags})) > kept:
         cure = f"{tagged} tagged versions stay; free old ones with 'p2p-cluster untag NAME@TAG'"
     return (
         f"retention keeps {kept} version{'s' * (kept > 1)} of {record.name}, and a push needs room "
-        f"for one more{', beside the version that an undo returns to' * lacks_way_back}. "
-        f"The stores have room for about {max(fit, 1)} of {size(record.size)}, "
+        f"for one more. The stores have room for about {max(fit, 1)} of {size(record.size)}, "
         f"unless they share files. {cure}"
     )
-
-
-def _is_placed(client: TrackerClient, name: str) -> bool:
-    with suppress(P2PError):
-        placed = client.placements(name, deadline_s=ASK_S)
-        return any(one.name.partition("@")[0] == name for one in placed)
-    return False

@@ -110,10 +110,9 @@ class Undoing:
             if left := ", ".join(f"{record.name}@{tag}" for tag in unplaced):
                 self.said.append(f"Not placed, and so not moved back: {left}")
             return
-        restored = self.undone[0].file.version if self.undone else 0
         for tag in filter(self.job.before.__contains__, unplaced):
             try:
-                self.said.append(self._patiently(partial(self.job.return_tag, tag, restored)))
+                self.said.append(self._patiently(partial(self.job.return_tag, tag)))
             except Cancelled:
                 raise
             except P2PError as error:
@@ -130,7 +129,7 @@ class Undoing:
             raise Conflict(f"another job has released v{version} again")
         tag = reference.partition("@")[2]
         if self.job is not None and self._is_new_tag(reference):
-            self.said.append(self._patiently(partial(self.job.return_tag, tag, 0)))
+            self.said.append(self._patiently(partial(self.job.return_tag, tag)))
             self._removed.append(reference)
             return
         goal, skipped = self._goal(found, releases, record)

@@ -217,7 +217,7 @@ class UrlPublication:
             if self._needs_no_push(newest) and self._is_served(newest):
                 renew_marks(client, newest, self.url, listed)
                 return self._tagged(newest)
-            is_proved = all(one.digest for one in listed)
+            is_proved = not self.sha256 and all(one.digest for one in listed)
             if is_proved and newest.origin == self.url and not self._has_agents():
                 return _only_at_origin(self._tagged(newest))
         meta = self._meta(origin_note(self.url, listing_id(listed)))

@@ -40,9 +40,9 @@ class Withdrawal:
             version = self.record.name, self.record.version, bytes(self.record.content)
             self.client.call(Withdraw(*version, self.base * self.is_own, tag, goal))
 
-    def return_tag(self, tag: str, restored: int) -> str:
-        """Move a tag back, or remove it, and return a sentence that says so. ``restored`` is where
-        a placed reference has gone, or 0. Raises :class:`Conflict` if the tag stays."""
+    def return_tag(self, tag: str) -> str:
+        """Move a tag back, or remove it, and return a sentence that says so. Raises
+        :class:`Conflict` if the tag stays, because no version has the work of the other jobs."""
         client, name, version = self.client, self.record.name, self.record.version
         reference, former = f"{name}@{tag}", self.before[tag]
         if not former:
@@ -52,7 +52,7 @@ class Withdrawal:
             return f"{reference} was new, and is removed"
         # Older trackers take a longer way back for a rollback, and would refuse the next job.
         is_far = tag in self.behind and not self.can_announce
-        for goal in filter(None, [0 if is_far else former, self.base, restored]):
+        for goal in filter(None, [0 if is_far else former, self.base]):
             if client.lookup(reference).version != goal:
                 self.announce(tag, goal)
                 try:

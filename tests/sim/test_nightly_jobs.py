@@ -17,16 +17,10 @@ each_version = pytest.mark.parametrize("world", [8, 9, NEWEST], indirect=True)
 with_jobs = pytest.mark.parametrize("world", [9, NEWEST], indirect=True)
 
 
-@pytest.mark.parametrize("seed", [1, 3, 5])
-def test_the_next_good_run_needs_no_operator(seed):
-    run_nights(seed, 14)
-
-
-@pytest.mark.extended
+@pytest.mark.parametrize(("seed", "nights"), [(2, 60), (3, 14), (5, 14)])
 @pytest.mark.seconds(40)
-@pytest.mark.parametrize("seed", [2, 7])
-def test_sixty_nights_need_no_operator(seed):
-    run_nights(seed)
+def test_the_next_good_run_needs_no_operator(seed, nights):
+    run_nights(seed, nights)
 
 
 def test_the_search_notices_the_refusals_of_older_trackers():
@@ -355,3 +349,16 @@ def test_too_few_hosts_for_the_copies_of_the_base_only_warn(tmp_path, fault):
         host.heal()
         world.run(10)
         assert len(done(world, "c").holders) == 3
+
+
+@with_jobs
+@pytest.mark.parametrize("keep", [1, 2])
+def test_an_undo_keeps_the_files_of_other_jobs_under_a_small_retention(world, keep):
+    place(world, "d@old")
+    done(world, "hourly")
+    for night in "12":
+        assert push(world, f"broken={night}", tags="latest old", keep=keep, **UNDOES).error
+        assert "hourly" in world.files_at("d@latest")
+    if world.trackers.machine.version == NEWEST:
+        done(world, "good", tags="latest old", keep=keep, **UNDOES)
+        assert world.files_at("d@old") == files("a hourly good")

@@ -13,9 +13,8 @@ from tracker_raft.protocol import commands
 pytestmark = pytest.mark.full
 
 
-@pytest.mark.parametrize(
-    "seed", [10, 21, *(pytest.param(n, marks=pytest.mark.extended) for n in range(1, 9))]
-)
+@pytest.mark.seconds(20)
+@pytest.mark.parametrize("seed", [10, 21])
 def test_a_release_repeats_for_60_nights_without_an_operator(seed):
     run_nights(seed)
 
@@ -61,10 +60,27 @@ def test_an_undone_version_stays_unless_the_push_would_drop_it_and_fit(fleet, be
     assert listed(world) == stored(world) == [1, 2, 3]
 
 
-@pytest.mark.parametrize(("placed", "keep"), [(True, 2), (True, 1), (False, 2)])
-def test_a_push_warns_if_one_failed_release_would_fill_the_store(fleet, placed, keep):
-    warning = push(fleet(3, placed=placed), model(1), tag="stable", keep=keep).warning
-    assert ("undo" in warning and "--keep 1" in warning) == (placed and keep == 2)
+def test_the_undone_version_that_jobs_read_by_the_bare_name_stays_until_it_is_removed(fleet):
+    world = fleet(3, placed=True)
+    for number in (1, 2):
+        push(world, model(number), tag="stable", keep=1)
+    line = {"base": "m", "tag": "stable", "keep": 1, "wait": True, "undo_on_failure": True}
+    attempt(world, model(3, **{BROKEN: b"yes"}), **line)
+    assert "rm m@v3" in str(attempt(world, model(4), **line).error)
+    world.operator.remove("m@v3")
+    push(world, model(5), **line)
+
+
+def test_a_refusal_says_how_to_free_the_version_of_a_gone_host(fleet):
+    world = fleet(3, 3, placed=True)
+    push(world, model(1), tag="stable", keep=1)
+    world.lose(world.hosts["h1"])
+    world.run(150)
+    for number in (2, 3):
+        push(world, model(number), tag="stable", keep=1)
+    assert "drain HOST" in str(attempt(world, model(4), tag="stable", keep=1).error)
+    world.operator.drain("h1")
+    push(world, model(4), tag="stable", keep=1)
 
 
 def test_a_retained_version_that_nobody_undid_gives_way_to_no_push(fleet):

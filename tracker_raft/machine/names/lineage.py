@@ -17,7 +17,7 @@ Rules
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from typing import Any, Final
 
 from tracker_raft.machine.names.about import descent_in, parent_in, with_descent, with_parent
@@ -56,6 +56,18 @@ def tags_behind(history: VersionHistory, version: int) -> list[str]:
         if named != version and at in line and last_given_up.get(tag, 0) <= at:
             found.append(tag)
     return found
+
+
+def undo_bases(history: VersionHistory, unfinished: Container[int]) -> Iterator[int]:
+    """Yield the bases to which jobs may still return their tags: while their release is
+    ``unfinished``, and then while a tag names their withdrawn version."""
+    tagged = {version for _, version in history.tags}
+    for one in history.kept:
+        descent, base = descent_in(one.about), parent_in(one.about)
+        is_leaving = one.version in tagged and descent.stands_for == base
+        is_job = descent.maker in (Maker.JOB, Maker.BARE_JOB)
+        if base and is_job and (one.version in unfinished or is_leaving):
+            yield base
 
 
 def bare_work(history: VersionHistory, base: int) -> list[tuple[int, int]]:

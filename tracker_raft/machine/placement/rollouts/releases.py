@@ -190,6 +190,14 @@ def latest_of(history: History, version: int) -> ReleaseRow | None:
     return next((one for one in reversed(history) if one.version == version), None)
 
 
+def went_back_from(history: History, version: int) -> bool:
+    """Whether the latest release of a version was undone. It stays marked as halted if the undo
+    has led to a release that never completed."""
+    if (found := latest_of(history, version)) is None:
+        return False
+    return found.state == UNDONE or (found.state == HALTED and history[-1].version < version)
+
+
 def may_pass(history: History, version: int) -> bool:
     """Return whether a lagging host may take a version on its way to the newest release."""
     if not history[-1].floor < version < history[-1].version:

@@ -19,6 +19,7 @@ from tracker_raft.errors import Conflict, LimitReached, NotFound
 from tracker_raft.machine.access.namespaces import NamespaceTable
 from tracker_raft.machine.legacy import completion6
 from tracker_raft.machine.names.about import meta_in
+from tracker_raft.machine.names.lineage import undo_bases
 from tracker_raft.machine.names.reasons import Uses
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.placement.agents.holders import HolderTable
@@ -35,7 +36,7 @@ from tracker_raft.machine.placement.rollouts.events import (
 from tracker_raft.machine.placement.rollouts.limits import LimitTable, halted_keeps_limit
 from tracker_raft.machine.placement.rollouts.members import Members
 from tracker_raft.machine.placement.rollouts.recorder import Recorder, with_passed
-from tracker_raft.machine.placement.rollouts.releases import UNDONE, latest_of
+from tracker_raft.machine.placement.rollouts.releases import latest_of, went_back_from
 from tracker_raft.machine.placement.rollouts.review import Review
 from tracker_raft.machine.placement.rollouts.rollout import Rollout
 from tracker_raft.machine.placement.rollouts.rows import (
@@ -633,8 +634,7 @@ class RolloutTable(Servers):
         return bool(at_it) and all(one.is_halted for one in at_it)
 
     def was_undone(self, name: str, version: int) -> bool:
-        found = (latest_of(one.history, version) for one in self.of_name(name))
-        return any(one is not None and one.state == UNDONE for one in found)
+        return any(went_back_from(one.history, version) for one in self.of_name(name))
 
     def uses(self, name: str) -> Uses:
         """Yield the versions of ``name`` that its rollouts use. Each host of a large fleet may run
@@ -651,6 +651,11 @@ class RolloutTable(Servers):
             if one.good is not None and one.good.before != undo:
                 yield one.good.before, Reason.SURPLUS
         history = self._registry.history(name)
+        unfinished = {one.target.version for one in rollouts if one.target and one.is_open}
+        for base in undo_bases(history, unfinished):
+            tried = filter(None, (latest_of(one.history, base) for one in rollouts))
+            if not any(one.is_given_up for one in tried):
+                yield base, Reason.UNDO
         coming = self.coming(name) - {one.target.version for one in rollouts if one.target}
         running = coming.union(*map(self.review.machines.running, rollouts))
         tagged = running & {version for _, version in history.tags}
