@@ -20,7 +20,7 @@ from peer.transfer.origin.address import KeptAddress
 from peer.transfer.origin.local import LocalOrigin
 from peer.transfer.origin.opening import open_origin
 from peer.transfer.origin.whole import reading_alone
-from tracker_raft.errors import TooLarge
+from tracker_raft.errors import P2PError, TooLarge
 
 pytestmark = pytest.mark.full
 ONE, TWO = (random.Random(seed).randbytes(1_200_000) for seed in range(2))
@@ -88,6 +88,18 @@ def test_a_stated_hash_decides_whatever_the_address(world, has_agent):
     assert [publish(world).created for _ in range(2)] == [True, False]
     assert cdn.sent == len(ONE)
     assert fetched(world) == ONE
+
+
+def test_the_users_hash_does_not_prove_that_the_origin_still_has_the_file(world):
+    def run():
+        with world.peer(world.url) as peer:
+            request, digest = PushRequest("", NAME, "t"), hashlib.sha256(ONE).digest()
+            urls.UrlPublication(peer, request, world.url, sha256=digest).run()
+
+    run()
+    world.server.data = TWO
+    with pytest.raises(P2PError, match="differs from the digest"):
+        run()
 
 
 def test_a_stated_hash_that_the_bytes_lack_decides_nothing(world):
