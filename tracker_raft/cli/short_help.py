@@ -39,7 +39,7 @@ RARE_OPTIONS: Final = {
     "--log-level --log-format",
     "path": f"--signed-by --deadline {_CLUSTER}",
     "push": f"--follow-links --rehash --allow-empty --anew --ask-hosts --remove --expect --on "
-    f"{_SERVING} {_CLUSTER}",
+    f"--replace {_SERVING} {_CLUSTER}",
     "share": f"--advertise --follow-links --rehash {_TUNING} {_CLUSTER}",
     "up": "--authorities --secure --election-timeout --log-format",
 }

@@ -43,7 +43,7 @@ def version_gone() -> VersionGone:
     )
 
 
-_Threads = WeakKeyDictionary[threading.Thread, tuple[bytes, float]]
+_Threads = WeakKeyDictionary[object, tuple[bytes, float]]
 
 
 @dataclass(slots=True)

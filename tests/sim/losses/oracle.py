@@ -45,7 +45,8 @@ class Oracle:
     def look(self, now, *, has_room, may_empty_caches, is_upgraded, expendable):
         before, self.before = self.before, now
         dropped = before.listed - now.listed - self.removed
-        unasked = dropped - self.outdated - (set() if has_room else expendable)
+        expendable = set() if has_room else expendable  # only a full store gives way
+        unasked = dropped - self.outdated - expendable
         require(not unasked, "dropped, though nobody asked", unasked)
         if not is_upgraded:
             return
