@@ -18,7 +18,7 @@ ADVISED_MAX: Final = 32
 """The most contents that the advice considers giving up."""
 _NOT_ADVISED: Final = frozenset({Reason.PINNED, Reason.IN_USE, Reason.RUNNING})
 """A version with one of these reasons is in use, and removing it would free nothing."""
-_DEAREST: Final = Reason.UNDO, Reason.PLACED, Reason.TAGGED
+_DEAREST: Final = Reason.UNDO, Reason.RELEASED, Reason.TAGGED
 
 
 class Staying(NamedTuple):

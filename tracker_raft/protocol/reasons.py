@@ -41,6 +41,7 @@ class Reason(StrEnum):
     PLACED = "placed"
     IN_USE = "in_use"
     TAGGED = "tagged"
+    RELEASED = "released"
     RUNNING = "running"
     UNDO = "undo"
     KEPT = "kept"
@@ -61,19 +62,20 @@ RULES: Final[Mapping[Reason, Rule]] = {
     Reason.PINNED: Rule("pinned"),
     Reason.PLACED: Rule("placed on this host"),
     Reason.IN_USE: Rule("being fetched or read, or a running push builds on it"),
-    Reason.TAGGED: Rule("a tag or a placement names it"),
+    Reason.LENT: Rule("a job has asked for its path within a day", Pressure.ROOM, Rank.LENT),
+    Reason.TAGGED: Rule("a tag names it"),
+    Reason.RELEASED: Rule("a placed reference names it"),
     Reason.RUNNING: Rule("a host runs it, or is about to"),
     Reason.UNDO: Rule("an undo would return to it"),
+    Reason.RETAINED: Rule("among the newest of its name, or this host's latest", Pressure.ROOM),
     Reason.KEPT: Rule("one of the copies that were asked for"),
     Reason.SURPLUS: Rule("the next version of its name may take its room", Pressure.NEXT_VERSION),
-    Reason.RETAINED: Rule("among the newest of its name, or this host's latest", Pressure.ROOM),
-    Reason.BACKUP: Rule("a name or tag of the latest backup needs it", Pressure.ROOM),
-    Reason.LENT: Rule("a job has asked for its path within a day", Pressure.ROOM, Rank.LENT),
     Reason.ONLY_SOURCE: Rule("no other peer or origin has it", Pressure.ROOM, Rank.LAST_COPY),
+    Reason.BACKUP: Rule("a name or tag of the latest backup needs it", Pressure.ROOM),
 }
+"""Programs get the words in this order, which is released."""
 
 _OF_0_8_0: Final = {
-    "released": Reason.TAGGED,
     "handover": Reason.RUNNING,
     "base": Reason.IN_USE,
     "earlier_good": Reason.SURPLUS,

@@ -36,7 +36,7 @@ def test_a_pressure_overrides_only_the_reasons_that_the_manual_names(most):
             assert firm.intersection(reasons) == {*standing(reasons, pressure)}
 
 
-@pytest.mark.parametrize("reason", [Reason.TAGGED, Reason.RUNNING, Reason.UNDO])
+@pytest.mark.parametrize("reason", [Reason.TAGGED, Reason.RELEASED, Reason.RUNNING, Reason.UNDO])
 def test_no_fact_and_no_pressure_takes_the_last_copy_of_a_needed_version(reason):
     for copy, pressure in product(COPIES, Pressure):
         assert not copy.is_last or standing(copy_reasons(copy, [reason]), pressure)
@@ -57,7 +57,7 @@ def test_the_only_source_goes_last():
 
 def test_the_words_of_older_trackers_keep_their_force():
     words = ["released", "handover", "base", "earlier_good", "unknown"]
-    assert in_order(words) == ["in_use", "tagged", "running", "surplus"]
+    assert in_order(words) == ["in_use", "released", "running", "surplus"]
 
 
 def test_a_supplied_file_never_counts_as_inherited():

@@ -643,7 +643,7 @@ class RolloutTable(Servers):
             return
         for one in rollouts:
             target, undo = one.target.version if one.target else 0, self.recorder.way_back(one)
-            yield from ((target, Reason.TAGGED), (undo, Reason.UNDO))
+            yield from ((target, Reason.RELEASED), (undo, Reason.UNDO))
             if not one.is_halted:
                 yield target, Reason.RUNNING
             if one.good is not None and one.good.version != target:
