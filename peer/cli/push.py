@@ -237,7 +237,7 @@ def _wait(job: Push, pushed: Pushed, as_json: bool, *, undoes: bool) -> None:
     ends, because the version stays published."""
     undone: list[Undone] = []
     way_back: tuple[Rollout, ...] = ()
-    is_restored = False
+    is_restored, first = False, pushed.version
 
     def on_undone(done: Undone) -> None:
         undone.append(done)
@@ -267,6 +267,8 @@ def _wait(job: Push, pushed: Pushed, as_json: bool, *, undoes: bool) -> None:
             undo = {"undone": [*map(asdict, undone)], "restored": is_restored} if undoes else {}
             emit_json({**_as_json(pushed), "rollouts": [*map(rollout_json, waits)], **undo})
         else:
+            if pushed.version != first:  # the job has taken a failed job's change out
+                echo_lines(lines(pushed))
             echo_lines(map(headline, (*pushed.rollouts, *way_back)))
         for one in pushed.rollouts:
             warn_of_uncounted(one)

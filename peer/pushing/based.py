@@ -16,7 +16,7 @@ from contextlib import ExitStack, suppress
 from dataclasses import replace
 from typing import Final, NamedTuple
 
-from peer.content.edits import Edits, files_of, matching
+from peer.content.edits import files_of, matching
 from peer.content.manifest import Kind, Manifest
 from peer.files.destination import explained
 from peer.files.listing import SourceFile
@@ -39,7 +39,7 @@ from tracker_raft.errors import BadRequest, Conflict, LimitReached, NotFound, Ou
 from tracker_raft.protocol.batches import NewFile
 from tracker_raft.protocol.commands import BeginJob, FileRecord
 from tracker_raft.protocol.inherited import inherited_text
-from tracker_raft.protocol.staging import bases_unsupported
+from tracker_raft.protocol.staging import bases_unsupported, unexpected
 from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.versions import REASONS_SINCE, Features
@@ -91,6 +91,7 @@ class BasedRelease:
                 _log.warning("%s has nothing to remove that matches %r", request.base, pattern)
         self.piece_bytes = self._base.manifest.piece_bytes
         self._merge = Merge(request, self._base.named)
+        self.is_own_name = self._merge.is_own_name
         self._now = self._look()
         self._seen = self._merge.seen(self._now)
         self._is_new = request.anew or request.expect is not None
@@ -100,6 +101,10 @@ class BasedRelease:
         self._copies = BaseCopies(self._client, request)
         self._doubted: tuple[dict[str, Named], int, bytes] | None = None
         """The references, the base and the result of the first commit whose reply was lost."""
+
+    @property
+    def base_version(self) -> int:
+        return self._base.record.version
 
     def _read(self, reference: str) -> Base:
         """Verify the signature of a version, and fetch its manifest."""
@@ -138,7 +143,7 @@ class BasedRelease:
             named = replace(added.files[0], path=share_name(self._request.path))
             added = Manifest(Kind.TREE, added.piece_bytes, (named,))
         self._own, self._job = Scanned(added, scanned.sources), self._merge.identity(added)
-        edits = Edits(added, self._request.remove)
+        edits = self.edits = self._request.edits(added)
         self._paths = edits.paths_hash(files_of(self._base.manifest))
         try:
             edits.applied(self._base.manifest)
@@ -181,6 +186,8 @@ class BasedRelease:
         elif now[tag] != self._base.named:
             self._base = self._read(self._merge.reference(tag))
             now[tag] = self._base.named
+        if is_repair := self._request.repairs is not None:
+            self._require_unmoved()
         around = self._surroundings()
         if earlier := self._merge.way_around(self._base.named, now, around.lineage):
             self._base = self._read(f"{self._request.name}@v{earlier}")
@@ -199,12 +206,20 @@ class BasedRelease:
         sizes = manifest.size, len(served.encoded), self.piece_bytes
         existing, self._result, self._bare_warning = self._existing(served.id), served.id, ""
         if existing is None and self._merge.followed != "":
-            self._bare_warning = around.check_bare_name(Edits(own, self._request.remove), manifest)
+            self._bare_warning = around.check_bare_name(self.edits, manifest)
+        self._is_independent = is_repair or around.is_independent(self.edits)
         copies, apart = self._copies.plan(base.record, around.lineage.copies, self._apart)
         attempt = self._attempt(existing, inherited, copies)
         found = attempt.begin(NewFile(self._request.name, served.id, *sizes), apart, now_s)
         self._try = attempt
         return found
+
+    def _require_unmoved(self) -> None:
+        """A repair fits only the version for which it was made, so it merges nothing."""
+        expected, own = self._request.expect or 0, self._doubted and self._doubted[2]
+        for tag, one in self._now.items():
+            if one.version != expected and one.content != own:
+                raise unexpected(self._merge.reference(tag), one.version, expected)
 
     def _surroundings(self) -> Surroundings:
         known = {bytes(one.record.content): one.manifest for one in (self._first, self._base)}
@@ -236,6 +251,12 @@ class BasedRelease:
         self._is_new = True
         self._first_try()
 
+    def count_from(self, content: bytes) -> None:
+        """Let a repeat of the job count others' changes from this content, which its undo has
+        published."""
+        self._seen = {tag: content if seen else b"" for tag, seen in self._seen.items()}
+        self._reopen()
+
     def _attempt(
         self, existing: FileRecord | None, inherited: str, copies: int
     ) -> Transaction | Unstaged:
@@ -248,6 +269,8 @@ class BasedRelease:
                 guards={tag: one.content for tag, one in now.items()},
                 behind=self._plan.behind,
                 parent=base.version if self._merge.is_own_name else 0,
+                provisional=request.undo_on_failure,
+                independent=self._is_independent,
             )
             if existing is not None:
                 terms = terms._replace(base=b"", existing=existing.version)
@@ -264,11 +287,15 @@ class BasedRelease:
 
     def _existing(self, content: bytes) -> FileRecord | None:
         """Return the highest version of the references if it has the result already, as after a
-        repeat. A lower one would move tags back."""
+        repeat. A lower one would move tags back. A job that waits prefers the newest version if
+        that is alike, as after the undo of a placed bare name, because only that one rolls out."""
         named = max(self._now.values(), default=NOTHING)
         with suppress(NotFound):
             if named.content == content:
                 record = self._client.lookup(f"{self._request.name}@v{named.version}")
+                newest = self._client.lookup(self._request.name) if self._request.wait else record
+                if (newest.content, newest.meta) == (content, record.meta):
+                    record = newest
                 return record if self._request.meta in ({}, record.meta) else None
         return None
 

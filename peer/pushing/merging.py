@@ -93,7 +93,8 @@ class Merge:
 
     def identity(self, added: Manifest) -> bytes:
         """Return the hash by which the trackers recognise a retry, whose tags may be others."""
-        asked = self._request.base, sorted(self._request.remove), added.encode()
+        request = self._request
+        asked = request.base, sorted([*request.remove, *(request.repairs or ())]), added.encode()
         return hashlib.sha256(msgpack.packb(asked)).digest()
 
     def seen(self, at_start: Mapping[str, Named]) -> dict[str, bytes]:
@@ -132,7 +133,7 @@ class Merge:
     ) -> Plan:
         """Return what to publish. Raises :class:`Conflict`."""
         request, (named, manifest) = self._request, source
-        edits = Edits(added, request.remove)
+        edits = request.edits(added)
         first_tag = (*request.tags, "")[0]
         checked = {
             tag: one
@@ -152,7 +153,7 @@ class Merge:
             result = edits.applied(manifest)
         except Conflict as error:
             raise self._overtaken(self.source(now) or "", named, str(error), first) from None
-        whole = edits if self.is_own_name else Edits(result, request.remove)
+        whole = edits if self.is_own_name else request.edits(result)
         behind, passed = [], []
         for tag, one in checked.items():
             if one == NOTHING or one.content == named.content or tag not in request.tags:
@@ -186,6 +187,12 @@ class Merge:
         if self.is_own_name:
             base = f"{self._request.name}@v{source.version}"
             move = f"If that tag is only behind, first run {quoted_command('tag', base, tag)}. "
+        if self.followed and named.version < source.version:
+            back = quoted_command("tag", f"{self._request.name}@v{named.version}", self.followed)
+            move = (
+                f"If that tag was rolled back, {back} gives up the later versions for "
+                f"{self._request.base} too. {move}"
+            )
         drop = "To drop them, now and in later runs, add --replace"
         if self._is_past(named):
             drop = f"To drop them, push with --base {base} --replace"

@@ -7,7 +7,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import field
 from typing import Final
 
+from peer.content.edits import Edits
 from peer.content.file_filter import compile_patterns
+from peer.content.manifest import Manifest
 from peer.files.scan import share_name
 from peer.files.selection import Selection
 from tracker_raft.client import Rollout, RolloutHost, Undone
@@ -138,6 +140,8 @@ class PushRequest:
     remove: Sequence[str] = ()
     expect: int | None = None
     replace: bool = False
+    repairs: frozenset[str] | None = None
+    """Only a job of :mod:`.repair` has this. It holds the exact paths to remove."""
 
     def __post_init__(self) -> None:
         self._check_base()
@@ -185,6 +189,10 @@ class PushRequest:
             check_int("expect", self.expect, 0, VERSION_MAX)
         if "@" in self.name and (self.base or self.expect is not None):
             raise BadRequest(f"with --base or --expect, push the bare name {self.bare_name!r}")
+
+    def edits(self, added: Manifest) -> Edits:
+        """Return what this job does to a version, if its own files are ``added``."""
+        return Edits(added, self.remove, self.repairs or ())
 
     @property
     def expected(self) -> tuple[str, int]:

@@ -44,6 +44,7 @@ from peer.pushing.keeping import (
     widen_retention,
 )
 from peer.pushing.left_base import BYTES_MIN, LeftBase
+from peer.pushing.repair import FailedJob, Repair
 from peer.pushing.request import NOTHING, NotPushed, NotRolledOut, Pushed, PushRequest
 from peer.pushing.restarts import Remedy, Shortage, expected, is_worth_waiting, takers
 from peer.pushing.staged import Terms, Transaction, push_rules
@@ -440,6 +441,8 @@ class Push:
             if untested := rollouts.unproven(self._client, record, seen):
                 _log.warning("%s", untested)
             return replace(pushed, warning=". ".join(filter(None, [pushed.warning, untested])))
+        if repair := self._repair(pushed, failed):
+            return repair.run(show, on_undone)
         if undoing is not None and failed:
             raise self._undo(undoing, pushed, failed[0], show, on_undone) from error
         found = error.rollout if isinstance(error, RolloutFailed) else None
@@ -450,6 +453,25 @@ class Push:
             what, where, cure = error.lines
             outcome.lines = what, f"{where}. {stands}{left}", cure
         raise outcome from error
+
+    def _repair(self, pushed: Pushed, failed: Sequence[Rollout]) -> Repair | None:
+        """Return the repair that this job makes in place of an undo, if one is due."""
+        undoing, request = self._undoing, self._request
+        if undoing is None or self._based is None or not self._based.is_own_name:
+            return None
+        job = FailedJob(self._peer, request, self._based, pushed, self._patiently, self._further)
+        for one in failed or undoing.had_failed(pushed.rollouts, pushed.record):
+            repair = Repair(job, one, is_own=bool(failed))
+            with suppress(P2PError):  # the undo reports what is wrong with the trackers
+                if self._patiently(repair.is_due):
+                    return repair
+        return None
+
+    def _further(self, request: PushRequest) -> Push:
+        push = Push(self._peer, request, self._agent, cancel=self._event)
+        push._limit, push._limit_s, push._began_s = self._limit, self._limit_s, self._began_s
+        push._cancel = self._cancel
+        return push
 
     def _waiter(self, names: Sequence[str], version: int) -> Waiter:
         return Waiter(self._client, names, self._limit, version=version, has_answered=True)

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from functools import cached_property
+from functools import cache, cached_property
 from typing import Final
 
 from peer.content.edits import Edits, Files, files_of
 from peer.content.manifest import Manifest
-from peer.pushing import bare_name
+from peer.pushing import bare_name, suspects
 from peer.pushing.interfaces import PushingPeer
 from peer.pushing.past_moves import changes_of, has_passed, was_tagged
 from peer.pushing.request import PushRequest
@@ -19,7 +19,7 @@ from tracker_raft.protocol.commands import VERSION_MAX, FileRecord
 from tracker_raft.protocol.jobs import Lineage, ReadLineage
 
 WARNING_S: Final = 5.0
-"""The longest wait for a manifest that only a warning needs."""
+"""The longest wait for a manifest without which the job can go on."""
 
 
 class Surroundings:
@@ -65,6 +65,21 @@ class Surroundings:
             return False
         tags = (one for one in self._base.tags if one[1] == self._base.version)
         return any(has_passed(self._changes, one, (tag, version)) for one in tags)
+
+    def is_independent(self, edits: Edits) -> bool:
+        """Whether the job asks for nothing that a provisional change has done already."""
+        pairs = {(version, parent) for _, version, parent in self.lineage.provisional}
+
+        @cache
+        def files(version: int) -> Files:
+            content = self._client.lookup(f"{self._request.name}@v{version}").content
+            known = self._known.get(content)
+            return files_of(known or self._peer.list_files(content, deadline_s=WARNING_S))
+
+        with suppress(P2PError):
+            changes = (suspects.change(files(parent), files(one)) for one, parent in pairs)
+            return not any(suspects.overlaps(edits, one) for one in changes)
+        return False
 
     def check_bare_name(self, edits: Edits, result: Manifest) -> str:
         """Return a warning about what the bare name loses if ``result`` becomes the newest version,

@@ -76,6 +76,15 @@ class Undoing:
         own = (one for one in rollouts if one.name in self.own and ownership.names(one, record))
         return [*filter(ownership.has_failed, own)]
 
+    def had_failed(self, rollouts: Iterable[Rollout], record: FileRecord) -> list[Rollout]:
+        """Return the ``rollouts`` whose release of this version had failed before this push."""
+        return [
+            one
+            for one in rollouts
+            if (before := self._before.get(one.name)) is not None
+            and all(ownership.names(o, record) and ownership.has_failed(o) for o in (before, one))
+        ]
+
     def why_not(self, found: Rollout | None, record: FileRecord) -> str:
         """Say why the failure of the wait for ``found`` undoes nothing."""
         if found is None or (ownership.names(found, record) and not ownership.has_failed(found)):

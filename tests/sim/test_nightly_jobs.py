@@ -207,6 +207,170 @@ def test_the_undo_of_a_promotion_withdraws_no_work_of_others(world):
     assert world.files_at("d@old") == files("a b")
 
 
+def test_an_unchanged_job_follows_the_undo_of_a_placed_bare_name(world):
+    place(world, "d")
+    undone(world, "broken")
+    assert [one.name for one in done(world, "a", **UNDOES).rollouts] == ["d"]
+
+
+def test_the_cure_for_a_tag_that_an_operator_has_rolled_back_works(world):
+    place(world, "d@old")
+    abandoned(world, "broken", tags="latest old")
+    world.operator.undo_rollout("d@old")
+    assert "rolled back, 'p2p-cluster tag d@v1 latest'" in refusal(world, "b", tags="latest old")
+    world.operator.tag("d", "latest", 1)
+    done(world, "b", tags="latest old", **UNDOES)
+
+
+# -- the undos that later jobs finish -------------------------------------------------------------
+
+
+def abandoned(world, *arguments, **options):
+    push(world, *arguments, stands_at="end_stage", **UNDOES, **options).kill()
+    world.run(5)
+
+
+def untried(world, text):
+    """Return a job whose release another one supersedes before a server has tried it."""
+    world.is_loading = True
+    done(world, "slow")
+    world.run(5)
+    return push(world, text, stands_at="end_stage", **UNDOES)
+
+
+@pytest.mark.parametrize("keep", [None, 1])
+@pytest.mark.parametrize(
+    ("placed", "base", "tags"),
+    [
+        ("d@latest", "d@latest", "latest"),
+        ("d@old", "d@latest", "old latest"),
+        ("d", "d", ""),
+        ("d", "d@latest", "latest"),
+        ("d@latest", "d", "latest"),
+    ],
+)
+def test_a_job_finishes_the_undo_of_a_killed_job(world, placed, base, tags, keep):
+    place(world, placed)
+    done(world, "index=1 mine=1 theirs=1", base, tags, keep=keep, **UNDOES)
+    abandoned(world, "broken index=2 mine=2 theirs=2", base, tags, remove="a")
+    for text in ("theirs=3", "more"):
+        done(world, text, base, tags)
+    pushed = done(world, "b mine=2", base, tags, meta={"night": "3"}, keep=keep, **UNDOES)
+    assert "made v3" in pushed.warning and pushed.meta == {"night": "3"}
+    assert pushed.version == world.operator.rollout(placed).last_good
+    assert (
+        world.files_at(placed) == world.files_at(base) == files("a b index=1 mine=2 theirs=3 more")
+    )
+    if keep:
+        assert {one.version for one in world.operator.versions("d")} - {1} == {2, 7}
+
+
+@pytest.mark.parametrize("text", ["broken=2 b", "broken"], ids=["next", "retry"])
+def test_a_broken_job_undoes_a_killed_job_and_itself(world, text):
+    place(world)
+    abandoned(world, "broken")
+    error = push(world, text, tags="latest run", **UNDOES).error
+    assert error.is_restored and [one.name for one in error.undone] == ["d@latest"]
+    assert world.files_at("d@latest") == files("a") and "run" not in tags_of(world)
+
+
+def test_a_job_can_be_repeated_after_it_has_undone_a_killed_job_and_itself(world):
+    place(world)
+    world.is_sick = True
+    abandoned(world, "a=2")
+    undone(world, "a=3")
+    world.is_sick = False
+    done(world, "a=3", **UNDOES)
+
+
+def test_an_unchanged_job_finishes_the_undo_of_a_killed_job(world):
+    place(world)
+    abandoned(world, "broken")
+    done(world, "a", **UNDOES)
+    assert world.files_at("d@latest") == files("a")
+
+
+@pytest.mark.parametrize(("second", "left"), [("b", "a b c"), ("broken=2", "a c")])
+def test_a_second_killed_job_loses_its_files_only_if_that_is_needed(world, second, left):
+    place(world)
+    abandoned(world, "broken")
+    abandoned(world, second)
+    done(world, "c", **UNDOES)
+    assert world.files_at("d@latest") == files(left)
+
+
+def test_a_killed_job_keeps_its_files_if_the_next_release_works(world):
+    place(world)
+    abandoned(world, "b broken")
+    done(world, "", remove="broken", **UNDOES)
+    assert world.files_at("d@latest") == files("a b")
+
+
+@pytest.mark.parametrize(("first", "second"), [("broken", "b"), ("b", "broken")])
+def test_an_untried_change_stays_out_only_if_that_helps(world, first, second):
+    place(world)
+    job = untried(world, first)
+    done(world, second)
+    job.go_on()
+    world.is_loading = False
+    world.run(10)
+    error = push(world, "c", **UNDOES).error
+    if first == "broken":
+        assert error is None and world.files_at("d@latest") == files("a slow b c")
+    else:
+        assert "has them all again" in str(error) and not error.undone
+        assert world.files_at("d@latest") == files("a slow b c broken")
+
+
+@pytest.mark.parametrize(("text", "remove"), [("b", ()), ("b e", ()), ("", "a")])
+def test_no_job_takes_out_what_a_successful_job_has_asked_for_too(world, text, remove):
+    place(world)
+    abandoned(world, "b broken", remove="a")
+    done(world, text, remove=remove)
+    undone(world, "c")
+    assert world.files_at("d@latest") == files(f"b broken c {text}")
+
+
+def test_no_job_takes_out_the_change_of_a_job_that_asked_for_no_undo(world):
+    place(world)
+    push(world, "broken", wait=True)
+    for text in "bc":
+        assert "Push a correction" in str(push(world, text, **UNDOES).error)
+    assert world.files_at("d@latest") == files("a broken b c")
+
+
+def test_a_successful_job_keeps_its_files_when_they_fail_under_another_tag(world):
+    place(world)
+    place(world, "d@old")
+    done(world, "b", **UNDOES)
+    world.is_sick = True
+    world._loaded.remove(world.operator.lookup("d@latest").content)
+    world.operator.tag("d", "old", 2)
+    world.run(5)
+    undone(world, "c", "d@old", "old")
+    assert "b" in world.files_at("d@old")
+
+
+@pytest.mark.parametrize("step", ["stage", "commit_stage", "end_stage"])
+@pytest.mark.parametrize("is_killed", [False, True])
+def test_a_repair_that_is_killed_or_overtaken_loses_and_blocks_nothing(world, step, is_killed):
+    place(world)
+    abandoned(world, "broken", remove="a")
+    job = push(world, "b", stands_at="end_stage", **UNDOES)
+    job.go_on("check_push")
+    job.go_on(step)
+    assert job.is_standing
+    if is_killed:
+        job.kill()
+        world.run(40)
+        done(world, "c", **UNDOES)
+    else:
+        world.operator.tag("d", "latest", 1)
+        job.go_on()
+        assert isinstance(job.error, NotRolledOut)
+    assert world.files_at("d@latest") == files("a b c" if is_killed else "a")
+
+
 # -- the history of each reference ----------------------------------------------------------------
 
 

@@ -305,6 +305,9 @@ class PushTable(TimedPart):
             parent, descent = _descent(wanted, history, attempt)
             if not is_new:
                 registry.set_lineage(name, lineage.committed_again(history, number))
+            if not wanted.independent:
+                relied = parent if is_new else number, _provisional_for(wanted)
+                registry.set_lineage(name, lineage.relied_on(registry.history(name), *relied))
         else:
             parent, descent = (
                 wanted.parent or max(map(history.tagged, wanted.tags), default=0),
@@ -458,7 +461,15 @@ def _descent(
         if wanted.bare_job != lineage.descent_of(history, newest).bare_job:
             raise ops.moved_meanwhile(wanted.name)
     follows_bare = NEWEST in dict(wanted.guards) or wanted.expects == wanted.name
-    return lineage.of_job(history, attempt.version, base, wanted.tags, follows_bare=follows_bare)
+    parent, descent = lineage.of_job(
+        history, attempt.version, base, wanted.tags, follows_bare=follows_bare
+    )
+    has_base = base < attempt.version and history.has(base)
+    return parent, descent._replace(provisional=_provisional_for(wanted) if has_base else ())
+
+
+def _provisional_for(wanted: ops.CommitStage) -> tuple[str, ...]:
+    return (NEWEST, *wanted.tags) if wanted.provisional else ()
 
 
 def _require_turn(

@@ -87,6 +87,9 @@ class Lineage(NamedTuple):
     """Such work that the version lacks, as pairs of any version and an earlier one, or 0."""
     copies: int = 0
     """The copies of the version that were asked for, even if fewer hosts could take one."""
+    provisional: Sequence[tuple[str, int, int]] = ()
+    """The changes that a job may take out of a failed release. Each is a placed reference, any
+    version, and its parent."""
 
 
 @read("lineage", role=PUBLISHER)

@@ -253,8 +253,14 @@ class CommitStage(Operation):
     """The guarded tags whose versions must still be ancestors of ``parent``."""
     bare_job: int | None = None
     """That of ``lineage``, when the job checked what the bare name would lose. None: it has not."""
+    provisional: bool = False
+    """Whether the job wants its change taken out if its release fails, even by a later job."""
+    independent: bool = False
+    """Whether the job's paths stay as it wants them if provisional changes are taken out."""
 
     def __post_init__(self) -> None:
+        check_bool("provisional", self.provisional)
+        check_bool("independent", self.independent)
         if self.bare_job is not None:
             check_int("bare_job", self.bare_job, 0, VERSION_MAX)
         check_tag_contents("guards", self.guards)

@@ -58,7 +58,7 @@ class Job:
         try:
             self.pushed = push.run()
             if self.request.wait:
-                push.wait(self.pushed)
+                self.pushed = push.wait(self.pushed)
         except P2PError as error:
             self.error = error
         finally:

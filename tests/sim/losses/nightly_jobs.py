@@ -181,6 +181,25 @@ class Nights:
         job.go_on()
         job.kill()
 
+    def broken_and_killed(self, line):
+        """Nobody undoes the release. The next run may be broken too."""
+        self._start(self._broken(line()), "end_stage").kill()
+        self.world.run(self._random.choice([5, 40]))
+        self._random.choice([self.good, self.good, self.broken])(line)
+
+    def broken_and_built_on(self, line):
+        """A job that does not wait adds a file, before or after a server has tried the release."""
+        if (run := line()).base is None:
+            return
+        job = self._start(self._broken(run), "end_stage")
+        self.world.run(self._random.choice([0, 5]))
+        other = run._replace(files={"note": self._new()}, remove=(), options={})
+        assert self._start(other).error is None
+        self.due.published(other)
+        job.go_on()
+        self.world.run(5)
+        self._random.choice([self.good, self.good, self.broken])(line)
+
     def repeated_after_a_sick_server(self, line):
         run, self.world.is_sick = line(), True
         for _ in range(self._random.choice([1, 2])):
@@ -217,6 +236,7 @@ class Nights:
         if line().options.get("undo_on_failure"):
             faults += [self.broken, self.broken, self.killed_in_its_undo, self.late]
             faults += [self.repeated_after_a_sick_server]
+            faults += [self.broken_and_killed, self.broken_and_built_on]
         return self._random.choice(faults) if self._random.random() < 0.4 else self.good
 
     def run(self, nights):

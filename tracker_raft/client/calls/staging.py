@@ -209,6 +209,8 @@ class StagingCalls:
         parent: int = 0,
         behind: Sequence[str] = (),
         bare_job: int | None = None,
+        provisional: bool = False,
+        independent: bool = False,
         finishes: bool = True,
         deadline_s: Duration | None = None,
     ) -> Committed | None:
@@ -216,6 +218,7 @@ class StagingCalls:
         still missing. From cluster version 9 on, ``keep`` sets the retention in the same step,
         each tag in ``guards`` must still name that content, and ``parent`` is the base's number.
         The tags ``behind`` must name its ancestors, and ``bare_job`` is as ``lineage`` gave it.
+        A later job may undo a ``provisional`` one, if all jobs in between are ``independent``.
         Without ``finishes``, a repeat counts as a retry until :meth:`finish_stage`.
 
         Raises :class:`Conflict` if a later push has one of the tags, :class:`NotFound` if the
@@ -235,6 +238,8 @@ class StagingCalls:
             parent=parent,
             behind=tuple(behind),
             bare_job=bare_job,
+            provisional=provisional,
+            independent=independent,
             without_copies=staged.without_copies,
         )
 

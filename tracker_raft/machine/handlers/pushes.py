@@ -52,7 +52,8 @@ def read_lineage(op: ops.ReadLineage, tables: Tables, call: Call) -> Reply:
     tables.namespaces.check(call.actor, (op.name,))
     found = lineage.shown(tables.registry.history(op.name), op.version)
     kept = tables.placements.copies.asked(f"{op.name}@v{op.version}")
-    return found | {"copies": kept[1] if kept else 0}
+    provisional = [[*one] for one in tables.placements.rollouts.current.provisional(op.name)]
+    return found | {"copies": kept[1] if kept else 0, "provisional": provisional}
 
 
 @handler

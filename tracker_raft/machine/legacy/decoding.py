@@ -67,4 +67,4 @@ def _unknown_fields(op: str, features: Features) -> Iterator[str]:
     if not features.failure_codes:
         yield "codes"
     if op == "commit_stage" and not features.reference_histories:
-        yield "bare_job"
+        yield from ("bare_job", "provisional", "independent")

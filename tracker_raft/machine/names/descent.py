@@ -34,6 +34,8 @@ class Descent(NamedTuple):
     """The tags that were rolled back from this version."""
     returns: tuple[tuple[str, int], ...] = ()
     """The tags that a job is about to move back from this version, each with its goal."""
+    provisional: tuple[str, ...] = ()
+    """The tags on whose failure its job wants to be undone. The empty tag is the bare name."""
 
     def packed(self) -> bytes:
         return msgpack.packb(self) if any(self) else b""
@@ -52,5 +54,5 @@ def check_descent(packed: object) -> None:
     check_int("the maker of a version", one.maker, min(Maker), max(Maker))
     for version in (one.bare_job, one.stands_for, *dict(one.returns).values()):
         check_int("a version in a descent", version, 0, VERSION_MAX)
-    for tag in (*one.given_up, *dict(one.returns)):
+    for tag in (*one.given_up, *dict(one.returns), *{*one.provisional} - {""}):
         check_tag(tag)

@@ -11,6 +11,9 @@ Rules
 * A job that undoes itself gives up only the version that it has made. That version is *withdrawn*:
   a tag that is left there counts as naming the version before. That ends when somebody pushes or
   tags it again.
+* The version of a job with ``undo_on_failure`` is *provisional* for the references that the job
+  moves, so a later job may take its change out. That ends when the version loses its parent, or
+  when a push relies on the change.
 * The newest version carries the work of untagged jobs on the bare name, for as long as each new
   version builds on one that has it.
 """
@@ -155,7 +158,8 @@ def adopted(before: Sequence[Version], after: Sequence[Version]) -> Sequence[Ver
                 heirs.setdefault(parent, one.version)
             given_up.update(descent_in(gone[parent].about).given_up)
             parent = parent_in(gone[parent].about)
-        found.append(_changed(one, parent, given_up=(*sorted(given_up),)) if is_orphan else one)
+        changes = {"given_up": (*sorted(given_up),), "provisional": ()}
+        found.append(_changed(one, parent, **changes) if is_orphan else one)
     for at, one in enumerate(found):
         if (former := descent_in(one.about).stands_for) in gone:
             found[at] = _changed(one, stands_for=heirs.get(former, 0))
@@ -206,9 +210,22 @@ def committed_again(history: VersionHistory, version: int) -> Sequence[Version]:
     return [_changed(one, stands_for=0) if one.version == version else one for one in history.kept]
 
 
+def relied_on(history: VersionHistory, version: int, tags: Container[str]) -> Sequence[Version]:
+    """Return the versions of a name after a push has relied on all changes up to ``version``. They
+    stay provisional only for the ``tags`` for which that push is provisional itself."""
+    line = {one.version for one in line_of(history, version)}
+
+    def after(one: Version) -> Version:
+        if one.version not in line or not (was := descent_in(one.about).provisional):
+            return one
+        return _changed(one, provisional=tuple(tag for tag in was if tag in tags))
+
+    return [*map(after, history.kept)]
+
+
 def _changed(version: Version, parent: int | None = None, **fields: Any) -> Version:
     descent = descent_in(version.about)._replace(**fields)
     parent = parent_in(version.about) if parent is None else parent
     if not parent or len(descent.given_up) > GIVEN_UP_MAX:
-        parent, descent = 0, descent._replace(given_up=())
+        parent, descent = 0, descent._replace(given_up=(), provisional=())
     return version._replace(about=with_descent(with_parent(version.about, parent), descent))

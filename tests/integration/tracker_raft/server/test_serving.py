@@ -107,6 +107,8 @@ GOOD: Final[dict[str, Any]] = {
     "guards": [],
     "behind": [],
     "bare_job": 0,
+    "provisional": False,
+    "independent": False,
     "goal": 0,
     "paths": bytes(32),
     "may_recur": False,

@@ -35,6 +35,7 @@ from tracker_raft.machine.placement.rollouts.events import (
 )
 from tracker_raft.machine.placement.rollouts.limits import LimitTable, halted_keeps_limit
 from tracker_raft.machine.placement.rollouts.members import Members
+from tracker_raft.machine.placement.rollouts.provisional import provisional_changes
 from tracker_raft.machine.placement.rollouts.recorder import Recorder, with_passed
 from tracker_raft.machine.placement.rollouts.releases import latest_of, went_back_from
 from tracker_raft.machine.placement.rollouts.review import Review
@@ -636,6 +637,12 @@ class RolloutTable(Servers):
     def was_undone(self, name: str, version: int) -> bool:
         return any(went_back_from(one.history, version) for one in self.of_name(name))
 
+    def provisional(self, name: str) -> Iterator[tuple[str, int, int]]:
+        """Yield the changes that a job may take out, as a reference, a version and its parent."""
+        history = self._registry.history(name)
+        for one in self.of_name(name):
+            yield from ((one.name, *change) for change in provisional_changes(one, history))
+
     def uses(self, name: str) -> Uses:
         """Yield the versions of ``name`` that its rollouts use. Each host of a large fleet may run
         another one, so only the newest of those are listed."""
@@ -651,6 +658,8 @@ class RolloutTable(Servers):
             if one.good is not None and one.good.before != undo:
                 yield one.good.before, Reason.SURPLUS
         history = self._registry.history(name)
+        for _, *versions in self.provisional(name):
+            yield from ((version, Reason.SURPLUS) for version in versions)
         unfinished = {one.target.version for one in rollouts if one.target and one.is_open}
         for base in undo_bases(history, unfinished):
             tried = filter(None, (latest_of(one.history, base) for one in rollouts))
