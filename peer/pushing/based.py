@@ -269,7 +269,6 @@ class BasedRelease:
                 guards={tag: one.content for tag, one in now.items()},
                 behind=self._plan.behind,
                 parent=base.version if self._merge.is_own_name else 0,
-                provisional=request.undo_on_failure,
                 independent=self._is_independent,
             )
             if existing is not None:

@@ -30,6 +30,7 @@ from tracker_raft.client import Rollout, Undone
 from tracker_raft.client.features import if_supported
 from tracker_raft.client.rollout_wait import WaitFailure
 from tracker_raft.errors import Conflict, NotFound, P2PError
+from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.jobs import ReadLineage
 from tracker_raft.support.output.escape import shown
 from tracker_raft.support.output.hints import quoted_command
@@ -110,6 +111,8 @@ class Repair:
 
     def _search(self, show: Show) -> tuple[Pushed, Round] | None:
         """Return the first round that rolls out."""
+        good = f"{self._record.name}@v{self._failed.last_good}"
+        self._good: FileRecord = self._job.patiently(lambda: self._client.lookup(good))
         tried = [whole := self._read(self._record.version)]
         # A round may take the room of a version whose manifest a later one needs.
         plans = [(one, self._without(whole, one)) for one in self._rounds]
@@ -171,7 +174,7 @@ class Repair:
                 allow_empty=True,
                 ask_hosts=request.ask_hosts,
                 wait=True,
-                meta=request.meta if keeps_own else None,
+                meta=request.meta if keeps_own else self._good.meta,
                 keep=request.keep,
                 base=base,
                 expect=self._now.version,
@@ -207,9 +210,8 @@ class Repair:
         self._state += f". The hosts of {self._failed.name} run v{now.version}"
         outcome = self._failure("Correct that and push again")
         outcome.way_back, outcome.is_restored = done.rollouts, True
-        outcome.undone = tuple(
-            Undone(o.name, now, version, now.version, False) for o in done.rollouts
-        )
+        goal = self._good.version if self._good.content == now.content else now.version
+        outcome.undone = tuple(Undone(o.name, now, version, goal, False) for o in done.rollouts)
         if on_undone is not None:
             for one in outcome.undone:
                 on_undone(one)

@@ -66,7 +66,6 @@ class Terms(NamedTuple):
     existing: int = 0
     without_copies: bool = False
     bare_job: int | None = None
-    provisional: bool = False
     independent: bool = False
     copies: int = COPIES
     """The number of copies if the request has none. Fewer hosts suffice."""
@@ -185,7 +184,7 @@ class Transaction:
                 parent=self._terms.parent,
                 behind=self._terms.behind,
                 bare_job=self._terms.bare_job,
-                provisional=self._terms.provisional,
+                provisional=self._request.undo_on_failure,
                 independent=self._terms.independent,
                 finishes=not self._request.wait,
             )

@@ -283,6 +283,13 @@ def test_a_job_can_be_repeated_after_it_has_undone_a_killed_job_and_itself(world
     done(world, "a=3", **UNDOES)
 
 
+def test_a_job_finishes_the_undo_of_a_killed_push_without_a_base(world):
+    place(world)
+    abandoned(world, "all broken", None, keep=1)
+    done(world, "b", **UNDOES)
+    assert world.files_at("d@latest") == files("a b")
+
+
 def test_an_unchanged_job_finishes_the_undo_of_a_killed_job(world):
     place(world)
     abandoned(world, "broken")
@@ -337,6 +344,15 @@ def test_no_job_takes_out_the_change_of_a_job_that_asked_for_no_undo(world):
     for text in "bc":
         assert "Push a correction" in str(push(world, text, **UNDOES).error)
     assert world.files_at("d@latest") == files("a broken b c")
+
+
+def test_no_job_takes_out_a_change_that_an_operator_has_released_again(world):
+    place(world)
+    undone(world, "broken")
+    world.operator.tag("d", "latest", 2)
+    world.run(5)
+    undone(world, "b")
+    assert world.files_at("d@latest") == files("a broken b")
 
 
 def test_a_successful_job_keeps_its_files_when_they_fail_under_another_tag(world):

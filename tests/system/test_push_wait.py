@@ -91,6 +91,29 @@ def test_a_release_is_one_command_and_its_advice_works(cluster, tmp_path):
 
 
 @pytest.mark.full
+def test_a_job_brings_back_all_that_an_interrupted_job_has_removed(cluster, tmp_path, monkeypatch):
+    (old := tmp_path / "first/old").mkdir(parents=True)
+    (old / "empty").mkdir()
+    (old / "run[1]").write_text("a script")
+    (old / "run[1]").chmod(0o755)
+    (old / "link").symlink_to("run[1]")
+    push = "push", "--name", "d", "--tag", "latest", "--wait", "--undo-on-failure"
+    assert run(cluster, "place", "d@latest", "--at-once", "1").exit_code == 0
+    assert run(cluster, *push, old.parent).exit_code == 0
+    job = *push, "--base", "d@latest"
+    with monkeypatch.context() as killed:
+        killed.setattr(Push, "wait", lambda _, pushed, *__: pushed)
+        run(cluster, *job, weights(tmp_path, "broken"), "--remove", "old")
+    assert run(cluster, "rollout", "d@latest", "--wait").exit_code == 1
+
+    (today := old.parent / "today").write_text("good")
+    repaired = run(cluster, *job, today)
+    assert repaired.exit_code == 0, repaired.stderr
+    assert "d@latest is v4 (was v2)" in repaired.stdout
+    assert "d@v4" in run(cluster, *push, old.parent).stdout  # the same files make no version
+
+
+@pytest.mark.full
 def test_python_gets_the_rollouts_or_an_error_with_the_push(cluster, tmp_path, monkeypatch):
     own = {"trackers": cluster.endpoints, "agent": False, "wait": True, "deadline_s": 300}
     with TrackerClient(cluster.endpoints) as client:

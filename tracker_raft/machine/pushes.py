@@ -303,11 +303,7 @@ class PushTable(TimedPart):
             keep = keep if asked > max(len(history.kept), registry.versions_kept(history)) else None
         if self._features.reference_histories:
             parent, descent = _descent(wanted, history, attempt)
-            if not is_new:
-                registry.set_lineage(name, lineage.committed_again(history, number))
-            if not wanted.independent:
-                relied = parent if is_new else number, _provisional_for(wanted)
-                registry.set_lineage(name, lineage.relied_on(registry.history(name), *relied))
+            registry.set_lineage(name, _lineage_after(wanted, history, number, parent))
         else:
             parent, descent = (
                 wanted.parent or max(map(history.tagged, wanted.tags), default=0),
@@ -447,7 +443,7 @@ def _descent(
     :class:`Unsupported` if a tagged job has not looked at the work that it takes from the bare
     name."""
     if not (wanted.job or attempt.base):
-        return lineage.of_push(history, wanted.tags)
+        return lineage.of_push(history, wanted.tags, _provisional_for(wanted))
     base, newest = wanted.parent, lineage.newest_of(history)
     if not wanted.job:  # release 0.7.0 names only the content
         base = max((one.version for one in history.kept if one.content == attempt.base), default=0)
@@ -464,8 +460,19 @@ def _descent(
     parent, descent = lineage.of_job(
         history, attempt.version, base, wanted.tags, follows_bare=follows_bare
     )
-    has_base = base < attempt.version and history.has(base)
-    return parent, descent._replace(provisional=_provisional_for(wanted) if has_base else ())
+    return parent, descent._replace(provisional=_provisional_for(wanted) if base else ())
+
+
+def _lineage_after(
+    wanted: ops.CommitStage, history: VersionHistory, version: int, parent: int
+) -> Sequence[naming.Version]:
+    """Return the present versions of a name as the commit of ``version`` leaves them."""
+    top, tags = parent, _provisional_for(wanted)
+    if history.has(version):
+        top, history = version, history._replace(kept=lineage.committed_again(history, version))
+    elif not wanted.job:  # it replaces all earlier changes
+        tags = ()
+    return history.kept if wanted.independent else lineage.relied_on(history, top, tags)
 
 
 def _provisional_for(wanted: ops.CommitStage) -> tuple[str, ...]:

@@ -254,7 +254,7 @@ class CommitStage(Operation):
     bare_job: int | None = None
     """That of ``lineage``, when the job checked what the bare name would lose. None: it has not."""
     provisional: bool = False
-    """Whether the job wants its change taken out if its release fails, even by a later job."""
+    """Whether the push wants its change taken out if its release fails, even by a later job."""
     independent: bool = False
     """Whether the job's paths stay as it wants them if provisional changes are taken out."""
 

@@ -184,6 +184,7 @@ class Nights:
     def broken_and_killed(self, line):
         """Nobody undoes the release. The next run may be broken too."""
         self._start(self._broken(line()), "end_stage").kill()
+        line = self.daily if line == self.rebuild else line
         self.world.run(self._random.choice([5, 40]))
         self._random.choice([self.good, self.good, self.broken])(line)
 

@@ -35,7 +35,7 @@ class Descent(NamedTuple):
     returns: tuple[tuple[str, int], ...] = ()
     """The tags that a job is about to move back from this version, each with its goal."""
     provisional: tuple[str, ...] = ()
-    """The tags on whose failure its job wants to be undone. The empty tag is the bare name."""
+    """The tags on whose failure its push wants to be undone. The empty tag is the bare name."""
 
     def packed(self) -> bytes:
         return msgpack.packb(self) if any(self) else b""

@@ -11,9 +11,9 @@ Rules
 * A job that undoes itself gives up only the version that it has made. That version is *withdrawn*:
   a tag that is left there counts as naming the version before. That ends when somebody pushes or
   tags it again.
-* The version of a job with ``undo_on_failure`` is *provisional* for the references that the job
-  moves, so a later job may take its change out. That ends when the version loses its parent, or
-  when a push relies on the change.
+* The version of a push with ``undo_on_failure`` is *provisional* for the references that the push
+  moves, so a later job may take its change out. That ends when the version loses its parent, when
+  another push relies on the change, or when a user moves the tag to it.
 * The newest version carries the work of untagged jobs on the bare name, for as long as each new
   version builds on one that has it.
 """
@@ -113,13 +113,17 @@ def shown(history: VersionHistory, version: int) -> dict[str, Any]:
 # -- changes --------------------------------------------------------------------------------------
 
 
-def of_push(history: VersionHistory, tags: Sequence[str]) -> tuple[int, Descent]:
-    """Return the parent and the descent of a version that has no base of its name."""
-    if tags:
-        return max(map(history.tagged, tags)), Descent(Maker.PUSH.value)
+def of_push(
+    history: VersionHistory, tags: Sequence[str], provisional: Sequence[str]
+) -> tuple[int, Descent]:
+    """Return the parent and the descent of a version that has no base of its name. It can be
+    ``provisional`` only for references that name its parent, because an undo leads there."""
     makers = Maker.BARE_PUSH, Maker.BARE_JOB
     bare = (one.version for one in reversed(history.kept) if descent_in(one.about).maker in makers)
-    return next(bare, 0), Descent(Maker.BARE_PUSH.value)
+    parent = max(map(history.tagged, tags)) if tags else next(bare, 0)
+    named = {"": newest_of(history), **dict(history.tags)}
+    provisional = tuple(tag for tag in provisional if named.get(tag) == parent)
+    return parent, Descent((Maker.PUSH if tags else Maker.BARE_PUSH).value, provisional=provisional)
 
 
 def of_job(
@@ -166,7 +170,7 @@ def adopted(before: Sequence[Version], after: Sequence[Version]) -> Sequence[Ver
     return found
 
 
-def tag_moved(history: VersionHistory, tag: str, version: int) -> Sequence[Version]:
+def tag_moved(history: VersionHistory, tag: str, version: int, by_push: bool) -> Sequence[Version]:
     """Return the versions of a name after ``tag`` has moved to ``version``."""
     former = history.tagged(tag)
     left, line = descent_of(history, former), {one.version for one in line_of(history, former)}
@@ -174,6 +178,7 @@ def tag_moved(history: VersionHistory, tag: str, version: int) -> Sequence[Versi
     if is_return := (tag, version) in left.returns:
         given_up &= {former} if left.stands_for else set()
     taken = {one.version for one in line_of(history, version)}
+    chosen = set() if by_push or is_return else taken
 
     def after(one: Version) -> Version:
         was = descent_in(one.about)
@@ -185,6 +190,8 @@ def tag_moved(history: VersionHistory, tag: str, version: int) -> Sequence[Versi
             one = _changed(one, returns=tuple(pair for pair in was.returns if pair[0] != tag))
         if one.version == version and was.stands_for and not is_return:
             one = _changed(one, stands_for=0)
+        if tag in was.provisional and one.version in chosen:
+            one = _changed(one, provisional=tuple(o for o in was.provisional if o != tag))
         is_adopted = one.version == version > former and was.maker == Maker.BARE_PUSH
         return _changed(one, former) if is_adopted and parent_in(one.about) in {0, *line} else one
 

@@ -378,7 +378,7 @@ class Registry(StatePart):
             self._add(name, version._replace(account=self._account_of(actor).id, about=about))
         for at, tag in enumerate(tags, position + 1):
             self._changes.place = index, at
-            self.tag(tag)
+            self.tag(tag, by_push=True)
         if keep is not None:
             self._pack_again(name, self.history(name)._replace(keep=keep))
             self._note_overdue(name)
@@ -587,7 +587,7 @@ class Registry(StatePart):
             history = self.history(name)
         return len(going)
 
-    def tag(self, wanted: Tag) -> dict[str, Any]:
+    def tag(self, wanted: Tag, *, by_push: bool = False) -> dict[str, Any]:
         """Point a tag at a version. Raises :class:`NotFound`, :class:`Conflict`, :class:`Outdated`
         or :class:`LimitReached`."""
         name, tag = wanted.name, wanted.tag
@@ -607,7 +607,7 @@ class Registry(StatePart):
         tags = tuple(sorted({**dict(history.tags), tag: record.version}.items()))
         left = history._replace(tags=tags).with_pointers({tag: wanted.pointer})
         if self._features.reference_histories:
-            left = left._replace(kept=lineage.tag_moved(history, tag, record.version))
+            left = left._replace(kept=lineage.tag_moved(history, tag, record.version, by_push))
         elif record.version < before:
             left = left._replace(kept=pushes9.rolled_back(history, before, record.version))
         self._pack_again(name, left)

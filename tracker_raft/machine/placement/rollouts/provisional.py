@@ -1,7 +1,7 @@
-"""Finds the changes of jobs that a later job may still take out of a reference. Pure.
+"""Finds the changes of pushes that a later job may still take out of a reference. Pure.
 
-Such a job has asked for an undo, and has released its version under this reference. No release with
-its change has ever completed there, so the job has not reported success.
+Such a push has asked for an undo, and has released its version under this reference. No release
+with its change has ever completed there, so the push has not reported success.
 """
 
 from __future__ import annotations
@@ -31,5 +31,6 @@ def provisional_changes(rollout: Rollout, history: VersionHistory) -> list[tuple
         for one in line_of(history, target)
         if one.version > floor
         and one.version in released
+        and parent_in(one.about)
         and tag in descent_in(one.about).provisional
     ][-PROVISIONAL_MAX:]
