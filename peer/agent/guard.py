@@ -72,37 +72,42 @@ class TrackerGuard:
         found = staying_on(self._trackers, self._peer, own) if own else ()
         return [o._replace(reasons=in_order([*own.get(o.content, ()), *o.reasons])) for o in found]
 
-    def needed(self) -> Collection[bytes]:
+    def needed(self, *, with_surplus: bool = False) -> Collection[bytes]:
         with if_supported(), suppress(NotFound):
             return self._trackers.held_copies(
                 self._peer,
                 room_for=self._room_for,
-                last_resort=self._is_last_resort,
+                last_resort=self._asks_for_surplus(with_surplus),
                 deadline_s=CALL_S,
             ).needed
         return ()
 
     def worths(self, contents: Sequence[bytes]) -> Mapping[bytes, Worth]:
-        found = dict[bytes, Worth]()
         with if_supported():
-            found.update(worths_on(self._trackers, self._peer, contents, self._room_for, CALL_S))
-            # With the ranks, the store itself spares surplus copies while it can.
-            self._is_last_resort = bool(self._room_for)
-        return found
+            return dict(worths_on(self._trackers, self._peer, contents, self._room_for, CALL_S))
+        return {}
 
     def release(
-        self, contents: Collection[bytes], *, only_duplicates: bool = False
+        self,
+        contents: Collection[bytes],
+        *,
+        only_duplicates: bool = False,
+        with_surplus: bool = False,
     ) -> Collection[bytes]:
         with if_supported():
             return self._counted_twice().intersection(contents) or self._trackers.release_copies(
                 self._peer,
                 contents,
                 room_for=self._room_for,
-                last_resort=self._is_last_resort,
+                last_resort=self._asks_for_surplus(with_surplus),
                 only_duplicates=only_duplicates,
                 deadline_s=CALL_S,
             )
         return [content for content in contents if self._seems_needed(content)]
+
+    def _asks_for_surplus(self, with_surplus: bool) -> bool:
+        """Surplus copies give way only to a content that the trackers are told of."""
+        return self._is_last_resort or (with_surplus and bool(self._room_for))
 
     def _counted_twice(self) -> frozenset[bytes]:
         """Return the contents that the trackers still count under this store's former peer id."""

@@ -8,18 +8,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set
 from dataclasses import replace
-from heapq import nsmallest
 from itertools import starmap
-from operator import attrgetter
 from typing import Final, NamedTuple, Protocol
 
-from peer.store.eviction import Holding
+from peer.store.eviction import Holding, to_examine
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.reasons import Rank, Reason, Worth, worth_of
 
 RANKED_FIRST: Final = 100
 """This many contents are ranked at first. The number doubles while a plan needs others."""
-_ORDER: Final = attrgetter("order")
 
 Plan = Callable[[Sequence[Holding]], list[Holding] | None]
 """A function that chooses the contents to evict, or returns None if that cannot make the room."""
@@ -29,17 +26,22 @@ class CopyGuard(Protocol):
     """Knows which copies the cluster needs. Its methods raise :class:`P2PError`, and must not
     change the store."""
 
-    def needed(self) -> Collection[bytes]:
+    def needed(self, *, with_surplus: bool = False) -> Collection[bytes]:
         """Contents that :meth:`release` would refuse now; it may refuse others too."""
 
     def worths(self, contents: Sequence[bytes]) -> Mapping[bytes, Worth]:
         """Return what the cluster would lose with each content, as far as that is known."""
 
     def release(
-        self, contents: Collection[bytes], *, only_duplicates: bool = False
+        self,
+        contents: Collection[bytes],
+        *,
+        only_duplicates: bool = False,
+        with_surplus: bool = False,
     ) -> Collection[bytes]:
         """Ask to evict ``contents``, and return those that must stay. If none must, the cluster
-        has stopped counting on them."""
+        has stopped counting on them. ``with_surplus`` also asks for surplus copies, for a caller
+        that knows them from :meth:`worths` and spares them while it can."""
 
 
 class Consent(NamedTuple):
@@ -70,6 +72,18 @@ def with_consent(
     return Consent(going, frozenset(talk.needed), talk.problem)
 
 
+def released(holdings: Sequence[Holding], guard: CopyGuard | None) -> list[Holding]:
+    """Return all of ``holdings`` that may go, last copies too. That needs no ranks."""
+    talk = _Talk([replace(one, worth=Worth(Rank.LAST_COPY)) for one in holdings], guard)
+    while going := [one for one in talk.holdings.values() if not one.kept]:
+        try:
+            if talk.releases(going):
+                break
+        except P2PError:
+            return [one for one in going if not one.needs_consent]
+    return going
+
+
 def _sparing_surplus(holdings: Sequence[Holding], plan: Plan) -> list[Holding] | None:
     """A plan frees more than it must, for the reserve. Surplus copies go only if there is no other
     room, or in place of a higher rank."""
@@ -87,7 +101,7 @@ class _Talk:
         self,
         holdings: Sequence[Holding],
         guard: CopyGuard | None,
-        own_reasons: Callable[[bytes], Collection[Reason]],
+        own_reasons: Callable[[bytes], Collection[Reason]] = lambda content: (),
     ) -> None:
         self.holdings = {one.content: one for one in holdings}
         self.needed: set[bytes] = set()
@@ -95,7 +109,7 @@ class _Talk:
         self._guard, self._own_reasons = guard, own_reasons
         self._asked, self._looked = set[bytes](), set[bytes]()
         """The contents that the trackers have ranked, and those that the store has."""
-        self._was_refused = False
+        self._was_refused = self._knows_surplus = False
 
     def keep(self, contents: Iterable[bytes]) -> None:
         for content in self.holdings.keys() & contents:
@@ -107,7 +121,9 @@ class _Talk:
         changes = list[bool]()
         due = self._next(going, self._asked, self.holdings.keys(), RANKED_FIRST)
         if self._guard is not None and (asked := [o.content for o in due if o.needs_consent]):
-            changes += starmap(self._set, self._guard.worths(asked).items())
+            worths = self._guard.worths(asked)
+            self._knows_surplus |= bool(worths)
+            changes += starmap(self._set, worths.items())
         for one in self._next(going, self._looked, self._asked, 0):  # these only raise a rank
             worth = worth_of(self._own_reasons(one.content), self.holdings[one.content].worth)
             changes.append(self._set(one.content, worth))
@@ -116,14 +132,10 @@ class _Talk:
     def _next(
         self, going: Sequence[Holding], done: set[bytes], known: Set[bytes], least: int
     ) -> list[Holding]:
-        """Add to ``done`` those of ``going`` that it lacks, and return them. It then also doubles
-        with the next ``known`` contents, so that the number of plans stays small."""
-        due = {one.content: one for one in going if one.content not in done}
-        others = (self.holdings[one] for one in known - done) if due else ()
-        ahead = nsmallest(max(least, len(done)), (o for o in others if not o.kept), key=_ORDER)
-        due |= {one.content: one for one in ahead}
-        done.update(due)
-        return [*due.values()]
+        """Add to ``done`` what is to be ranked now of ``going`` and ``known``, and return it."""
+        due = to_examine(going, (self.holdings[one] for one in known), done, least)
+        done.update(one.content for one in due)
+        return due
 
     def _set(self, content: bytes, worth: Worth) -> bool:
         before = self.holdings[content]
@@ -138,10 +150,12 @@ class _Talk:
         if self._guard is None or not asked:
             return True
         only_duplicates = all(one.rank < Rank.LAST_COPY for one in asked.values())
-        refused = asked.keys() & self._guard.release(asked.keys(), only_duplicates=only_duplicates)
+        refused = asked.keys() & self._guard.release(
+            asked.keys(), only_duplicates=only_duplicates, with_surplus=self._knows_surplus
+        )
         if refused and not self._was_refused:  # else each of thousands would take a request
             self._was_refused = True
-            self.keep(self._guard.needed())
+            self.keep(self._guard.needed(with_surplus=self._knows_surplus))
         if not only_duplicates:
             self.keep(refused)
         for content in refused:  # another host may have evicted its copy since the ranking

@@ -8,8 +8,9 @@ and asks the trackers.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
+from heapq import nsmallest
 from typing import Final, NamedTuple
 
 from tracker_raft.protocol.reasons import Worth
@@ -84,6 +85,17 @@ def bytes_of(contents: Iterable[FileSizes]) -> int:
     for files in contents:
         total.add(files)
     return total.bytes
+
+
+def to_examine(
+    going: Iterable[Holding], others: Iterable[Holding], done: Collection[bytes], least: int = 0
+) -> list[Holding]:
+    """Return those of ``going`` that are not ``done``. If there are any, add the ``others`` that
+    would go first: ``least``, or enough to double ``done``, so that few plans are needed."""
+    due = {one.content: one for one in going if one.content not in done}
+    rest = (one for one in others if not one.kept and one.content not in done) if due else ()
+    ahead = nsmallest(max(least, len(done)), rest, key=lambda one: one.order)
+    return [*(due | {one.content: one for one in ahead}).values()]
 
 
 def to_evict(holdings: Iterable[Holding], new: FileSizes, limit_bytes: int) -> list[Holding] | None:

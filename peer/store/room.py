@@ -19,7 +19,7 @@ from typing import Final, NamedTuple
 
 from peer.store.catalog import Catalog, Known
 from peer.store.changes import Changes
-from peer.store.consent import Consent, CopyGuard, Plan, with_consent
+from peer.store.consent import Consent, CopyGuard, Plan, released, with_consent
 from peer.store.eviction import (
     Holding,
     Inodes,
@@ -27,6 +27,7 @@ from peer.store.eviction import (
     bytes_of,
     to_collect,
     to_evict,
+    to_examine,
     to_fit,
     to_free,
     to_relieve,
@@ -252,8 +253,7 @@ class Room:
         """Remove those of ``contents`` that may be evicted, and return them."""
         known = filter(None, map(self._catalog.get, sorted(contents)))
         held = [*self._look((self._holding(one, occasion) for one in known), occasion).values()]
-        consent = with_consent(held, lambda these: [o for o in these if not o.kept], self.guard)
-        self._remove(going := consent.going or ())
+        self._remove(going := released(held, self.guard))
         return [one.content for one in going if self._catalog.get(one.content) is None]
 
     def reasons(self, contents: Iterable[bytes], facts: HostFacts) -> dict[bytes, list[Reason]]:
@@ -358,25 +358,22 @@ class Room:
     ) -> list[Holding] | None:
         """Return the contents that ``decide`` evicts, after confirming the state of each on disk.
 
-        The findings are added to ``looked`` and ``linked``. Each mismatch doubles how many more
-        contents are read, which keeps the rounds few.
+        The findings are added to ``looked`` and ``linked``. After a mismatch, the contents that
+        would go next are read too.
         """
-        ahead = 0
+        looks_ahead = False
         while True:
             now = [one if one.kept else _updated(one, looked) for one in holdings]
             going = decide(now)
-            if not (unread := [one for one in going or () if one.content not in looked]):
+            if not (unread := to_examine(going or (), now if looks_ahead else (), looked)):
                 return going
-            if ahead:
-                others = (one for one in now if not one.kept and one.content not in looked)
-                unread += sorted(others, key=lambda one: one.order)[: len(unread) + ahead]
-            read = self._look({one.content: one for one in unread}.values(), occasion)
+            read = self._look(unread, occasion)
             links = self._linked(read.values())
             looked.update(read)
             linked.update(links)
             if not links and all(_updated(one, read) == one for one in unread):
                 return going
-            ahead = 2 * ahead or 1
+            looks_ahead = True
 
     def _look(
         self, holdings: Iterable[Holding], occasion: Occasion = FOR_ROOM

@@ -216,7 +216,7 @@ def test_an_idle_store_does_not_ask_to_release_what_the_cluster_needs(machine, a
         def worths(self, contents):
             return {}
 
-        def release(self, contents, only_duplicates):
+        def release(self, contents, **_):
             asked.extend(machine.names[one] for one in contents)
             return []
 

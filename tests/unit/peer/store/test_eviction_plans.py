@@ -1,9 +1,11 @@
 """What leaves the store for its limit and the disk's reserve, and with whose consent."""
 
+from unittest.mock import Mock
+
 import pytest
 
 from peer.store import eviction
-from peer.store.consent import with_consent
+from peer.store.consent import released, with_consent
 from peer.store.eviction import Holding, Space
 from tracker_raft.errors import Unavailable
 from tracker_raft.protocol.reasons import Rank, Worth
@@ -82,13 +84,13 @@ class Guard:
     def __init__(self, *needed, error=None):
         self._needed, self._error, self.asked = {*needed}, error, []
 
-    def needed(self):
+    def needed(self, **_):
         return self._needed
 
     def worths(self, contents):
         return {}
 
-    def release(self, contents, only_duplicates):
+    def release(self, contents, only_duplicates, **_):
         if self._error:
             raise self._error
         self.asked += contents
@@ -112,9 +114,25 @@ def test_without_trackers_only_what_was_never_whole_goes():
     assert names(evict_one(guard, whole=False, used_s=9).going) == "a"
 
 
+def test_a_discard_asks_for_no_ranks_and_leaves_what_may_be_needed():
+    guard = Mock(wraps=Guard(b"b"))
+    assert names(released(stored(kept=True), guard)) == "c"
+    guard.worths.assert_not_called()
+    assert names(released(stored(whole=False), Guard(error=Unavailable("away")))) == "a"
+
+
+@pytest.mark.parametrize("worths", [{}, {b"a": Worth()}])
+def test_only_a_store_that_has_ranks_asks_for_surplus_copies(worths):
+    guard = Mock(wraps=Guard(b"a"))
+    guard.worths.return_value = worths
+    evict_one(guard)
+    calls = *guard.release.mock_calls, *guard.needed.mock_calls
+    assert {one.kwargs["with_surplus"] for one in calls} == {bool(worths)}
+
+
 def test_a_duplicate_that_has_just_become_the_last_copy_goes_after_the_others():
     class Racing(Guard):
-        def release(self, contents, only_duplicates):
+        def release(self, contents, only_duplicates, **_):
             return last & contents if only_duplicates else ()
 
     last = {b"a"}
