@@ -11,24 +11,26 @@ import re
 from typing import Final
 from urllib.parse import urlsplit
 
-_SIGNED: Final = re.compile(r"(x-[a-z]+-|q-)?sig(nature)?=", re.IGNORECASE)
+_SIGNED: Final = re.compile(r"(x-(amz|goog|oss)-|q-)?sig(nature)?=", re.IGNORECASE)
 _SIGNING: Final = re.compile(
-    r"(x-(amz|goog)-.*?|q-(ak|sign-time|key-time|signature)"
-    r"|x-[a-z]+-(date|expires|credential|security-token|signature)|sig"
+    r"(x-(amz|goog)-.*?|q-(ak|sign-time|key-time|signature)|x-cos-security-token"
+    r"|x-oss-(date|expires|credential|access-key-id|security-token|signature)|sig"
     r"|signature|expires|policy|key-pair-id|\w*accesskeyid|security-token|jwt|sk?[te])=",
     re.IGNORECASE,
 )
+"""What changes with each signature or temporary key. Tencent COS uses ``q-`` and ``x-cos-``, and
+Alibaba OSS ``x-oss-``. Their other parameters, such as ``x-oss-process``, may change the bytes."""
 _TOKEN: Final = re.compile(
     r"(\w*token_*|hdnts|verify|auth_key|authorization|sign|hmac|md5|st|e|exp|expires)=",
     re.IGNORECASE,
 )
 _FILE: Final = re.compile(
     r"\.(bin|safetensors|gguf|pth?|ckpt|onnx|h5|np[yz]|parquet|arrow|csv|jsonl|tar|t?gz|bz2|xz|zst"
-    r"|zip|7z|whl|iso|img|qcow2)$|/[0-9a-f]{60,64}$",
+    r"|zip|7z|whl|iso|img|qcow2)$|/lfs-objects(/?[0-9a-f]){64}$",
     re.IGNORECASE,
 )
-"""The extension of a large file, or its hash. Any other path may be a script, whose token selects
-the file."""
+"""The extension of a large file, or its hash at ModelScope. Any other path may be a script, whose
+token selects the file."""
 
 
 def selector(url: str) -> str:

@@ -47,11 +47,31 @@ def test_a_reader_joins_the_draft_of_an_older_release():
         ("/f?a=1&a=2", "/f?a=2&a=1", False),
         ("/f?x-oss-date=1&x-oss-signature=1", "/f?x-oss-date=2&x-oss-signature=2", True),
         ("/f?x-oss-process=1&x-oss-signature=1", "/f?x-oss-process=2&x-oss-signature=2", False),
-        (f"/{HASH.hex()}?auth_key=1", f"/{HASH.hex()}?auth_key=2", True),
+        (f"/{HASH.hex()}?auth_key=1", f"/{HASH.hex()}?auth_key=2", False),
+        ("/f?x-build-date=1&Signature=1", "/f?x-build-date=2&Signature=2", False),
     ],
 )
 def test_what_selects_a_file(one, other, is_same):
     assert (selector(one) == selector(other)) == is_same
+
+
+SIGNED = {
+    "OSS 1": "/f?security-token=#&OSSAccessKeyId=#&Expires=#&Signature=#",
+    "OSS 2": "/f?security-token=#&x-oss-signature-version=OSS2&x-oss-expires=#"
+    "&x-oss-access-key-id=#&x-oss-signature=#",
+    "OSS 4": "/f?x-oss-security-token=#&x-oss-date=#&x-oss-expires=#&x-oss-credential=#"
+    "&x-oss-signature-version=OSS4-HMAC-SHA256&x-oss-signature=#",
+    "COS": "/f?q-sign-algorithm=sha1&q-ak=#&q-sign-time=#&q-key-time=#&q-header-list=host"
+    "&q-url-param-list=&q-signature=#&x-cos-security-token=#",
+    "B2": "/file/bucket/f.gguf?Authorization=#",
+    "ModelScope": f"/prod/lfs-objects/00/01/{HASH[2:].hex()}?filename=f&auth_key=#",
+}
+
+
+@pytest.mark.parametrize("store", SIGNED)
+def test_a_new_signature_selects_no_other_file_but_a_version_does(store):
+    one, other = (SIGNED[store].replace("#", digit) for digit in "12")
+    assert selector(one) == selector(other) != selector(f"{other}&versionId=2")
 
 
 def test_a_hash_counts_only_for_the_plain_file():
