@@ -189,10 +189,10 @@ def test_another_address_gives_the_pieces_that_a_host_took_away_only_if_they_mat
         )
         early = pool.submit(world.fetch, first, "first", seed=False)
         wait_until(lambda: world.client.origin(NAME).peers, "the first host serves")
+        to_new_paths(world, twin)  # the late host may list the origin at any time
         draft, late = world.client.origin(NAME).origin.draft, pool.submit(fetch_and_leave, world)
         early.result()
         first.close()
-        to_new_paths(world, twin)
         world.end_claims()
         has_left.set()
         assert late.result() == TWINS[twin]
