@@ -286,13 +286,14 @@ class UrlPublication:
         return None
 
     def _check_still_there(self, reader: LoneReader, files: Files) -> None:
-        """A file may have changed while others were read. An artifact's files cannot."""
-        if files[0].path and not isinstance(reader.origin, ArtifactOrigin):
+        """A file may have changed while others were read, or while a reply still sent its old
+        bytes. An artifact's files cannot."""
+        if not isinstance(reader.origin, ArtifactOrigin):
             present = {one.path: one for one in self._list(reader)}
             for file in files:
                 now = present.get(file.path)
-                if now is None or now.digest != file.digest or has_changed(file, now):
-                    raise OriginChanged(f"{file.path} changed after it was read")
+                if now is None or has_changed(file, now) or _lists_other_hash(file, now):
+                    raise OriginChanged(f"{file.path or self.url} changed after it was read")
 
     def _unchanged(
         self, files: Files, last: FileRecord | None, known: Sequence[bytes], place: Path | None
@@ -437,6 +438,11 @@ def _read(
             for one in kept:
                 os.renames(top.with_name("old") / one.path, top / one.path)
     return replace(draft, files=tuple(entries[one.path] for one in draft))
+
+
+def _lists_other_hash(file: OriginFile, now: OriginFile) -> bool:
+    """A hash in a header does not count here, because the bytes may have disproved it."""
+    return now.digest != file.digest and not (file.stated or now.stated)
 
 
 def _only_at_origin(pushed: Pushed, lacking: int = 0) -> Pushed:

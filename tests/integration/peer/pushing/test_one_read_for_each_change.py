@@ -210,6 +210,12 @@ def test_no_version_has_a_file_that_changed_before_anybody_had_a_copy(world, has
     assert fetched(world) == {"a": TWO, "b": b"b"}
 
 
+def test_a_single_file_that_is_replaced_during_its_one_reply_is_read_again(world):
+    world.server.count = lambda _: setattr(world.server, "data", TWO)
+    publish(world)
+    assert fetched(world) == TWO
+
+
 @pytest.mark.parametrize(("start", "end"), [(0, len(TWO)), (5, 9), (600_000, 1_100_000)])
 def test_a_relay_gives_joined_pieces_and_parts_of_pieces(world, start, end):
     write(world, a=ONE, b=TWO)
