@@ -29,6 +29,7 @@ def publish_url(
     meta: Meta | None = None,
     wait: bool = False,
     anew: bool = False,
+    keep: int | None = None,
     readers: int = READERS,
     bytes_s: Rate = 0,
     deadline_s: Duration | None = None,
@@ -46,6 +47,8 @@ def publish_url(
         meta: The metadata that the version gets.
         wait: Also wait until the hosts of its placements run the version.
         anew: Treat this as a new publication, not as a retry of an unfinished one.
+        keep: From now on, keep this many of the name's newest versions, as :func:`push` does.
+            0 returns to the retention of the cluster. With it, a new name gets a version at once.
         readers: How many parts all peers together read at a time.
         bytes_s: The rate limit of all those reads together. 0 sets no limit.
         deadline_s: Fail after this time in total, including ``wait``. None sets no limit.
@@ -68,7 +71,7 @@ def publish_url(
     Example:
         >>> done = peer.publish_url("models/d", f"oci://{registry}/org/model:v1", tag="stable")
     """
-    request = PushRequest("", check_new_name(name), tag, anew=anew, wait=wait, meta=meta)
+    request = PushRequest("", check_new_name(name), tag, anew=anew, wait=wait, meta=meta, keep=keep)
     limit = None if deadline_s is None else Deadline(in_seconds(deadline_s))
     terms = b"" if sha256 is None else bytes(content_bytes(sha256)), readers, in_bytes_s(bytes_s)
     with Peer(**own) as peer:
@@ -81,6 +84,7 @@ def publish_artifact(
     url: str,
     *,
     meta: Meta | None = None,
+    keep: int | None = None,
     readers: int = READERS,
     bytes_s: Rate = 0,
     **own: Unpack[PeerSettings],
@@ -93,6 +97,8 @@ def publish_artifact(
         name: The name, without a tag or version.
         url: ``oci://REGISTRY/REPO:TAG`` or ``oci://REGISTRY/REPO@sha256:HEX``.
         meta: The metadata that the version gets.
+        keep: From now on, keep this many of the name's newest versions, as :func:`push` does.
+            0 returns to the retention of the cluster. With it, a new name gets a version at once.
         readers: How many parts all peers together read at a time.
         bytes_s: The rate limit of all those reads together. 0 sets no limit.
         **own: Settings of the :class:`Peer`: ``trackers``, ``settings``, ``identity``, ``bind``,
@@ -115,4 +121,4 @@ def publish_artifact(
     """
     if not names_a_registry(check_new_url(url)):
         raise BadRequest("url: expected oci://REGISTRY/REPO:TAG; use publish_url for other URLs")
-    return publish_url(name, url, meta=meta, readers=readers, bytes_s=bytes_s, **own)
+    return publish_url(name, url, meta=meta, keep=keep, readers=readers, bytes_s=bytes_s, **own)

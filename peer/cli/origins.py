@@ -17,6 +17,7 @@ from tracker_raft.client import OriginState, TrackerClient
 from tracker_raft.client.features import if_supported
 from tracker_raft.errors import BadRequest, NotFound
 from tracker_raft.protocol.commands import (
+    OWN_KEPT_MAX,
     Level,
     check_new_name,
     check_new_url,
@@ -55,8 +56,8 @@ def _url(context: click.Context, parameter: click.Parameter, typed: str) -> str:
     local files use 'push', which stores them on agents, or 'share', which serves them until Ctrl-C.
 
     A new name is bound at once. Its first readers each take a part from the origin, and exchange
-    the parts. With '--tag' or '--wait', for a later version, or if agents have the reader role,
-    this machine reads the files and pushes them. Unchanged files make no new version, unless
+    the parts. With '--tag', '--keep' or '--wait', for a later version, or if agents have the reader
+    role, this machine reads the files and pushes them. Unchanged files make no new version, unless
     no host has the last one and it does not remember this URL.
 
     Hosts read the origin again when all copies are gone. An oci:// URL names a model artifact
@@ -110,6 +111,12 @@ def _url(context: click.Context, parameter: click.Parameter, typed: str) -> str:
     help="Move this tag to the version. Repeatable.",
 )
 @click.option(
+    "--keep",
+    type=click.IntRange(0, OWN_KEPT_MAX),
+    metavar="N",
+    help="Once this is published, keep the name's newest N versions; 0: as the cluster does.",
+)
+@click.option(
     "--wait", "waits", is_flag=True, help="Also wait until the hosts of its placements run it."
 )
 @click.option(
@@ -126,6 +133,7 @@ def publish(
     readers: int,
     rate: int | None,
     tags: tuple[str, ...],
+    keep: int | None,
     waits: bool,
     anew: bool,
     timeout_s: float | None,
@@ -148,6 +156,7 @@ def publish(
             meta=meta,
             wait=waits,
             anew=anew,
+            keep=keep,
             readers=readers,
             bytes_s=rate or 0,
             deadline_s=timeout_s,

@@ -6,10 +6,12 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import Final
 
+from peer.pushing.staged import push_rules
 from tracker_raft.client import RolloutHost, TrackerClient
 from tracker_raft.client.calls.decode import count_of, read_reply
+from tracker_raft.client.features import if_supported
 from tracker_raft.client.staying import in_the_way, listed, staying_on
-from tracker_raft.errors import NotFound, P2PError, Unsupported
+from tracker_raft.errors import NotFound, P2PError, TooFewHosts, Unsupported
 from tracker_raft.protocol.commands import (
     OWN_KEPT_MAX,
     ROOMS_MAX,
@@ -32,6 +34,19 @@ def keep_unsupported() -> Unsupported:
         "--keep needs release 0.7.0 on all trackers; nothing was published. Until then use "
         "'p2p-cluster retention --versions 3'"
     )
+
+
+def require_keep(client: TrackerClient, name: str) -> None:
+    """Raise :class:`Unsupported` unless a name can have its own retention. It needs no agents."""
+    try:
+        if push_rules(client, name):
+            return
+    except TooFewHosts:  # trackers before release 0.8.0 answer that question only with agents
+        with if_supported():
+            with suppress(NotFound):
+                client.call(RetentionOf(name, ()))
+            return
+    raise keep_unsupported()
 
 
 def widen_retention(client: TrackerClient, name: str, keep: int) -> None:

@@ -5,12 +5,13 @@ from __future__ import annotations
 
 from typing import Final
 
+from peer.pushing.keeping import set_after_push, widen_retention
 from peer.pushing.request import COPIES, PushRequest
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.calls.omitted import OMITTED
 from tracker_raft.errors import Conflict
-from tracker_raft.protocol.commands import FileRecord, NewFile
+from tracker_raft.protocol.commands import VERSIONS_KEPT_MAX, FileRecord, NewFile
 
 ASK_S: Final = 5.0
 
@@ -53,9 +54,13 @@ class Unstaged:
         return self._keep(apart)
 
     def publish(self, file: NewFile) -> tuple[FileRecord, dict[str, int], str]:
-        """Publish the version and move the tags, without asking for copies."""
+        """Publish the version, move the tags and set the retention, without asking for copies."""
+        if (keep := self._request.keep) is not None:
+            widen_retention(self._client, file.name, keep or VERSIONS_KEPT_MAX)
         self._open(file)
-        return self.commit()
+        record, before, warning = self.commit()
+        warnings = warning, set_after_push(self._client, record, keep)
+        return record, before, ". ".join(filter(None, warnings))
 
     def _open(self, file: NewFile) -> None:
         if self._record is None:

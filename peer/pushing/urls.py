@@ -1,9 +1,9 @@
 """Publishes the files at a URL.
 
 A new name is only bound: its first readers share the download, and an agent publishes the result.
-That cannot make a later version or move a tag, and agents with the reader role cannot sign. In
-those cases this machine reads the files and signs them. It hands them to agents if it can, and
-relays from the origin what its disk cannot hold.
+That cannot make a later version, move a tag or set the retention, and agents with the reader role
+cannot sign. In those cases this machine reads the files and signs them. It hands them to agents if
+it can, and relays from the origin what its disk cannot hold.
 
 A version is reported only if it can be fetched: a peer serves it, or this machine has just hashed
 its files at the origin that the version remembers.
@@ -24,6 +24,7 @@ from typing import Final, TypeVar
 from peer.content.manifest import FileEntry, Kind, Manifest, content_id
 from peer.pushing import rollouts
 from peer.pushing.interfaces import PushingPeer
+from peer.pushing.keeping import require_keep
 from peer.pushing.listings import known_marks, renew_marks
 from peer.pushing.relayed import RelayedPush
 from peer.pushing.request import NotPushed, Pushed, PushRequest
@@ -123,11 +124,13 @@ class UrlPublication:
     def run(self) -> PublishedArtifact:
         client, request, before = self.peer.client, self.request, 0
         check_new_url(self.url)
+        if request.keep is not None:
+            require_keep(client, request.name)
         if request.wait:
             rollouts.check_placed(client, request)
         with suppress(NotFound):
             before = client.lookup(request.name).version
-        may_bind = not (before or request.tags or request.wait)
+        may_bind = not (before or request.tags or request.wait) and request.keep is None
         if may_bind and not self._hosts_need_a_version():
             return self._bind()
         is_listed, self.began = False, place_in_order(client, request)

@@ -38,6 +38,7 @@ RARE_OPTIONS: Final = {
     "node": "--cluster --secure --trust --http-open --http-cert --http-key --election-timeout "
     "--log-level --log-format",
     "path": f"--signed-by --deadline {_CLUSTER}",
+    "publish": _CLUSTER,
     "push": f"--follow-links --rehash --allow-empty --anew --ask-hosts --remove --expect --on "
     f"--replace {_SERVING} {_CLUSTER}",
     "share": f"--advertise --follow-links --rehash {_TUNING} {_CLUSTER}",
