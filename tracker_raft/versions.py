@@ -171,7 +171,8 @@ class Features:
 
     room_for_pushes = Feature(10)
     """A push may take the room of an ended share's cache, and of an undone or outdated version of
-    its name. An agent can ask to evict only duplicates."""
+    its name, even if a gone host ran it. An undo signs for the bare name too. An agent can ask to
+    evict only duplicates."""
     young_references = Feature(10)
     """A backup holds nothing for a tag or a pushed name that is younger than it."""
     dropped_names = Feature(10)

@@ -20,7 +20,6 @@ from tracker_raft.protocol.commands import (
     SetOwnRetention,
 )
 from tracker_raft.protocol.failure_codes import FailureCode
-from tracker_raft.protocol.reasons import Reason
 from tracker_raft.support.output.units import size
 
 ASK_S: Final = 2.0
@@ -81,13 +80,7 @@ def taking_the_room(client: TrackerClient, name: str, hosts: Iterable[RolloutHos
     full = [one.peer for one in hosts if one.has_failed_with(FailureCode.NO_ROOM)][:HOSTS_ASKED]
     with suppress(P2PError):
         found = in_the_way((o for peer in full for o in staying_on(client, peer, ())), name)
-        old = [one.version for one in found if one.reasons == [Reason.RUNNING, Reason.SURPLUS]]
-        return listed(found) + (
-            f". {old[0]} stays for a host that last ran it. If 'p2p-cluster agents' shows that "
-            f"host as gone, 'p2p-cluster drain HOST' frees the room"
-            if old
-            else ""
-        )
+        return listed(found)
     return ""
 
 

@@ -142,8 +142,15 @@ class Transaction:
         with suppress(NotFound):
             found = self._client.lookup(self._expects)
             version, content = found.version, found.content
-        if version != self._expected and content != file.content:
+        if version != self._expected and content != file.content and not self._has_given_way():
             raise unexpected(self._expects, version, self._expected)
+
+    def _has_given_way(self) -> bool:
+        """Whether the expected version was the newest until a push took its room."""
+        if self._expects != self._request.name:
+            return False
+        question = CheckPush(self._expects, or_fewer=True, without_copies=True)
+        return self._expected in self._client.call(question).body.get("gave_way", ())
 
     def choose_again(self, apart: str, now_s: float) -> None:
         """Stage the version again, so that the trackers choose hosts anew. The new lease begins

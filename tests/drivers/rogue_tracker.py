@@ -53,6 +53,11 @@ class RogueCluster(FakeCluster):
         (found,) = self._truth.query(commands.Lookup(reference))["files"]
         return FileRecord.from_wire(found)
 
+    def give_up(self, name: str, version: int) -> None:
+        """Drop an untagged version as if a push had taken its room."""
+        self._truth.machine._registry.overdue.give_up(name, version)
+        self._truth.open()
+
     def _changes(self, wanted: commands.WatchChanges) -> dict[str, Any]:
         machine, place = self._truth.machine, (wanted.index, wanted.position)
         found, _ = machine.changes.read(wanted.prefix, place, wanted.limit)

@@ -403,6 +403,24 @@ def way_back_gives_way(log):
         log.write(ops.ReleaseCopies("a", (content(label),), content("3"), last_resort=True))
 
 
+@story(2)
+def undo_signs_for_the_bare_name(log):
+    log.write(publish("m", "1"), ops.Tag("m", "stable", 1).to_wire() | {"pointers": 1.5})
+
+
+@story(8)
+def gone_host_ran_an_old_version(log):
+    log.write(ops.SetRetention(1))
+    log.serve("ab")
+    log.register("b", lease_ms=10_000)
+    log.wait(20_000, 100_000)
+    log.say("a", 2, "ask", "done")
+    for number in (3, 4):
+        log.write(publish("m", str(number), replace=True), ops.Tag("m", "stable", number))
+        log.say("a", number, "ask", "done")
+    log.write(ops.ReleaseCopies("a", (content("1"),), content("4"), last_resort=True))
+
+
 @story(8)
 def push_needs_room(log):
     log.write(ops.SetRetention(1))

@@ -30,7 +30,7 @@ LATER_FIELDS = {
     "place": " ahead=False at_once=0 at_once_percent=0",
     "agents": " with_keys=False",
     "publish": " meta='' clear_meta=False expected_newest=0 gives_up=0",
-    "tag": " gives_up=0",
+    "tag": " gives_up=0 pointers=()",
     "publish_many": " meta=''",
     "bind_origin": " meta=''",
 }

@@ -8,6 +8,7 @@ from tests.sim.losses.oracle import Stuck
 from tests.sim.losses.steps import attempt, killed, listed, model, push, stored
 from tests.sim.losses.steps import fleet as fleet
 from tests.sim.losses.world import BROKEN
+from tracker_raft.errors import Conflict
 from tracker_raft.protocol import commands
 
 pytestmark = pytest.mark.full
@@ -60,27 +61,84 @@ def test_an_undone_version_stays_unless_the_push_would_drop_it_and_fit(fleet, be
     assert listed(world) == stored(world) == [1, 2, 3]
 
 
-def test_the_undone_version_that_jobs_read_by_the_bare_name_stays_until_it_is_removed(fleet):
-    world = fleet(3, placed=True)
+BARE_JOB = {"base": "m", "tag": "stable", "wait": True, "undo_on_failure": True}
+
+
+def with_a_broken_job(world):
     for number in (1, 2):
-        push(world, model(number), tag="stable", keep=1)
-    line = {"base": "m", "tag": "stable", "keep": 1, "wait": True, "undo_on_failure": True}
-    attempt(world, model(3, **{BROKEN: b"yes"}), **line)
-    assert "rm m@v3" in str(attempt(world, model(4), **line).error)
+        push(world, model(number, notes=b"old"), tag="stable", keep=1)
+    assert attempt(world, model(3, **{BROKEN: b"yes"}), **BARE_JOB).error.is_restored
+    return world
+
+
+@pytest.mark.parametrize("is_repeat", [False, True])
+def test_a_job_on_the_bare_name_takes_the_room_of_the_undone_one(fleet, is_repeat):
+    world = with_a_broken_job(fleet(3, placed=True))
+    if is_repeat:
+        killed(world, model(4), **BARE_JOB)
+        assert listed(world) == [1, 2]
+    pushed = push(world, model(4), **BARE_JOB)
+    assert pushed.version == 4 + is_repeat
+    assert world.contents[pushed.record.content].files == model(4, notes=b"old")
+
+
+def test_the_repeat_of_such_a_job_overwrites_no_later_one(fleet):
+    world = with_a_broken_job(fleet(3, placed=True))
+    killed(world, model(4), **BARE_JOB)
+    push(world, model(5), **BARE_JOB)
+    assert isinstance(attempt(world, model(4), **BARE_JOB).error, Conflict)
+
+
+@pytest.mark.parametrize("is_repeat", [False, True])
+def test_one_push_may_expect_the_version_that_gives_way(fleet, is_repeat):
+    world = with_a_broken_release(fleet(3, placed=True))
+    if is_repeat:
+        killed(world, model(4), expect=3)
+        world.trackers.load_snapshot()
+    push(world, model(4), expect=3)
+    assert isinstance(attempt(world, model(5), expect=3).error, Conflict)
+
+
+def test_no_push_may_expect_a_version_that_a_user_has_removed(fleet):
+    world = with_a_broken_release(fleet(3, placed=True))
     world.operator.remove("m@v3")
-    push(world, model(5), **line)
+    assert isinstance(attempt(world, model(4), expect=3).error, Conflict)
 
 
-def test_a_refusal_says_how_to_free_the_version_of_a_gone_host(fleet):
-    world = fleet(3, 3, placed=True)
-    push(world, model(1), tag="stable", keep=1)
-    world.lose(world.hosts["h1"])
-    world.run(150)
+def with_a_gone_host(world, tags="stable"):
+    push(world, model(1), tag=tags, keep=1)
+    world.take_away(gone := world.hosts["h1"])
     for number in (2, 3):
-        push(world, model(number), tag="stable", keep=1)
-    assert "drain HOST" in str(attempt(world, model(4), tag="stable", keep=1).error)
-    world.operator.drain("h1")
-    push(world, model(4), tag="stable", keep=1)
+        push(world, model(number), tag="stable")
+    return gone
+
+
+@pytest.mark.parametrize(("places", "left"), [(3, [3, 4]), (None, [1, 3, 4])])
+def test_the_version_of_a_gone_host_gives_way_only_for_room(fleet, places, left):
+    gone = with_a_gone_host(world := fleet(places, places, placed=True))
+    push(world, model(4), tag="stable")
+    assert listed(world) == left
+    world.bring_back(gone)
+    assert gone.runs["m@stable"] == ("m", 4)
+
+
+def test_a_host_that_returns_during_a_halt_serves_the_version_that_gave_way(fleet):
+    gone = with_a_gone_host(world := fleet(3, 3, placed=True))
+    push(world, model(4, **{BROKEN: b"yes"}), tag="stable")
+    assert 1 not in listed(world)
+    world.bring_back(gone)
+    world.pass_day()
+    world.run(100)
+    assert (gone.link("m@stable") / "weights").read_bytes() == model(1)["weights"]
+    push(world, model(5), tag="stable", wait=True)
+    assert gone.runs["m@stable"] == ("m", 5)
+
+
+@pytest.mark.parametrize(("tags", "name"), [(["stable", "1.0"], "m"), ("stable", "d")])
+def test_the_version_of_a_gone_host_stays_for_a_tag_and_against_other_names(fleet, tags, name):
+    with_a_gone_host(world := fleet(3, 3, placed=True), tags)
+    assert "no room" in str(attempt(world, model(4), name).error)
+    assert listed(world) == stored(world) == [1, 2, 3]
 
 
 def test_a_retained_version_that_nobody_undid_gives_way_to_no_push(fleet):

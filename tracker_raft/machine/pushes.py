@@ -20,6 +20,7 @@ Rules
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from itertools import repeat
 from typing import Any, Final, NamedTuple
 
@@ -264,7 +265,7 @@ class PushTable(TimedPart):
         number, is_new = version.version, not history.has(version.version)
         if registry.by_name_or_staged(attempt.versioned).content != attempt.content:
             raise NotFound(f"{attempt.versioned!r} was removed meanwhile; nothing was changed")
-        _require_unmoved(wanted, history, attempt)
+        _require_unmoved(self._after_retreat(wanted, attempt), history, attempt)
         if (is_new or not wanted.job) and self._is_outnumbered(attempt, history):
             raise NotFound(
                 f"an earlier push of {name!r} has got a higher number than v{number}; nothing was "
@@ -323,6 +324,17 @@ class PushTable(TimedPart):
             "newest": is_newest,
             "created": is_new,
         }
+
+    def _after_retreat(self, wanted: ops.CommitStage, attempt: Attempt) -> ops.CommitStage:
+        """Return a commit that expects the newest version in place of one that has given way. A
+        job that has built on that one must be planned again."""
+        gone = self._registry.retreats.of(wanted.name)
+        if not gone.versions or attempt.base in gone.contents:
+            return wanted
+        history = self._registry.history(wanted.name)
+        if wanted.expects == wanted.name and wanted.expected in gone.versions:
+            wanted = replace(wanted, expected=lineage.newest_of(history))
+        return replace(wanted, guards=gone.as_seen(wanted.guards, history))
 
     def _won(self, winner: Attempt, wanted: ops.CommitStage, before: VersionHistory) -> None:
         """Record that ``winner`` has committed. Earlier pushes can no longer have the tags that it

@@ -12,6 +12,7 @@ from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.fields import (
     INTEGER_MAX,
     VERSION_MAX,
+    brief,
     check_bool,
     check_content,
     check_int,
@@ -30,6 +31,8 @@ from tracker_raft.protocol.roles import OPERATOR, PUBLISHER, READER
 from tracker_raft.protocol.signatures import check_signature, version_of
 
 VERSIONS_KEPT_MAX: Final = MachineLimits().versions_per_name_max
+RETREATS_MAX: Final = 8
+"""The most versions by which the bare name can go back with the signatures of one undo."""
 OWN_KEPT_MAX: Final = 100
 """The most versions that the retention of one name can keep, besides those that always stay."""
 ROOMS_MAX: Final = 16
@@ -59,8 +62,18 @@ class Tag(Operation):
     """The number of the release of ``name@tag`` that this move undoes. The reply is ``conflict``
     unless that is the present release and has not completed. 0 skips the check. It needs cluster
     version 7."""
+    pointers: tuple[bytes, ...] = ()
+    """For a move back from the newest version: signed statements that an earlier one is the newest,
+    with the time of the statement that they replace. One applies if the newest version gives way to
+    a push. They are ignored before cluster version 10."""
 
     def __post_init__(self) -> None:
+        if not isinstance(self.pointers, tuple) or len(self.pointers) > RETREATS_MAX:
+            raise BadRequest(
+                f"pointers are {brief(self.pointers)}, expected a list of {RETREATS_MAX} at most"
+            )
+        for pointer in self.pointers:
+            check_signature("pointer", pointer)
         check_name(self.name)
         check_tag(self.tag)
         check_int("gives_up", self.gives_up, 0, INTEGER_MAX)

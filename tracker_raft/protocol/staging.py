@@ -78,7 +78,8 @@ class CheckPush(Operation):
     ``content``, the checks that depend on it are skipped.
 
     Reply: ``{"version": int, "began": int}``: the number to sign for, and the place of a push that
-    begins now. ``unsupported`` before cluster version 5.
+    begins now. ``gave_way``, if present, lists the versions that a commit may expect in place of
+    the newest one. ``unsupported`` before cluster version 5.
     """
 
     name: str

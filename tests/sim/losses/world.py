@@ -165,6 +165,19 @@ class World(Fleet):
         self.run(4)
         host.core.fetches.leave(fetch)
 
+    def take_away(self, host):
+        """The host goes with its disk, for so long that no release waits for it."""
+        host.crash(None)
+        del self.hosts[host.peer]
+        left = {content for one in self.hosts.values() for content in one.listed()}
+        stored = {one for one in self.oracle.before.stored if self.versions[one].content in left}
+        self.oracle.before = self.oracle.before._replace(stored=stored)
+        self.run(150)
+
+    def bring_back(self, host):
+        self.hosts[host.peer] = host
+        self.run(40)
+
     def collect(self, host):
         self._is_collecting = True
         host.collect()
@@ -226,7 +239,7 @@ class World(Fleet):
             version = sent.name, reply["file"]["version"]
             self.asked_hosts.pop(version, None)
             (oracle.cached.discard if job else oracle.cached.add)(version)
-            if job is not None:
+            if job is not None and sent.op == "commit_stage":  # its undo may publish too
                 self.tags |= {(sent.name, tag): version for tag in sent.tags}
                 job.has_committed = True
                 if job.request.keep is not None and reply["newest"]:

@@ -18,7 +18,7 @@ from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.trust.contention import Contention
 from tracker_raft.errors import NotFound, NotTrusted
 from tracker_raft.identity.credentials import Credentials
-from tracker_raft.identity.signing import SigningKey
+from tracker_raft.identity.signing import SigningKey, is_signed
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import (
     INTEGER_MAX,
@@ -33,6 +33,7 @@ from tracker_raft.protocol.commands import (
     check_int,
     split_version,
 )
+from tracker_raft.protocol.retention import RETREATS_MAX
 from tracker_raft.protocol.signatures import (
     AHEAD_MS_MAX,
     CLUSTER_BYTES,
@@ -111,14 +112,43 @@ class SignedWrites:
                 if is_stale or operation.replaces:
                     return self._signed_batch(operation, self._next_of(names, deadline))
                 return self._signed_batch(operation, [Next()] * len(names))
-            case Tag(name, tag, version):
-                lookup = commands.Lookup(f"{name}@{tag}")
-                before = self._records(lookup, deadline) if is_stale else ()
-                after_ms = max((time_of(one.pointer) for one in before), default=0)
-                pointer = self._new(version, after_ms)
-                return replace(operation, pointer=self._sign(pointer, pointer.pointer(name, tag)))
+            case Tag():
+                return self._signed_tag(operation, deadline, is_stale)
             case Remove():
                 return self._signed_removal(operation, deadline)
+
+    def _signed_tag(self, operation: Tag, deadline: Deadline, is_stale: bool) -> Tag:
+        """Sign the move of a tag. The trackers must not be able to pass it off as an undo, so only
+        the caller or this key's own signature can say which version the tag leaves."""
+        name, tag, left = operation.name, operation.tag, operation.expected
+        lookup = commands.Lookup(f"{name}@{tag}")
+        records = self._records(lookup, deadline) if is_stale or left is None else ()
+        before = records[0].pointer if records else b""
+        new = self._new(operation.version, time_of(before) * is_stale)
+        until_ms = new.time_ms
+        if left is None and before:
+            old = Signature.parse(before)._replace(cluster=new.cluster, key=new.key)
+            if is_signed(new.key, old.value, old.signed(old.pointer(name, tag))):
+                left, until_ms = old.version, old.time_ms
+        pointers = self._retreats(name, left or 0, new._replace(time_ms=until_ms), deadline)
+        pointer = self._sign(new, new.pointer(name, tag))
+        return replace(operation, pointer=pointer, pointers=pointers)
+
+    def _retreats(
+        self, name: str, left: int, goal: Signature, deadline: Deadline
+    ) -> tuple[bytes, ...]:
+        """Return pointers that let the bare name follow a tag from the newest version, ``left``,
+        as far back as ``goal``. They have the time of that version, so they outrank no later one.
+        That time may not exceed the one of ``goal``."""
+        kept = self._records(commands.Versions(name), deadline) if left > goal.version else ()
+        if not kept or kept[-1].version != left:
+            return ()
+        time_ms = max(time_of(kept[-1].signature), time_of(kept[-1].pointer))
+        if not 0 < time_ms <= goal.time_ms:
+            return ()
+        versions = [one.version for one in kept if goal.version <= one.version < left]
+        new = (goal._replace(version=one, time_ms=time_ms) for one in versions[-RETREATS_MAX:])
+        return tuple(self._sign(one, one.pointer(name, "")) for one in new)
 
     def _signed_batch(self, operation: PublishMany, known: Sequence[Next]) -> PublishMany:
         signature = self._new(1, max(one.after_ms for one in known))

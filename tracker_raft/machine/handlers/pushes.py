@@ -16,7 +16,8 @@ def check_push(op: ops.CheckPush, tables: Tables, call: Call) -> Reply:
     found = {"version": version, "began": tables.pushes.next_order(op.name, call.now_ms)}
     if op.base and tables.features.bases:
         found |= {"bases": True, "cluster_version": tables.features.version}
-    return found
+    gave_way = tables.registry.retreats.of(op.name).versions
+    return {**found, "gave_way": [*gave_way]} if gave_way else found
 
 
 @handler
@@ -44,7 +45,9 @@ def end_stage(op: ops.EndStage, tables: Tables, call: Call) -> Reply:
 
 @handler
 def begin_job(op: ops.BeginJob, tables: Tables, call: Call) -> Reply:
-    return tables.pushes.jobs.begin(op, call.time_ms)
+    found, registry = tables.pushes.jobs.begin(op, call.time_ms), tables.registry
+    seen = registry.retreats.of(op.name).as_seen(found["seen"], registry.history(op.name))
+    return found | {"seen": [[*pair] for pair in seen]}
 
 
 @handler

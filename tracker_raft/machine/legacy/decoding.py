@@ -64,6 +64,8 @@ def _unknown_fields(op: str, features: Features) -> Iterator[str]:
         yield "index"
     if op == "release_copies" and not features.room_for_pushes:
         yield "only_duplicates"
+    if op == "tag" and not features.room_for_pushes:
+        yield "pointers"
     if not features.failure_codes:
         yield "codes"
     if op == "commit_stage" and not features.reference_histories:

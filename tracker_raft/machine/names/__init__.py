@@ -4,6 +4,7 @@
 * :mod:`.record` packs the versions and tags of one name into bytes.
 * :mod:`.reasons` lists why a version stays. :mod:`.overdue` remembers those that go when their
   reasons end, :mod:`.retention` the dropped ones, and :mod:`.backed_up` those of the last backup.
+* :mod:`.retreats` lets the bare name go back when its newest version gives way to a push.
 * :mod:`.about` has the time, the publisher and the metadata of a version.
 * :mod:`.name_index` keeps the names sorted, and :mod:`.content_index` finds those of a content.
 * :mod:`.publishing` runs adjacent publishes of an entry together.

@@ -61,6 +61,7 @@ from tracker_raft.machine.names.record import (
     row_of,
 )
 from tracker_raft.machine.names.retention import TRIMMED_MAX, DroppedContents
+from tracker_raft.machine.names.retreats import Retreats
 from tracker_raft.machine.part import StatePart
 from tracker_raft.machine.settings import ReplicatedSettings
 from tracker_raft.machine.snapshot.digest import Digest
@@ -129,6 +130,7 @@ class Registry(StatePart):
         publisher."""
         self.used_by_rollouts: Callable[[str], Uses] = lambda name: ()
         self.overdue = Overdue(digest)
+        self.retreats = Retreats(digest)
         self.backed_up = BackedUp(digest, settings)
         self._features = features
         self._dropped = DroppedContents(digest)
@@ -254,9 +256,20 @@ class Registry(StatePart):
         for name, version in sorted(given_up):
             kept, going = self.versions_of(name), self._may_go(name, Pressure.NEXT_VERSION)
             versions = [one for one in kept if one.version == version and version in going]
-            if len(kept) > 1:  # else the name would end, and its numbers would begin again
-                count += len(self._drop(name, versions, (place[0], place[1] + count)))
+            if versions and len(kept) > 1:  # else the name would end, and its numbers begin again
+                self._give_up(name, versions[0], (place[0], place[1] + count))
+                count += 1
         return count
+
+    def _give_up(self, name: str, going: Version, place: Place) -> None:
+        history, retreat = self.history(name), self.retreats.of(name)
+        *left, newest = history.kept
+        if going.version != newest.version:
+            self._drop(name, [going], place)
+            return
+        self._changes.place, pointer = place, retreat.pointer_to(left[-1].version)
+        self._replace(name, history, history.highest, left, pointer, drops=True)
+        self.retreats.put(name, retreat.after(going.version, going.content))
 
     def surplus(self, name: str) -> list[Version]:
         """Return the versions of ``name`` that its retention does not keep."""
@@ -611,6 +624,8 @@ class Registry(StatePart):
         elif record.version < before:
             left = left._replace(kept=pushes9.rolled_back(history, before, record.version))
         self._pack_again(name, left)
+        if wanted.pointers:
+            self.retreats.allow(name, history, wanted.pointers)
         self._note_move(f"{name}@{tag}", history.find(before))
         self.overdue.put(name, self.overdue.of(name) - {record.version})
         self._changes.tagged(TAGGED, history.kept[-1].version, record, tag)
@@ -674,8 +689,10 @@ class Registry(StatePart):
             del self._files[name]
             self._count -= 1
             self._names.remove(name)
+            self.retreats.forget(name)
         if before and after and before[-1].version != after[-1].version:
             self._note_move(name, before[-1])
+            self.retreats.forget(name)
         if overdue := self.overdue.of(name):
             self.overdue.put(name, overdue.intersection(one.version for one in after))
         self._recount(before, after)
@@ -847,7 +864,7 @@ class Registry(StatePart):
         name."""
         rows = "files", "file", itemgetter(1), self._rows_after
         files = Table(*rows, check_files, self.load, all_rows, self._many_after)
-        return files, *self._dropped.tables(), self.overdue.table()
+        return files, *self._dropped.tables(), self.overdue.table(), self.retreats.table()
 
     def _rows_after(self, name: str | None) -> Iterator[tuple[str, Row]]:
         for found in self._names.after(name):

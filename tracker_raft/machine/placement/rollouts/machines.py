@@ -59,6 +59,12 @@ class Machines:
         rows = filter(None, (rollout.rows.get(agent.peer) for agent in self._agents.gone()))
         return {*rollout.versions - Counter(row.runs for row in rows if self._has_ended(row))}
 
+    def attended(self, rollout: Rollout) -> set[int]:
+        """Return the running versions of the hosts that have a live agent or a turn."""
+        peers = rollout.special.union(agent.peer for agent in self._agents.gone())
+        rows = (rollout.rows.get(peer) for peer in peers if self._agents.live(peer) is None)
+        return {*rollout.versions - Counter(row.runs for row in rows if row and not row.has_turn)}
+
     def _has_ended(self, row: HostRow) -> bool:
         is_revoked = bool(row.key) and self._agents.is_revoked(row.key)
         is_replaced = bool(row.replaced_ms) or row.has_successor

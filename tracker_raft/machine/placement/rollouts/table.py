@@ -669,7 +669,10 @@ class RolloutTable(Servers):
         running = coming.union(*map(self.review.machines.running, rollouts))
         tagged = running & {version for _, version in history.tags}
         others = sorted(filter(history.has, running - tagged))[-self._registry.versions_max :]
-        yield from ((version, Reason.RUNNING) for version in (*sorted(tagged), *others))
+        if self._features.room_for_pushes:  # a gone host has a copy of its own
+            running = coming.union(*map(self.review.machines.attended, rollouts))
+        for version in (*sorted(tagged), *others):
+            yield version, Reason.RUNNING if version in running else Reason.SURPLUS
 
     def coming(self, name: str) -> set[int]:
         """Return the versions of ``name`` that hosts are fetching, or waiting to switch to."""

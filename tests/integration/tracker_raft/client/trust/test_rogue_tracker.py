@@ -276,3 +276,46 @@ def test_two_who_publish_at_the_same_time_both_do(scene: Scene) -> None:
     newest = scene.cluster.record(NAME)
     assert newest.version == 41
     scene.sharing[0].verify(newest, NAME)
+
+
+def with_three_releases(scene: Scene) -> None:
+    for text in ("first", "second", "third"):
+        scene.sharing[0].client.tag(NAME, "stable", scene.share(text).version)
+    assert scene.fetch() == "third"
+
+
+@pytest.mark.parametrize("expected", [None, 3])
+def test_an_undo_lets_the_bare_name_go_back_but_not_from_a_later_version(
+    scene: Scene, expected: int | None
+) -> None:
+    with_three_releases(scene)
+    scene.sharing[0].client.tag(NAME, "stable", 1, expected=expected)
+    for version, text in ((3, "second"), (2, "first")):
+        scene.cluster.give_up(NAME, version)
+        assert scene.fetch() == text
+    earlier = scene.cluster.record(NAME)
+    scene.share("fourth")
+    assert scene.fetch() == "fourth"
+    scene.cluster.lies[NAME] = earlier
+    with pytest.raises(NotTrusted, match="v4 was there before"):
+        scene.fetch()
+
+
+def test_the_bare_name_goes_no_further_back_than_the_undo(scene: Scene) -> None:
+    with_three_releases(scene)
+    scene.sharing[0].client.tag(NAME, "stable", 2)
+    scene.sharing[0].client.untag(NAME, "stable")
+    for version in (3, 2):
+        scene.cluster.give_up(NAME, version)
+    with pytest.raises(NotTrusted, match="v3 was there before"):
+        scene.fetch()
+
+
+def test_a_tracker_cannot_pass_off_a_new_tag_as_an_undo(scene: Scene) -> None:
+    with_three_releases(scene)
+    scene.cluster.lies[f"{NAME}@baseline"] = scene.cluster.record(f"{NAME}@stable")
+    scene.sharing[0].client.tag(NAME, "baseline", 2)
+    scene.sharing[0].client.untag(NAME, "stable")
+    scene.cluster.give_up(NAME, 3)
+    with pytest.raises(NotTrusted, match="v3 was there before"):
+        scene.fetch()
