@@ -20,6 +20,11 @@ def test_a_release_repeats_for_60_nights_without_an_operator(seed):
     run_nights(seed)
 
 
+@pytest.mark.parametrize(("seed", "nights"), [(4, 16), (382, 8)], ids=["gone host", "bare job"])
+def test_what_the_search_has_found_needs_no_operator(seed, nights):
+    run_nights(seed, nights)
+
+
 @pytest.mark.parametrize(("seed", "fault"), [(10, "no room"), (14, "take space")])
 def test_the_search_finds_where_cluster_version_9_needs_an_operator(seed, fault):
     with pytest.raises(Stuck, match=fault):

@@ -23,9 +23,10 @@ RUNS = ["good"] * 5 + ["broken", "broken", "killed", "unchanged"]
 DAYS = ["quiet"] * 5 + ["backup", "restart", "restart", "share", "get", "get"]
 STEPS = "stage", "copies", "commit_stage", "end_stage"
 
-Line = namedtuple("Line", "hosts is_small keep repeats_keep copies is_placed undoes has_own_tag")
+FIELDS = "hosts is_small keep repeats_keep copies is_placed undoes has_own_tag base loses_hosts"
+Line = namedtuple("Line", FIELDS, defaults=(None, False))
 """A fleet and its command line. With ``has_own_tag``, each run also makes a tag of its own, and the
-script removes that of the run before."""
+script removes that of the run before. With ``loses_hosts``, hosts go away, and some return."""
 
 
 def drawn(chance):
@@ -34,11 +35,19 @@ def drawn(chance):
     return Line(*map(chance.choice, choices))
 
 
+def varied(line, chance):
+    """Draw jobs and gone hosts. They matter where small stores hold a placed tag."""
+    base, loses_hosts = chance.choice([None, "m@stable", "m"]), chance.random() < 0.5
+    line = line._replace(base=base, loses_hosts=loses_hosts, hosts=max(line.hosts, 1 + loses_hosts))
+    return line._replace(is_small=True, is_placed=True, undoes=line.undoes or bool(base))
+
+
 class Nights:
     def __init__(self, world, line, chance):
         self.world, self.line, self.chance = world, line, chance
         self.progress, self._files, self._tag = Progress(), None, "stable"
         self._answers = {}  # what each host has last fetched as m@stable
+        self._gone = []
         if line.is_placed:
             world.operator.place("m@stable", at_once=1, ahead=True)
 
@@ -58,6 +67,7 @@ class Nights:
             tag=sorted({"stable", self._tag}),
             keep=line.keep if line.repeats_keep or not number else None,
             copies=line.copies,
+            base=line.base if number else None,
             wait=line.is_placed,
             undo_on_failure=line.is_placed and line.undoes,
             stands_at=self.chance.choice(STEPS) if run == "killed" else None,
@@ -67,6 +77,9 @@ class Nights:
             self.progress.ran(job.error)
             self._files = files
         world.run(40)
+        if run == "good" and line.is_placed:
+            running = {host.runs.get("m@stable") for host in world.hosts.values()}
+            self.progress.rolled_out(world.tags["m", "stable"], running)
 
     def day(self, event):
         world = self.world
@@ -81,6 +94,11 @@ class Nights:
             world.get(host, version, f"m@{self._tag}")
             if self._tag == "stable" and world.versions[version].content in host.listed():
                 self._answers[host] = version
+        elif event == "loss" and len(world.hosts) > 1:
+            world.take_away(host)
+            self._gone.append(host)
+        elif event == "return" and self._gone:
+            world.bring_back(self._gone.pop(0))
         world.pass_day()
         if event == "restart":
             host.crash(None)
@@ -101,12 +119,15 @@ class Nights:
 
 def run_nights(seed, nights=NIGHTS, version=NEWEST):
     line, story = drawn(chance := Random(seed)), []
+    if Random(f"varied {seed}").random() < 0.5:
+        line = varied(line, chance)
+    days = DAYS + ["loss", "loss", "return"] * line.loses_hosts
     places = [line.keep + 2 if line.is_small else None] * line.hosts
     with World(Path(tempfile.mkdtemp(dir=MEMORY)), places, version) as world:
         script = Nights(world, line, chance)
         try:
             for number in range(nights):
-                story += chance.choice(RUNS) if number else "good", chance.choice(DAYS)
+                story += chance.choice(RUNS) if number else "good", chance.choice(days)
                 script.night(number, story[-2])
                 script.day(story[-1])
         except AssertionError as error:

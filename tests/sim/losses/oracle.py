@@ -90,6 +90,10 @@ class Progress:
         if error is not None:
             raise Stuck(f"a good run has failed: {error}")
 
+    def rolled_out(self, version, running):
+        if running != {version}:
+            raise Stuck(f"a host has not caught up: {running}, expected {version}")
+
     def day_ended(self, listed, stored):
         """Both are contents. ``stored`` lacks each host's latest one of a name or tag that exists.
         A path may be lent for a day after its drop."""

@@ -274,7 +274,8 @@ class World(Fleet):
         is_for_room = bool(fetched or on_disks - self._on_disks)
         self._on_disks, now_s = on_disks, self.now_s()
         self._leases_s |= dict.fromkeys(self.running(), now_s + LEASE_S)
-        pushes = [job.request for job, until_s in self._leases_s.items() if until_s > now_s]
+        leased = (job for job, until_s in self._leases_s.items() if until_s > now_s)
+        pushes = [job.request for job in leased if not job.has_committed]
         self.oracle.look(
             Seen(listed, stored, {*self.tags.values()}, serving),
             is_upgraded=self.trackers.machine.version == NEWEST,
