@@ -3,7 +3,6 @@
 import random
 import tempfile
 from contextlib import suppress
-from dataclasses import replace
 from itertools import count
 from pathlib import Path
 
@@ -39,11 +38,6 @@ class NightlyWorld(World):
             return load(switch, cancel)
 
         return run
-
-    def _after_write(self, sent, reply):
-        if sent.op == "publish":  # the undo of a bare name is no commit of its job
-            sent = replace(sent)
-        super()._after_write(sent, reply)
 
     def _acknowledged(self, job):
         if job.error is None:  # retention may drop an undone version before its push has ended
