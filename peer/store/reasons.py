@@ -38,13 +38,17 @@ def reasons_of(one: StoredContent, facts: HostFacts, *, is_used: bool) -> list[R
 
 def latest_of(stored: Iterable[StoredContent], untagged: Container[str] = ()) -> set[bytes]:
     """Return the latest content of each name and tag. It is the base of the next delta, and the
-    answer during an outage. The ``untagged`` references are gone, and count as their names."""
-    latest = dict[str, bytes]()
+    answer during an outage. A content that came by its number, or by one of the ``untagged``
+    references, is only such a base, so any later content of its name replaces it."""
+    answers, bases = dict[str, bytes](), dict[str, bytes]()
     for one in sorted(stored, key=lambda one: (one.placed, one.used_s)):
-        for reference in one.names:
-            is_moving = tag_of(reference) and reference not in untagged
-            latest[reference if is_moving else name_of(reference)] = one.content
-    return {*latest.values()}
+        for reference in sorted(one.names, reverse=True):  # the bare name comes last
+            bases[name := name_of(reference)] = one.content
+            if reference == name or (tag_of(reference) and reference not in untagged):
+                answers[reference] = one.content
+            else:
+                answers.pop(name, None)
+    return {*answers.values(), *bases.values()}
 
 
 def tag_of(reference: str) -> str:

@@ -20,7 +20,9 @@ def test_a_release_repeats_for_60_nights_without_an_operator(seed):
     run_nights(seed)
 
 
-@pytest.mark.parametrize(("seed", "nights"), [(4, 16), (382, 8)], ids=["gone host", "bare job"])
+@pytest.mark.parametrize(
+    ("seed", "nights"), [(4, 16), (382, 8), (0, 16)], ids=["gone host", "bare job", "old base"]
+)
 def test_what_the_search_has_found_needs_no_operator(seed, nights):
     run_nights(seed, nights)
 
