@@ -186,7 +186,7 @@ class BasedRelease:
         elif now[tag] != self._base.named:
             self._base = self._read(self._merge.reference(tag))
             now[tag] = self._base.named
-        if is_repair := self._request.repairs is not None:
+        if self._request.repairs is not None:
             self._require_unmoved()
         around = self._surroundings()
         if earlier := self._merge.way_around(self._base.named, now, around.lineage):
@@ -207,7 +207,7 @@ class BasedRelease:
         existing, self._result, self._bare_warning = self._existing(served.id), served.id, ""
         if existing is None and self._merge.followed != "":
             self._bare_warning = around.check_bare_name(self.edits, manifest)
-        self._is_independent = is_repair or around.is_independent(self.edits)
+        self._spares = around.spared_by(self.edits)
         copies, apart = self._copies.plan(base.record, around.lineage.copies, self._apart)
         attempt = self._attempt(existing, inherited, copies)
         found = attempt.begin(NewFile(self._request.name, served.id, *sizes), apart, now_s)
@@ -269,7 +269,7 @@ class BasedRelease:
                 guards={tag: one.content for tag, one in now.items()},
                 behind=self._plan.behind,
                 parent=base.version if self._merge.is_own_name else 0,
-                independent=self._is_independent,
+                spares=self._spares,
             )
             if existing is not None:
                 terms = terms._replace(base=b"", existing=existing.version)

@@ -190,8 +190,8 @@ class Merge:
         if self.followed and named.version < source.version:
             back = quoted_command("tag", f"{self._request.name}@v{named.version}", self.followed)
             move = (
-                f"If that tag was rolled back, {back} gives up the later versions for "
-                f"{self._request.base} too. {move}"
+                f"If that tag was rolled back, {back} does the same for {self._request.base}, "
+                f"which then loses the files of all later jobs. {move}"
             )
         drop = "To drop them, now and in later runs, add --replace"
         if self._is_past(named):

@@ -82,7 +82,9 @@ class Repair:
         if not (earlier := self._parents.keys() - {*self._own}) or failed.release is None:
             return False
         releases, present = client.releases(failed.name).get(failed.name, ()), failed.release.number
-        first = suspects.first_failed((o for o in releases if o.number < present), record.version)
+        first = suspects.first_failed(
+            [o for o in releases if o.number < present], record.version, earlier
+        )
         self._rounds = suspects.rounds(earlier, first or (0 if self._is_own else record.version))
         return bool(self._rounds)
 
@@ -119,7 +121,7 @@ class Repair:
         for one, wanted in plans:
             if wanted in tried:
                 continue
-            with self._pushing(tried[-1], wanted, one.keeps_own) as push:
+            with self._pushing(tried[-1], wanted, one) as push:
                 pushed = push.run()
                 tried.append(wanted)
                 self._now, self._state = pushed.record, _described(pushed, one)
@@ -132,7 +134,7 @@ class Repair:
                     if error.reason is not WaitFailure.FAILED:
                         raise
         if len(tried) > 1:
-            with self._pushing(tried[-1], whole, keeps_own=True) as push:
+            with self._pushing(tried[-1], whole, Round((), keeps_own=True)) as push:
                 self._state = (
                     f"The release also fails without the changes of failed jobs, so "
                     f"v{push.run().version} has them all again"
@@ -154,7 +156,7 @@ class Repair:
         return suspects.without(whole, changes, self._job.release.edits if one.keeps_own else None)
 
     @contextmanager
-    def _pushing(self, now: Entries, wanted: Entries, keeps_own: bool) -> Iterator[FurtherPush]:
+    def _pushing(self, now: Entries, wanted: Entries, step: Round) -> Iterator[FurtherPush]:
         """Yield the job that turns the present version into one with the ``wanted`` entries."""
         request = self._job.request
         is_bare = request.base == request.name or not request.tags
@@ -174,11 +176,12 @@ class Repair:
                 allow_empty=True,
                 ask_hosts=request.ask_hosts,
                 wait=True,
-                meta=request.meta if keeps_own else self._good.meta,
+                meta=request.meta if step.keeps_own else self._good.meta,
                 keep=request.keep,
                 base=base,
                 expect=self._now.version,
                 repairs=frozenset(now.keys() - wanted.keys()),
+                takes_out=step.versions,
             )
             with closing(self._job.further(job)) as push:
                 yield push
@@ -226,6 +229,8 @@ class Repair:
 
 
 def _described(pushed: Pushed, one: Round) -> str:
+    if not one.versions:
+        return f"{pushed.record.versioned} takes out only the changes of this job"
     versions = " and ".join(f"v{version}" for version in one.versions)
     jobs = "job" if len(one.versions) == 1 else "jobs"
     return (

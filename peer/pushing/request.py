@@ -142,6 +142,8 @@ class PushRequest:
     replace: bool = False
     repairs: frozenset[str] | None = None
     """Only a job of :mod:`.repair` has this. It holds the exact paths to remove."""
+    takes_out: tuple[int, ...] = ()
+    """The versions whose changes such a job takes out."""
 
     def __post_init__(self) -> None:
         self._check_base()

@@ -66,7 +66,7 @@ class Terms(NamedTuple):
     existing: int = 0
     without_copies: bool = False
     bare_job: int | None = None
-    independent: bool = False
+    spares: tuple[int, ...] = ()
     copies: int = COPIES
     """The number of copies if the request has none. Fewer hosts suffice."""
 
@@ -192,7 +192,8 @@ class Transaction:
                 behind=self._terms.behind,
                 bare_job=self._terms.bare_job,
                 provisional=self._request.undo_on_failure,
-                independent=self._terms.independent,
+                spares=self._terms.spares,
+                takes_out=self._request.takes_out,
                 finishes=not self._request.wait,
             )
         except NotFound:  # its lease has ended, or it needs another number

@@ -17,6 +17,7 @@ from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.protocol.changes import Change
 from tracker_raft.protocol.commands import VERSION_MAX, FileRecord
 from tracker_raft.protocol.jobs import Lineage, ReadLineage
+from tracker_raft.protocol.staging import SPARED_MAX
 
 WARNING_S: Final = 5.0
 """The longest wait for a manifest without which the job can go on."""
@@ -42,6 +43,8 @@ class Surroundings:
         question = ReadLineage(request.name, base.version if self._is_own_name else VERSION_MAX)
         found = self._client.call(question).body if has_lineage else {}
         self.lineage = Lineage(**{key: found[key] for key in Lineage._fields if key in found})
+        if request.undo_on_failure and self.lineage.provisional:
+            self.lineage = self.lineage._replace(behind=self.lineage.repairable)
 
     def files(self, content: bytes) -> Files | None:
         if content in self._known:
@@ -66,9 +69,12 @@ class Surroundings:
         tags = (one for one in self._base.tags if one[1] == self._base.version)
         return any(has_passed(self._changes, one, (tag, version)) for one in tags)
 
-    def is_independent(self, edits: Edits) -> bool:
-        """Whether the job asks for nothing that a provisional change has done already."""
-        pairs = {(version, parent) for _, version, parent in self.lineage.provisional}
+    def spared_by(self, edits: Edits) -> tuple[int, ...]:
+        """Return the provisional versions that are known to have done nothing which the job asks
+        for too. A repair asks for nothing of its own."""
+        parents = {version: parent for _, version, parent in self.lineage.provisional[:SPARED_MAX]}
+        if self._request.repairs is not None:
+            return (*parents,)
 
         @cache
         def files(version: int) -> Files:
@@ -77,9 +83,9 @@ class Surroundings:
             return files_of(known or self._peer.list_files(content, deadline_s=WARNING_S))
 
         with suppress(P2PError):
-            changes = (suspects.change(files(parent), files(one)) for one, parent in pairs)
-            return not any(suspects.overlaps(edits, one) for one in changes)
-        return False
+            changes = ((at, suspects.change(files(parents[at]), files(at))) for at in parents)
+            return tuple(at for at, one in changes if not suspects.overlaps(edits, one))
+        return ()
 
     def check_bare_name(self, edits: Edits, result: Manifest) -> str:
         """Return a warning about what the bare name loses if ``result`` becomes the newest version,

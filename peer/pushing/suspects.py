@@ -6,15 +6,15 @@ still *provisional* then, and every later release fails with it.
 Rules
 -----
 * Only provisional changes are taken out. Their jobs have asked for an undo, and have not succeeded.
-* A release before this job's must have failed, and the first such must have a provisional change.
-* The job tries to lose little. It first takes out only the change whose release failed first, and
-  then all. Each time it first keeps its own change.
+* A release before this job's must have failed. Otherwise the job only undoes itself.
+* The job tries to lose little. It first takes out only the change whose release failed first, then
+  only its own, and then both. After that it takes out all others, and last of all its own too.
 * A path stays as it is if a later job has written to it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
 from peer.content.edits import Edits, Entry
@@ -44,26 +44,29 @@ def overlaps(edits: Edits, other: Change) -> bool:
     return any(edits.wants(path, after) for path, (_, after) in other.items())
 
 
-def first_failed(releases: Iterable[Release], version: int) -> int:
+def first_failed(releases: Sequence[Release], version: int, provisional: Collection[int]) -> int:
     """Return the first version that has failed on the way from the last complete release to
-    ``version``, or 0. Those from which the reference has gone back are not on that way."""
+    ``version``, or 0. Those from which the reference has gone back are not on that way, unless
+    ``version`` has their ``provisional`` change."""
     found = 0
     for one in sorted(releases, key=lambda one: -one.number):
         if one.state is ReleaseState.COMPLETE:
             break
         if one.version <= version:
             version, found = one.version, found if may_return_to(one) else one.version
-    return found
+    undone = (o.version for o in releases if o.version in provisional and not may_return_to(o))
+    return min(filter(None, [found, *undone]), default=0)
 
 
 def rounds(provisional: Collection[int], failed: int) -> list[Round]:
     """Return what to try, in order. ``provisional`` are the versions of earlier jobs, and
     ``failed`` is as :func:`first_failed` returns it."""
-    if not provisional or failed < min(provisional):
+    if not (provisional and failed):
         return []
-    first: list[tuple[int, ...]] = [(failed,)] if failed in provisional else []
-    groups = dict.fromkeys([*first, (*sorted(provisional),)])
-    return [Round(versions, keeps_own) for versions in groups for keeps_own in (True, False)]
+    everyone = (*sorted(provisional),)
+    first = (min((one for one in everyone if one >= failed), default=everyone[-1]),)
+    tries = (first, True), ((), False), (first, False), (everyone, True), (everyone, False)
+    return [*map(Round._make, dict.fromkeys(tries))]
 
 
 def without(entries: Entries, changes: Sequence[Change], kept: Edits | None) -> Entries:

@@ -290,6 +290,69 @@ def test_a_job_finishes_the_undo_of_a_killed_push_without_a_base(world):
     assert world.files_at("d@latest") == files("a b")
 
 
+def test_a_job_finishes_the_undo_of_a_killed_job_and_a_killed_rebuild(world):
+    place(world)
+    abandoned(world, "broken")
+    abandoned(world, "all broken=2", None)
+    done(world, "b", **UNDOES)
+    assert world.files_at("d@latest") == files("a b")
+
+
+def test_a_job_finishes_an_undo_that_the_history_of_releases_has_forgotten(world, monkeypatch):
+    monkeypatch.setattr(releases, "RELEASES_KEPT", 4)
+    place(world)
+    abandoned(world, "broken", keep=1)
+    for text in "bcdef":
+        done(world, text)
+        world.run(5)
+    done(world, "g", **UNDOES)
+    assert world.files_at("d@latest") == files("a b c d e f g")
+
+
+@pytest.mark.parametrize("keep", [None, 1])
+def test_a_job_finishes_an_undo_that_has_reached_only_the_placed_tag(world, keep):
+    place(world, "d@old")
+    job = push(world, "broken", tags="latest old", keep=keep, stands_at="end_stage", **UNDOES)
+    done(world, "b")
+    job.go_on()
+    assert tags_of(world) == {"latest": 3, "old": 1}
+    done(world, "c")
+    assert "d@old" in refusal(world, "unwatched", tags="latest old")
+    done(world, "e", tags="latest old", **UNDOES)
+    assert world.files_at("d@old") == world.files_at("d@latest") == files("a b c e")
+
+
+@pytest.mark.parametrize("first", [done, abandoned])
+def test_a_sick_server_and_then_a_broken_job_cost_only_the_broken_files(world, first):
+    place(world)
+    world.is_sick = True
+    first(world, "b")
+    world.run(5)
+    world.is_sick = False
+    undone(world, "broken")
+    done(world, "c", **UNDOES)
+    assert world.files_at("d@latest") == files("a b c")
+
+
+def test_no_job_takes_out_what_another_has_asked_for_during_the_repair(world):
+    place(world)
+    abandoned(world, "b broken")
+    job = push(world, "c", stands_at="end_stage", **UNDOES)
+    job.go_on("check_push")
+    done(world, "b")
+    job.go_on()
+    assert "needs the change of v2" in str(job.error) and "b" in world.files_at("d@latest")
+
+
+def test_no_job_takes_out_an_undone_change_whose_repeat_has_succeeded(world):
+    place(world)
+    undone(world, "b broken")
+    done(world, "b broken")
+    world.run(5)
+    undone(world, "c")
+    assert "b" in world.files_at("d@latest")
+
+
 def test_an_unchanged_job_finishes_the_undo_of_a_killed_job(world):
     place(world)
     abandoned(world, "broken")
@@ -342,7 +405,7 @@ def test_no_job_takes_out_the_change_of_a_job_that_asked_for_no_undo(world):
     place(world)
     push(world, "broken", wait=True)
     for text in "bc":
-        assert "Push a correction" in str(push(world, text, **UNDOES).error)
+        assert "a correction" in str(push(world, text, **UNDOES).error)
     assert world.files_at("d@latest") == files("a broken b c")
 
 

@@ -247,3 +247,16 @@ def test_a_download_holds_a_dropped_version_until_it_ends_or_room_is_needed(flee
         assert stored(world) == left
     downloads.clear()
     assert world.run(8, lambda: stored(world) == [3])
+
+
+def test_the_undo_of_a_tag_leaves_the_bare_name_the_work_of_untagged_jobs(fleet):
+    world = fleet(3, placed=True)
+    for number in (1, 2):
+        push(world, model(number), tag="stable", keep=1)
+    push(world, model(3, **{BROKEN: b"yes"}), base="m")
+    world.operator.tag("m", "stable", 3)
+    world.run(10)
+    world.operator.undo_rollout("m@stable")
+    world.run(10)
+    assert "no room" in str(attempt(world, model(4), tag="stable").error)
+    assert listed(world) == stored(world) == [1, 2, 3]

@@ -435,7 +435,11 @@ def _require_unmoved(wanted: ops.CommitStage, history: VersionHistory, attempt: 
     now = version_of(wanted.expects.partition("@")[2])
     if wanted.expects and now not in (wanted.expected, attempt.version):
         raise ops.unexpected(wanted.expects, now, wanted.expected)
-    behind = lineage.tags_behind(history, wanted.parent) if wanted.behind else []
+    for version in wanted.takes_out if attempt.step == Step.OPEN else ():
+        if history.has(version) and not lineage.descent_of(history, version).provisional:
+            raise Conflict(f"another push needs the change of v{version}; nothing was published")
+    repairs = wanted.provisional
+    behind = lineage.tags_behind(history, wanted.parent, repairs=repairs) if wanted.behind else []
     for tag, content in wanted.guards:
         found = history.find(version := version_of(tag))
         now_has = found.content if found else b""
@@ -482,9 +486,9 @@ def _lineage_after(
     top, tags = parent, _provisional_for(wanted)
     if history.has(version):
         top, history = version, history._replace(kept=lineage.committed_again(history, version))
-    elif not wanted.job:  # it replaces all earlier changes
+    elif not (wanted.job or lineage.has_jobs(history)):  # no job will need the earlier ones
         tags = ()
-    return history.kept if wanted.independent else lineage.relied_on(history, top, tags)
+    return lineage.relied_on(history, top, wanted.spares, tags)
 
 
 def _provisional_for(wanted: ops.CommitStage) -> tuple[str, ...]:

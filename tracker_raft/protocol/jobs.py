@@ -88,8 +88,10 @@ class Lineage(NamedTuple):
     copies: int = 0
     """The copies of the version that were asked for, even if fewer hosts could take one."""
     provisional: Sequence[tuple[str, int, int]] = ()
-    """The changes that a job may take out of a failed release. Each is a placed reference, any
-    version, and its parent."""
+    """The changes that a job may take out of a failed release. Each is a placed reference, the
+    version or any ancestor, and its parent."""
+    repairable: Sequence[str] = ()
+    """The tags that are ``behind`` for a job which may take such changes out."""
 
 
 @read("lineage", role=PUBLISHER)

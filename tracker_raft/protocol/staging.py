@@ -32,6 +32,8 @@ from tracker_raft.protocol.retention import OWN_KEPT_MAX
 from tracker_raft.protocol.roles import PUBLISHER
 from tracker_raft.protocol.signatures import check_signature, time_of
 
+SPARED_MAX: Final = 64
+"""The most provisional versions that one commit can name."""
 PUSH_TAGS_MAX: Final = 64
 """The most tags in one request of a push. The limit for a name may be lower."""
 STAGE_LEASE_MS: Final = 30_000
@@ -59,6 +61,13 @@ def _check_wish(name: str, tags: object, copies: int, on: str, apart: str, or_fe
 def _check_keep(keep: object) -> None:
     if keep is not None:
         check_int("keep", keep, 0, OWN_KEPT_MAX)
+
+
+def _check_versions(field: str, versions: object) -> None:
+    if not isinstance(versions, tuple) or len(versions) > SPARED_MAX:
+        raise BadRequest(f"{field} is {brief(versions)}, expected {SPARED_MAX} numbers at most")
+    for one in versions:
+        check_int(field, one, 1, VERSION_MAX)
 
 
 def _check_job(job: object) -> None:
@@ -256,12 +265,15 @@ class CommitStage(Operation):
     """That of ``lineage``, when the job checked what the bare name would lose. None: it has not."""
     provisional: bool = False
     """Whether the push wants its change taken out if its release fails, even by a later job."""
-    independent: bool = False
-    """Whether the job's paths stay as it wants them if provisional changes are taken out."""
+    spares: tuple[int, ...] = ()
+    """The provisional versions on whose changes the job does not rely."""
+    takes_out: tuple[int, ...] = ()
+    """The versions whose changes the job takes out. They must still be provisional."""
 
     def __post_init__(self) -> None:
         check_bool("provisional", self.provisional)
-        check_bool("independent", self.independent)
+        _check_versions("spares", self.spares)
+        _check_versions("takes_out", self.takes_out)
         if self.bare_job is not None:
             check_int("bare_job", self.bare_job, 0, VERSION_MAX)
         check_tag_contents("guards", self.guards)

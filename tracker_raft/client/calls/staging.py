@@ -210,7 +210,8 @@ class StagingCalls:
         behind: Sequence[str] = (),
         bare_job: int | None = None,
         provisional: bool = False,
-        independent: bool = False,
+        spares: Sequence[int] = (),
+        takes_out: Sequence[int] = (),
         finishes: bool = True,
         deadline_s: Duration | None = None,
     ) -> Committed | None:
@@ -218,7 +219,7 @@ class StagingCalls:
         still missing. From cluster version 9 on, ``keep`` sets the retention in the same step,
         each tag in ``guards`` must still name that content, and ``parent`` is the base's number.
         The tags ``behind`` must name its ancestors, and ``bare_job`` is as ``lineage`` gave it.
-        A later job may undo a ``provisional`` one, if all jobs in between are ``independent``.
+        A later job ``takes_out`` a ``provisional`` version only if each one between ``spares`` it.
         Without ``finishes``, a repeat counts as a retry until :meth:`finish_stage`.
 
         Raises :class:`Conflict` if a later push has one of the tags, :class:`NotFound` if the
@@ -239,7 +240,8 @@ class StagingCalls:
             behind=tuple(behind),
             bare_job=bare_job,
             provisional=provisional,
-            independent=independent,
+            spares=tuple(spares),
+            takes_out=tuple(takes_out),
             without_copies=staged.without_copies,
         )
 

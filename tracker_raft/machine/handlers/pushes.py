@@ -53,9 +53,11 @@ def begin_job(op: ops.BeginJob, tables: Tables, call: Call) -> Reply:
 @handler
 def read_lineage(op: ops.ReadLineage, tables: Tables, call: Call) -> Reply:
     tables.namespaces.check(call.actor, (op.name,))
-    found = lineage.shown(tables.registry.history(op.name), op.version)
+    found = lineage.shown(history := tables.registry.history(op.name), op.version)
     kept = tables.placements.copies.asked(f"{op.name}@v{op.version}")
-    provisional = [[*one] for one in tables.placements.rollouts.current.provisional(op.name)]
+    line = {one.version for one in lineage.line_of(history, op.version)}
+    changes = tables.placements.rollouts.current.provisional(op.name)
+    provisional = [[name, version, parent] for name, version, parent in changes if version in line]
     return found | {"copies": kept[1] if kept else 0, "provisional": provisional}
 
 

@@ -69,4 +69,4 @@ def _unknown_fields(op: str, features: Features) -> Iterator[str]:
     if not features.failure_codes:
         yield "codes"
     if op == "commit_stage" and not features.reference_histories:
-        yield from ("bare_job", "provisional", "independent")
+        yield from ("bare_job", "provisional", "spares", "takes_out")

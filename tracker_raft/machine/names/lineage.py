@@ -50,9 +50,15 @@ def newest_of(history: VersionHistory) -> int:
 # -- what a job asks ------------------------------------------------------------------------------
 
 
-def tags_behind(history: VersionHistory, version: int) -> list[str]:
+def tags_behind(history: VersionHistory, version: int, *, repairs: bool = False) -> list[str]:
+    """A job that ``repairs`` may pass a withdrawn ancestor, because it can take that out."""
     line = {one.version: descent_in(one.about) for one in line_of(history, version)}
-    last_given_up = {tag: at for at, one in reversed(line.items()) for tag in one.given_up}
+    last_given_up = {
+        tag: at
+        for at, one in reversed(line.items())
+        for tag in one.given_up
+        if not (repairs and at != version and one.stands_for and tag in one.provisional)
+    }
     found = []
     for tag, named in history.tags:
         at = named if named in line else descent_of(history, named).stands_for
@@ -71,6 +77,10 @@ def undo_bases(history: VersionHistory, unfinished: Container[int]) -> Iterator[
         is_job = descent.maker in (Maker.JOB, Maker.BARE_JOB)
         if base and is_job and (one.version in unfinished or is_leaving):
             yield base
+
+
+def has_jobs(history: VersionHistory) -> bool:
+    return any(descent_in(one.about).maker in (Maker.JOB, Maker.BARE_JOB) for one in history.kept)
 
 
 def bare_work(history: VersionHistory, base: int) -> list[tuple[int, int]]:
@@ -97,6 +107,7 @@ def shown(history: VersionHistory, version: int) -> dict[str, Any]:
     return {
         "versions": sorted(tagged - {at for tag, at in history.tags if tag not in behind})[::-1],
         "behind": sorted(behind),
+        "repairable": tags_behind(history, version, repairs=True),
         "recorded": [at for at, _, one in descents if one.maker],
         "withdrawn": [
             [at, parent if parent == one.stands_for else 0]
@@ -217,10 +228,12 @@ def committed_again(history: VersionHistory, version: int) -> Sequence[Version]:
     return [_changed(one, stands_for=0) if one.version == version else one for one in history.kept]
 
 
-def relied_on(history: VersionHistory, version: int, tags: Container[str]) -> Sequence[Version]:
-    """Return the versions of a name after a push has relied on all changes up to ``version``. They
-    stay provisional only for the ``tags`` for which that push is provisional itself."""
-    line = {one.version for one in line_of(history, version)}
+def relied_on(
+    history: VersionHistory, version: int, spared: Sequence[int], tags: Container[str]
+) -> Sequence[Version]:
+    """Return the versions of a name after a push has relied on all changes up to ``version``, but
+    for the ``spared`` ones. They stay provisional only for ``tags``."""
+    line = {one.version for one in line_of(history, version)} - {*spared}
 
     def after(one: Version) -> Version:
         if one.version not in line or not (was := descent_in(one.about).provisional):

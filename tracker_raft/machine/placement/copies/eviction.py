@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator
 from functools import cache
 from typing import Final, NamedTuple
 
+from tracker_raft.machine.names.about import descent_in
 from tracker_raft.machine.names.attempts import Attempt
 from tracker_raft.machine.names.reasons import Copy, copy_reasons, version_reasons
 from tracker_raft.machine.placement.copies.state import CopyState
@@ -197,6 +198,9 @@ class Eviction:
         now = version_reasons(history, stored, ())
         then = version_reasons(history, max(stored, registry.versions_kept(after)) - 1, ())
         dropped = {version for version in then if not then[version]}
+        newest = descent_in(history.kept[-1].about)
+        if newest.bare_job and not newest.stands_for:  # a tag's undo leaves the bare name its work
+            dropped.discard(history.kept[-1].version)
         return {one for one in dropped if not now[one] or self._state.servers.was_undone(name, one)}
 
     def _has_other_source(self, record: FileRecord, peer: str) -> bool:

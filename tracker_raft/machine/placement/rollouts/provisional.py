@@ -19,18 +19,25 @@ PROVISIONAL_MAX: Final = 8
 
 
 def provisional_changes(rollout: Rollout, history: VersionHistory) -> list[tuple[int, int]]:
-    """Return each change as a version and its parent, the newest first."""
-    if rollout.target is None or rollout.good is None or not rollout.is_open:
+    """Return each change as a version and its parent, the oldest first. The reference has that
+    change, or its job has withdrawn it after another one had built on it."""
+    if rollout.target is None or rollout.good is None:
         return []
-    tag, target = rollout.name.partition("@")[2], rollout.target.version
-    released = {one.version for one in rollout.history}
-    complete = {one.version for one in rollout.history if one.state == COMPLETE or one.was_complete}
-    floor = max((one for one in complete if one <= target), default=target)
+    tag, target, releases = rollout.name.partition("@")[2], rollout.target.version, rollout.history
+    complete = (one for one in releases if one.state == COMPLETE or one.was_complete)
+    floor, number = max(
+        ((o.version, o.number) for o in complete if o.version <= target), default=(0, 0)
+    )
+    later = (one for one in history.kept if 0 < floor < one.version and parent_in(one.about))
+    if not (marked := [one for one in later if tag in descent_in(one.about).provisional]):
+        return []
+    released = [one.version for one in releases]
+    has_forgotten = releases[-1].number - number > sum(one.number > number for one in releases)
+    line = {one.version for one in line_of(history, target)}
+    built_on = {parent_in(one.about) for one in history.kept}
     return [
         (one.version, parent_in(one.about))
-        for one in line_of(history, target)
-        if one.version > floor
-        and one.version in released
-        and parent_in(one.about)
-        and tag in descent_in(one.about).provisional
-    ][-PROVISIONAL_MAX:]
+        for one in marked
+        if one.version in released or has_forgotten
+        if one.version in line or (one.version in built_on and descent_in(one.about).stands_for)
+    ][:PROVISIONAL_MAX]
