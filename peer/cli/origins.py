@@ -10,7 +10,7 @@ import click
 from peer.cli.checks import checked
 from peer.cli.publishing import meta_option
 from tracker_raft.cli.common import check_no_path, emit_json, json_option
-from tracker_raft.cli.rollout import headline
+from tracker_raft.cli.rollout import headline, warn_of_uncounted
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import DIGEST, RATE, time_option
 from tracker_raft.client import OriginState, TrackerClient
@@ -165,6 +165,8 @@ def publish(
     url, created, pushed = done.url, done.created, done.pushed
     if pushed and pushed.warning:
         echo(f"warning: {pushed.warning}", err=True)
+    for one in pushed.rollouts if pushed else ():
+        warn_of_uncounted(one)
     if as_json:
         version = {"version": pushed.version} if pushed else {}
         emit_json({"name": name, "origin": url, "created": created, **version})

@@ -62,8 +62,9 @@ SILENT_S = 10.0
 
     With '--wait', a failed rollout gives exit status 1, and the version stays published.
     '--undo-on-failure' first takes the hosts back to the last good version, if the release of
-    this push has halted or, without '--at-once', failed on a host. It never undoes another push's
-    release, or one that only takes too long.
+    this push has halted or, without '--at-once', failed on a host. It never undoes a release that
+    only takes too long. With '--base', it also finishes the undo of an earlier push that had this
+    option and could not do that.
 
     \b
     Examples:

@@ -366,7 +366,7 @@ class BasedRelease:
         for tag, one in self._now.items():
             if one.version in withdrawn:
                 return (
-                    f"{self._merge.reference(tag)} was at v{one.version}, which its job has "
+                    f"{self._merge.reference(tag)} was at v{one.version}, which its push has "
                     f"undone, so v{record.version} does not build on it"
                 )
         return ""

@@ -88,6 +88,14 @@ class Repair:
         self._rounds = suspects.rounds(earlier, first or (0 if self._is_own else record.version))
         return bool(self._rounds)
 
+    def tries_again(self) -> bool:
+        """Let the hosts try a release again that failed before this job, because they may have
+        recovered. Return whether the trackers have accepted that."""
+        with suppress(P2PError):
+            self._job.patiently(lambda: self._client.retry_rollout(self._failed.name))
+            return True
+        return False
+
     def run(self, show: Show, on_undone: Callable[[Undone], object] | None) -> Pushed:
         """Return the release that has this job's files and works. Raises :class:`NotRolledOut` and
         :class:`Cancelled`."""
@@ -124,7 +132,7 @@ class Repair:
             with self._pushing(tried[-1], wanted, one) as push:
                 pushed = push.run()
                 tried.append(wanted)
-                self._now, self._state = pushed.record, _described(pushed, one)
+                self._now, self._state = pushed.record, _described(pushed, one, bool(self._own))
                 _log.warning("%s", self._state)
                 if not one.keeps_own:
                     self._job.patiently(partial(self._job.release.count_from, self._now.content))
@@ -228,13 +236,12 @@ class Repair:
         return outcome
 
 
-def _described(pushed: Pushed, one: Round) -> str:
-    if not one.versions:
-        return f"{pushed.record.versioned} takes out only the changes of this job"
-    versions = " and ".join(f"v{version}" for version in one.versions)
-    jobs = "job" if len(one.versions) == 1 else "jobs"
+def _described(pushed: Pushed, one: Round, has_own: bool) -> str:
+    new, versions = pushed.record.versioned, " and ".join(f"v{at}" for at in one.versions)
+    if not versions:
+        return f"{new} takes out only the changes of this job"
+    own = f", and {'keeps' if one.keeps_own else 'also'} those of this job" * has_own
     return (
-        f"The {jobs} that made {versions} had --undo-on-failure, and could not undo the failed "
-        f"release. {pushed.record.versioned} takes those changes out, and "
-        f"{'keeps' if one.keeps_own else 'also'} those of this job"
+        f"The push of {versions} had --undo-on-failure, and could not finish its undo. {new} takes "
+        f"those changes out{own}"
     )

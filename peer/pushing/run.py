@@ -185,6 +185,7 @@ class Push:
         """Why hosts are expected to refuse the signer, with the cure."""
         self._doubt: OutcomeUnknown | None = None
         """The error of a commit that may have taken effect."""
+        self._has_retried = False
         self._undoing: Undoing | None = None
         if request.undo_on_failure:
             self._undoing = Undoing(self._client, self._patiently)
@@ -442,6 +443,9 @@ class Push:
                 _log.warning("%s", untested)
             return replace(pushed, warning=". ".join(filter(None, [pushed.warning, untested])))
         if repair := self._repair(pushed, failed):
+            if not (failed or self._has_retried) and repair.tries_again():
+                self._has_retried = True
+                return self.wait(pushed, show, on_undone)
             return repair.run(show, on_undone)
         if undoing is not None and failed:
             raise self._undo(undoing, pushed, failed[0], show, on_undone) from error
@@ -515,6 +519,8 @@ class Push:
         try:
             undoing.undo_all(self.moved, record)
             undoing.return_tags(self._request.tags, self.moved, record)
+            if self._released.is_created:
+                undoing.withdraw(record)
             if on_undone is not None:
                 for done in undoing.undone:
                     on_undone(done)

@@ -7,6 +7,7 @@ undoes those of its other references that have not completed, because nobody wou
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -18,6 +19,7 @@ from tracker_raft.client.calls.steering import cluster_version
 from tracker_raft.client.undo import described, has_completed
 from tracker_raft.errors import Conflict, NotFound, OutcomeUnknown, P2PError, Unsupported
 from tracker_raft.protocol.commands import FileRecord, split_reference
+from tracker_raft.protocol.jobs import Withdraw
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.versions import ROLLOUTS_SINCE, SOFTWARE_SINCE
 
@@ -127,6 +129,15 @@ class Undoing:
             except P2PError as error:
                 was = "may not have been" if isinstance(error, OutcomeUnknown) else "was not"
                 self.said.append(f"{record.name}@{tag} {was} moved back: {error}")
+
+    def withdraw(self, record: FileRecord) -> None:
+        """Tell the trackers that a push without a base has undone the version that it made, so that
+        the tags which stay there block no job."""
+        if self.job is None and (goal := max((one.restored for one in self.undone), default=0)):
+            with suppress(P2PError):  # the undo itself has succeeded
+                self._client.call(
+                    Withdraw(record.name, record.version, bytes(record.content), goal)
+                )
 
     def _undo(self, reference: str, record: FileRecord) -> None:
         client, version = self._client, record.version

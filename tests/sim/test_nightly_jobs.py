@@ -114,6 +114,15 @@ def test_a_push_is_finished_once_its_rollout_completes(world, later, monkeypatch
     done(world, "b", None)
 
 
+@with_jobs
+@pytest.mark.parametrize("keep", [None, 1])
+def test_the_late_retry_of_a_push_drops_no_work_of_later_jobs(world, keep):
+    release_late(world)
+    for text in "cde":
+        done(world, text, wait=True, keep=keep)
+    assert "--anew" in refusal(world, "b", None)
+
+
 def test_a_push_that_was_rolled_back_stays_unfinished(world):
     release_late(world)
     world.operator.undo_rollout("d@latest")
@@ -207,6 +216,39 @@ def test_the_undo_of_a_promotion_withdraws_no_work_of_others(world):
     assert world.files_at("d@old") == files("a b")
 
 
+@pytest.mark.parametrize("step", ["stage", "commit_stage"])
+@pytest.mark.parametrize("other", ["", "b"])
+def test_a_job_that_has_undone_itself_overtakes_nobody(world, step, other):
+    place(world)
+    slow = push(world, "new", None, stands_at=step)
+    if other:
+        done(world, other, wait=True)
+    undone(world, "broken")
+    slow.go_on()
+    assert world.files_at("d@latest") == files("a b" if other else "new")
+    assert other or world.files_at("d") == files("new")
+
+
+@pytest.mark.parametrize("base", ["d@latest", "d@old", "d"])
+@pytest.mark.parametrize("nights", [1, 2])
+def test_a_tag_that_an_undone_rebuild_leaves_blocks_no_job(world, base, nights):
+    place(world)
+    done(world, "c", wait=True)
+    for night in range(nights):
+        undone(world, f"broken={night}", None, "latest old")
+    assert tags_of(world) == {"latest": 2, "old": 2 + nights}
+    assert "has undone" in done(world, "b", base, "latest old", **UNDOES).warning
+    assert world.files_at("d@old") == files("a b c")
+
+
+def test_the_correction_of_an_undone_model_never_gets_the_older_weights(world):
+    place(world)
+    undone(world, "a=new broken", None)
+    assert "--replace" in refusal(world, "config", "d", remove="broken")
+    done(world, "config", "d", remove="broken", replace=True)
+    assert world.files_at("d@latest") == files("a=new config")
+
+
 def test_an_unchanged_job_follows_the_undo_of_a_placed_bare_name(world):
     place(world, "d")
     undone(world, "broken")
@@ -256,7 +298,7 @@ def test_a_job_finishes_the_undo_of_a_killed_job(world, placed, base, tags, keep
     for text in ("theirs=3", "more"):
         done(world, text, base, tags)
     pushed = done(world, "b mine=2", base, tags, meta={"night": "3"}, keep=keep, **UNDOES)
-    assert "made v3" in pushed.warning and pushed.meta == {"night": "3"}
+    assert "push of v3" in pushed.warning and pushed.meta == {"night": "3"}
     assert pushed.version == world.operator.rollout(placed).last_good
     assert (
         world.files_at(placed) == world.files_at(base) == files("a b index=1 mine=2 theirs=3 more")
@@ -351,6 +393,24 @@ def test_no_job_takes_out_an_undone_change_whose_repeat_has_succeeded(world):
     world.run(5)
     undone(world, "c")
     assert "b" in world.files_at("d@latest")
+
+
+@pytest.mark.parametrize("text", ["a", "b"], ids=["unchanged", "retry"])
+def test_a_killed_job_keeps_its_files_if_the_server_has_recovered(world, text):
+    place(world)
+    world.is_sick = True
+    abandoned(world, "b")
+    world.is_sick = False
+    assert done(world, text, **UNDOES).version == 2
+
+
+def test_a_job_that_another_has_undone_can_be_repeated(world):
+    place(world)
+    world.is_sick = True
+    abandoned(world, "b")
+    undone(world, "c")
+    world.is_sick = False
+    done(world, "b", **UNDOES)
 
 
 def test_an_unchanged_job_finishes_the_undo_of_a_killed_job(world):

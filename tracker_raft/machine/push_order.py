@@ -7,13 +7,14 @@ Rules
 * A new version wins its tags, and the bare name if it is the newest.
 * Otherwise a job wins only the tags that it moves. A push without a base may be a revert, so it
   wins the tags that it names, or the bare name if it names none.
+* A job that withdraws its version gives back what it has won.
 * A push has *rolled out* once each release that it began is complete, until one is rolled back.
 * The retry of a committed push has lost the tags that were rolled back since.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from tracker_raft.machine.names.attempts import NEWEST, Attempt
 from tracker_raft.machine.names.lineage import newest_of
@@ -43,6 +44,16 @@ def with_wins(
     orders = tuple(max(wins.get(tag, 0), winner.order * (tag in taken)) for tag in won)
     order = max(winner.won_order, winner.order * is_new)
     return winner._replace(won=won, won_order=order, won_orders=orders)
+
+
+def given_back(winner: Attempt, base: int, others: Sequence[Attempt]) -> Iterator[Attempt]:
+    """Yield the pushes that change when ``winner`` withdraws what it has built on ``base``. It
+    takes the first place, so the others get a number above its version."""
+    yield winner._replace(won=(), won_orders=(), won_order=1)
+    for one in others:
+        if one.order < winner.order and base <= one.version:
+            lost = {tag for o in others for tag, order in o.wins.items() if order > one.order}
+            yield one._replace(lost=tuple(o for o in one.lost if o in lost or o not in winner.won))
 
 
 def lost_by(attempt: Attempt, history: VersionHistory) -> tuple[str, ...]:

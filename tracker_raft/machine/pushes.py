@@ -147,8 +147,11 @@ class PushTable(TimedPart):
         found = self._attempts.get(wanted.name, wanted.content)
         if found is None or wanted.anew or found.step == Step.FINISHED:
             return None
-        if self._has_rolled_out(found) or self._has_other_meta(found, wanted.meta):
+        if self._has_other_meta(found, wanted.meta):
             return None
+        if self._has_rolled_out(found):  # a late retry must not pass for a revert of jobs' work
+            is_built_on = lineage.has_jobs(self._registry.history(found.name), found.version)
+            return found if is_built_on and not wanted.job else None
         return found
 
     def _is_awaited(self, attempt: Attempt) -> bool:
@@ -313,6 +316,8 @@ class PushTable(TimedPart):
         parent *= self._features.lineage and parent < number and history.has(parent)
         registry.release(name, version if is_new else None, tags, actor, keep, parent, descent)
         self.jobs.committed(name, wanted.job, wanted.content if self._features.job_results else b"")
+        for gone in filter(None, map(history.find, wanted.takes_out)):
+            self.jobs.taken_out(name, gone.content)
         self._copies.checks.settle(attempt.versioned)
         self._release_base(attempt)
         self._won(attempt, wanted, history)
@@ -355,6 +360,16 @@ class PushTable(TimedPart):
                 self._attempts.put(one._replace(lost=lost, has_rolled_out=is_done))
 
     # -- ending -----------------------------------------------------------------------------------
+
+    def withdraw(self, wanted: ops.Withdraw) -> None:
+        name, registry = wanted.name, self._registry
+        registry.set_lineage(name, lineage.withdrawn(registry.history(name), wanted))
+        descent = lineage.descent_of(registry.history(name), wanted.version)
+        winner = self._attempts.get(name, wanted.content)
+        if winner and winner.version == wanted.version and descent.is_job and descent.stands_for:
+            others = [one for one in self._attempts.of_name(name) if one != winner]
+            for one in push_order.given_back(winner, descent.stands_for, others):
+                self._attempts.put(one)
 
     def end(self, wanted: ops.EndStage, now_ms: int) -> dict[str, Any]:
         if wanted.finished:

@@ -113,7 +113,8 @@ class ReadLineage(Operation):
 
 @write("withdraw", since=10, role=PUBLISHER, names="name", phrase=None)
 class Withdraw(Operation):
-    """Announce that a job undoes its own release of ``version``, before it moves a reference.
+    """Announce that a job undoes its own release of ``version``, before it moves a reference. A
+    push without a base does that afterwards, and its ``parent`` is the goal of its undo.
 
     Reply: ``{}``, also if that version is gone.
     """

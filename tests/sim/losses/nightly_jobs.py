@@ -92,7 +92,7 @@ class Nights:
         return Run("d", {}, ("tmp",), "d@latest", ("latest",), {})
 
     def rebuild(self):
-        return Run("d", {"all": self._new()}, (), None, ("latest",), self._options)
+        return Run("d", {"all": self._new()}, (), None, self.daily().tags, self._options)
 
     def derive(self):
         return Run("e", {"labels": b"fixed"}, (), "d@latest", ("latest",), {"replace": True})

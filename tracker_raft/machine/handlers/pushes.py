@@ -63,5 +63,5 @@ def read_lineage(op: ops.ReadLineage, tables: Tables, call: Call) -> Reply:
 
 @handler
 def withdraw(op: ops.Withdraw, tables: Tables, call: Call) -> Reply:
-    tables.registry.set_lineage(op.name, lineage.withdrawn(tables.registry.history(op.name), op))
+    tables.pushes.withdraw(op)
     return {}

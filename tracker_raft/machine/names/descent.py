@@ -37,6 +37,10 @@ class Descent(NamedTuple):
     provisional: tuple[str, ...] = ()
     """The tags on whose failure its push wants to be undone. The empty tag is the bare name."""
 
+    @property
+    def is_job(self) -> bool:
+        return self.maker in (Maker.JOB, Maker.BARE_JOB)
+
     def packed(self) -> bytes:
         return msgpack.packb(self) if any(self) else b""
 

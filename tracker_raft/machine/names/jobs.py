@@ -63,6 +63,12 @@ class Jobs:
         if (found := self._rows.get((name, job))) is not None:
             self._put(found._replace(is_committed=True, result=result))
 
+    def taken_out(self, name: str, result: bytes) -> None:
+        """Let the jobs that have published ``result`` be repeated, as after their own undo."""
+        for key in [*self._rows.irange((name, b""), (name, b"\xff" * 32))]:
+            if (found := self._rows[key]).result == result:
+                self._put(found._replace(is_committed=False))
+
     def forget(self, name: str) -> None:
         for key in [*self._rows.irange((name, b""), (name, b"\xff" * 32))]:
             self.drop(*key)

@@ -10,7 +10,7 @@ Rules
   tag gives up the versions from which it is rolled back. That does not concern other tags.
 * A job that undoes itself gives up only the version that it has made. That version is *withdrawn*:
   a tag that is left there counts as naming the version before. That ends when somebody pushes or
-  tags it again.
+  tags it again. A push without a base withdraws its version too, but its undo is a rollback.
 * The version of a push with ``undo_on_failure`` is *provisional* for the references that the push
   moves, so a later job may take its change out. That ends when the version loses its parent, when
   another push relies on the change, or when a user moves the tag to it.
@@ -74,13 +74,14 @@ def undo_bases(history: VersionHistory, unfinished: Container[int]) -> Iterator[
     for one in history.kept:
         descent, base = descent_in(one.about), parent_in(one.about)
         is_leaving = one.version in tagged and descent.stands_for == base
-        is_job = descent.maker in (Maker.JOB, Maker.BARE_JOB)
-        if base and is_job and (one.version in unfinished or is_leaving):
+        if base and descent.is_job and (one.version in unfinished or is_leaving):
             yield base
 
 
-def has_jobs(history: VersionHistory) -> bool:
-    return any(descent_in(one.about).maker in (Maker.JOB, Maker.BARE_JOB) for one in history.kept)
+def has_jobs(history: VersionHistory, after: int = 0) -> bool:
+    """Whether a job has made a version above ``after``, and has not withdrawn it."""
+    later = (descent_in(one.about) for one in history.kept if one.version > after)
+    return any(one.is_job and not one.stands_for for one in later)
 
 
 def bare_work(history: VersionHistory, base: int) -> list[tuple[int, int]]:
@@ -110,7 +111,8 @@ def shown(history: VersionHistory, version: int) -> dict[str, Any]:
         "repairable": tags_behind(history, version, repairs=True),
         "recorded": [at for at, _, one in descents if one.maker],
         "withdrawn": [
-            [at, parent if parent == one.stands_for else 0]
+            # The first job of a name may be meant to correct the push that was undone.
+            [at, parent if parent == one.stands_for and (one.is_job or has_jobs(history)) else 0]
             for at, parent, one in descents
             if one.stands_for
         ],
@@ -210,13 +212,16 @@ def tag_moved(history: VersionHistory, tag: str, version: int, by_push: bool) ->
 
 
 def withdrawn(history: VersionHistory, wanted: Withdraw) -> Sequence[Version]:
-    """Return the versions of a name after a job has announced a step of its undo."""
+    """Return the versions of a name after a push has announced a step of its undo."""
+    earlier = {one.version for one in history.kept if one.version < wanted.version}
 
     def after(one: Version) -> Version:
         was = descent_in(one.about)
         returns = dict(was.returns)
         if wanted.goal and history.tagged(wanted.tag) == one.version:
             returns[wanted.tag] = wanted.goal
+        if not was.is_job and wanted.parent in earlier - {parent_in(one.about)}:
+            one = _changed(one, wanted.parent, provisional=())  # it has passed failed versions
         stands_for = was.stands_for or wanted.parent * (wanted.parent == parent_in(one.about))
         return _changed(one, stands_for=stands_for, returns=(*returns.items(),)[-TAG_CONTENTS_MAX:])
 
