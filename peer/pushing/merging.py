@@ -167,7 +167,9 @@ class Merge:
             own = whole.after(versions.files(one.content) or {})
             if (path := first_difference(own, files_of(result))) is not None:
                 if not versions.was_passed(tag, one.version):
-                    raise self._diverged(tag, one, named, path, is_unmoved=is_unmoved)
+                    raise self._diverged(
+                        tag, one, named, path, versions.lineage, is_unmoved=is_unmoved
+                    )
                 passed.append(tag)
         return Plan(result, tuple(behind), tuple(passed))
 
@@ -181,7 +183,14 @@ class Merge:
         )
 
     def _diverged(
-        self, tag: str, named: Named, source: Named, path: str, *, is_unmoved: bool
+        self,
+        tag: str,
+        named: Named,
+        source: Named,
+        path: str,
+        lineage: Lineage,
+        *,
+        is_unmoved: bool,
     ) -> Conflict:
         reference, base, move = self.reference(tag), self._request.base, ""
         if self.is_own_name:
@@ -193,6 +202,8 @@ class Merge:
                 f"If that tag was rolled back, {back} does the same for {self._request.base}, "
                 f"which then loses the files of all later jobs. {move}"
             )
+        if self.is_own_name and source.version in dict(lineage.withdrawn):
+            move = f"The release of v{source.version} has failed, and was undone. "
         drop = "To drop them, now and in later runs, add --replace"
         if self._is_past(named):
             drop = f"To drop them, push with --base {base} --replace"

@@ -157,9 +157,12 @@ class Repair:
         self._sources = dict.fromkeys(manifest.files, content) | self._sources
         return entries_of(manifest)
 
+    def _versions(self, one: Round) -> tuple[int, ...]:
+        return one.versions if one.keeps_own else (*one.versions, *self._own)
+
     def _without(self, whole: Entries, one: Round) -> Entries:
         parents = dict.fromkeys(self._own, self._job.release.base_version) | self._parents
-        versions = *one.versions, *(() if one.keeps_own else self._own)
+        versions = self._versions(one)
         changes = [suspects.change(self._read(parents[at]), self._read(at)) for at in versions]
         return suspects.without(whole, changes, self._job.release.edits if one.keeps_own else None)
 
@@ -189,7 +192,7 @@ class Repair:
                 base=base,
                 expect=self._now.version,
                 repairs=frozenset(now.keys() - wanted.keys()),
-                takes_out=step.versions,
+                takes_out=self._versions(step),
             )
             with closing(self._job.further(job)) as push:
                 yield push

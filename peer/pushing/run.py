@@ -262,6 +262,7 @@ class Push:
                 or ownership.is_changed_by_commit(one, before, record.version, release.is_created)
             ]
             self._undoing.committed(self.moved, changed_now, record)
+            self._undoing.is_created = release.is_created
             if self._based is not None:
                 self._undoing.job = self._based.withdrawal(record, before)
         holders = tuple(one for one in found.hosts if one.state is RolloutState.HAS)
@@ -519,8 +520,6 @@ class Push:
         try:
             undoing.undo_all(self.moved, record)
             undoing.return_tags(self._request.tags, self.moved, record)
-            if self._released.is_created:
-                undoing.withdraw(record)
             if on_undone is not None:
                 for done in undoing.undone:
                     on_undone(done)

@@ -45,6 +45,8 @@ class Undoing:
         self._client, self._patiently = client, patiently
         self.job: Withdrawal | None = None
         """A push with a base sets this after its commit."""
+        self.is_created = False
+        """Whether the commit has made the version."""
         self._before: dict[str, Rollout] = {}
         self.own: list[str] = []
         """The references whose release the push began."""
@@ -130,14 +132,15 @@ class Undoing:
                 was = "may not have been" if isinstance(error, OutcomeUnknown) else "was not"
                 self.said.append(f"{record.name}@{tag} {was} moved back: {error}")
 
-    def withdraw(self, record: FileRecord) -> None:
-        """Tell the trackers that a push without a base has undone the version that it made, so that
-        the tags which stay there block no job."""
-        if self.job is None and (goal := max((one.restored for one in self.undone), default=0)):
-            with suppress(P2PError):  # the undo itself has succeeded
-                self._client.call(
-                    Withdraw(record.name, record.version, bytes(record.content), goal)
-                )
+    def _withdraw(self, reference: str, record: FileRecord, goal: int) -> None:
+        """Announce the undo of a push without a base, so that the tags which it leaves block no
+        job. A way back that also passes other versions stays a rollback."""
+        former, tag = self._before[reference].file, reference.partition("@")[2]
+        back = goal if former is not None and former.version == goal else 0
+        with suppress(P2PError):  # the undo does not depend on it
+            self._client.call(
+                Withdraw(record.name, record.version, bytes(record.content), goal, tag, back)
+            )
 
     def _undo(self, reference: str, record: FileRecord) -> None:
         client, version = self._client, record.version
@@ -155,6 +158,8 @@ class Undoing:
         goal, skipped = self._goal(found, releases, record)
         if self.job is not None:
             self._patiently(partial(self.job.announce, tag, goal))
+        elif self.is_created:
+            self._withdraw(reference, record, goal)
         doubts: list[OutcomeUnknown] = []
 
         def attempt() -> Undone:

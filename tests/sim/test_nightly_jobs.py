@@ -237,16 +237,37 @@ def test_a_tag_that_an_undone_rebuild_leaves_blocks_no_job(world, base, nights):
     for night in range(nights):
         undone(world, f"broken={night}", None, "latest old")
     assert tags_of(world) == {"latest": 2, "old": 2 + nights}
-    assert "has undone" in done(world, "b", base, "latest old", **UNDOES).warning
+    done(world, "b", base, "latest old", **UNDOES)
     assert world.files_at("d@old") == files("a b c")
 
 
-def test_the_correction_of_an_undone_model_never_gets_the_older_weights(world):
+@pytest.mark.parametrize("keep", [None, 1])
+@pytest.mark.parametrize("later", ["", "later"])
+def test_an_undone_rebuild_costs_no_files_of_jobs_on_an_unplaced_tag(world, later, keep):
+    place(world, "d@old")
+    done(world, "hourly")
+    undone(world, "a hourly broken", None, "latest old", keep=keep)
+    done(world, later, remove="tmp")
+    done(world, "b", tags="latest old", **UNDOES)
+    assert world.files_at("d@old") == files(f"a hourly b {later}")
+
+
+def test_an_undone_rebuild_costs_no_files_of_untagged_jobs(world):
     place(world)
-    undone(world, "a=new broken", None)
-    assert "--replace" in refusal(world, "config", "d", remove="broken")
-    done(world, "config", "d", remove="broken", replace=True)
-    assert world.files_at("d@latest") == files("a=new config")
+    done(world, "hourly", "d", "")
+    undone(world, "a hourly broken", None)
+    assert "v3 has failed, and was undone" in refusal(world, "b", "d", **UNDOES)
+    done(world, "b", **UNDOES)
+
+
+@pytest.mark.parametrize(("tags", "flags"), [("latest", {"replace": True}), ("latest old", UNDOES)])
+def test_the_correction_of_an_undone_model_never_gets_the_older_weights(world, tags, flags):
+    place(world)
+    for night in "23":
+        undone(world, f"a={night} broken", None, tags)
+        done(world, "config", "d", tags, remove="broken", **flags)
+        assert world.files_at("d@latest") == files(f"a={night} config")
+        world.run(10)
 
 
 def test_an_unchanged_job_follows_the_undo_of_a_placed_bare_name(world):

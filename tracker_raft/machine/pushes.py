@@ -361,13 +361,15 @@ class PushTable(TimedPart):
 
     # -- ending -----------------------------------------------------------------------------------
 
-    def withdraw(self, wanted: ops.Withdraw) -> None:
+    def withdraw(self, wanted: ops.Withdraw, now_ms: int) -> None:
         name, registry = wanted.name, self._registry
         registry.set_lineage(name, lineage.withdrawn(registry.history(name), wanted))
         descent = lineage.descent_of(registry.history(name), wanted.version)
         winner = self._attempts.get(name, wanted.content)
         if winner and winner.version == wanted.version and descent.is_job and descent.stands_for:
-            others = [one for one in self._attempts.of_name(name) if one != winner]
+            # An older push may also have lost to one that is forgotten.
+            recent = (o for o in self._attempts.of_name(name) if o.order > now_ms - FINISHED_MS)
+            others = [one for one in recent if one != winner]
             for one in push_order.given_back(winner, descent.stands_for, others):
                 self._attempts.put(one)
 
@@ -500,7 +502,9 @@ def _lineage_after(
     """Return the present versions of a name as the commit of ``version`` leaves them."""
     top, tags = parent, _provisional_for(wanted)
     if history.has(version):
-        top, history = version, history._replace(kept=lineage.committed_again(history, version))
+        top = version
+        if version not in wanted.spares:
+            history = history._replace(kept=lineage.committed_again(history, version))
     elif not (wanted.job or lineage.has_jobs(history)):  # no job will need the earlier ones
         tags = ()
     return lineage.relied_on(history, top, wanted.spares, tags)

@@ -114,7 +114,7 @@ class ReadLineage(Operation):
 @write("withdraw", since=10, role=PUBLISHER, names="name", phrase=None)
 class Withdraw(Operation):
     """Announce that a job undoes its own release of ``version``, before it moves a reference. A
-    push without a base does that afterwards, and its ``parent`` is the goal of its undo.
+    push without a base does that too, with the goal of its undo as ``parent``.
 
     Reply: ``{}``, also if that version is gone.
     """

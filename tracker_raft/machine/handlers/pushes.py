@@ -63,5 +63,5 @@ def read_lineage(op: ops.ReadLineage, tables: Tables, call: Call) -> Reply:
 
 @handler
 def withdraw(op: ops.Withdraw, tables: Tables, call: Call) -> Reply:
-    tables.pushes.withdraw(op)
+    tables.pushes.withdraw(op, call.time_ms)
     return {}

@@ -10,7 +10,7 @@ Rules
   tag gives up the versions from which it is rolled back. That does not concern other tags.
 * A job that undoes itself gives up only the version that it has made. That version is *withdrawn*:
   a tag that is left there counts as naming the version before. That ends when somebody pushes or
-  tags it again. A push without a base withdraws its version too, but its undo is a rollback.
+  tags it again. A push without a base withdraws its version too, while that is provisional.
 * The version of a push with ``undo_on_failure`` is *provisional* for the references that the push
   moves, so a later job may take its change out. That ends when the version loses its parent, when
   another push relies on the change, or when a user moves the tag to it.
@@ -51,20 +51,31 @@ def newest_of(history: VersionHistory) -> int:
 
 
 def tags_behind(history: VersionHistory, version: int, *, repairs: bool = False) -> list[str]:
-    """A job that ``repairs`` may pass a withdrawn ancestor, because it can take that out."""
+    """A job that ``repairs`` may pass a withdrawn change, because it can take that out."""
     line = {one.version: descent_in(one.about) for one in line_of(history, version)}
     last_given_up = {
         tag: at
         for at, one in reversed(line.items())
         for tag in one.given_up
-        if not (repairs and at != version and one.stands_for and tag in one.provisional)
+        if not (repairs and tag in one.provisional and is_left_over(history, at))
     }
     found = []
     for tag, named in history.tags:
         at = named if named in line else descent_of(history, named).stands_for
+        while at not in line and 0 < (earlier := descent_of(history, at).stands_for) < at:
+            at = earlier
         if named != version and at in line and last_given_up.get(tag, 0) <= at:
             found.append(tag)
     return found
+
+
+def is_left_over(history: VersionHistory, version: int) -> bool:
+    """Whether jobs inherit the change of a withdrawn version: another one has built on it, or a
+    push without a base has left a tag there."""
+    if not (descent := descent_of(history, version)).stands_for:
+        return False
+    is_tagged = not descent.is_job and version in dict(history.tags).values()
+    return is_tagged or any(parent_in(one.about) == version for one in history.kept)
 
 
 def undo_bases(history: VersionHistory, unfinished: Container[int]) -> Iterator[int]:
@@ -111,8 +122,8 @@ def shown(history: VersionHistory, version: int) -> dict[str, Any]:
         "repairable": tags_behind(history, version, repairs=True),
         "recorded": [at for at, _, one in descents if one.maker],
         "withdrawn": [
-            # The first job of a name may be meant to correct the push that was undone.
-            [at, parent if parent == one.stands_for and (one.is_job or has_jobs(history)) else 0]
+            # A job on a replaced data set may be meant to correct it, so it does not go around.
+            [at, parent if parent == one.stands_for and one.is_job else 0]
             for at, parent, one in descents
             if one.stands_for
         ],
@@ -130,12 +141,13 @@ def of_push(
     history: VersionHistory, tags: Sequence[str], provisional: Sequence[str]
 ) -> tuple[int, Descent]:
     """Return the parent and the descent of a version that has no base of its name. It can be
-    ``provisional`` only for references that name its parent, because an undo leads there."""
+    ``provisional`` only for references that may go to its parent, because an undo leads there."""
     makers = Maker.BARE_PUSH, Maker.BARE_JOB
     bare = (one.version for one in reversed(history.kept) if descent_in(one.about).maker in makers)
     parent = max(map(history.tagged, tags)) if tags else next(bare, 0)
     named = {"": newest_of(history), **dict(history.tags)}
-    provisional = tuple(tag for tag in provisional if named.get(tag) == parent)
+    behind = tags_behind(history, parent, repairs=True) if provisional else ()
+    provisional = tuple(tag for tag in provisional if named.get(tag) == parent or tag in behind)
     return parent, Descent((Maker.PUSH if tags else Maker.BARE_PUSH).value, provisional=provisional)
 
 
@@ -213,16 +225,17 @@ def tag_moved(history: VersionHistory, tag: str, version: int, by_push: bool) ->
 
 def withdrawn(history: VersionHistory, wanted: Withdraw) -> Sequence[Version]:
     """Return the versions of a name after a push has announced a step of its undo."""
-    earlier = {one.version for one in history.kept if one.version < wanted.version}
 
     def after(one: Version) -> Version:
         was = descent_in(one.about)
+        if wanted.parent and not (was.is_job or was.provisional):
+            return one
         returns = dict(was.returns)
         if wanted.goal and history.tagged(wanted.tag) == one.version:
             returns[wanted.tag] = wanted.goal
-        if not was.is_job and wanted.parent in earlier - {parent_in(one.about)}:
-            one = _changed(one, wanted.parent, provisional=())  # it has passed failed versions
-        stands_for = was.stands_for or wanted.parent * (wanted.parent == parent_in(one.about))
+        parent = parent_in(one.about)
+        is_own = wanted.parent == parent if was.is_job else bool(wanted.parent)
+        stands_for = was.stands_for or parent * is_own
         return _changed(one, stands_for=stands_for, returns=(*returns.items(),)[-TAG_CONTENTS_MAX:])
 
     meant = wanted.version, wanted.content

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from tracker_raft.machine.names.about import descent_in, parent_in
-from tracker_raft.machine.names.lineage import line_of
+from tracker_raft.machine.names.lineage import is_left_over, line_of
 from tracker_raft.machine.names.record import VersionHistory
 from tracker_raft.machine.placement.rollouts.releases import COMPLETE
 from tracker_raft.machine.placement.rollouts.rollout import Rollout
@@ -20,7 +20,7 @@ PROVISIONAL_MAX: Final = 8
 
 def provisional_changes(rollout: Rollout, history: VersionHistory) -> list[tuple[int, int]]:
     """Return each change as a version and its parent, the oldest first. The reference has that
-    change, or its job has withdrawn it after another one had built on it."""
+    change, or the next job may bring it back."""
     if rollout.target is None or rollout.good is None:
         return []
     tag, target, releases = rollout.name.partition("@")[2], rollout.target.version, rollout.history
@@ -34,10 +34,9 @@ def provisional_changes(rollout: Rollout, history: VersionHistory) -> list[tuple
     released = [one.version for one in releases]
     has_forgotten = releases[-1].number - number > sum(one.number > number for one in releases)
     line = {one.version for one in line_of(history, target)}
-    built_on = {parent_in(one.about) for one in history.kept}
     return [
         (one.version, parent_in(one.about))
         for one in marked
         if one.version in released or has_forgotten
-        if one.version in line or (one.version in built_on and descent_in(one.about).stands_for)
+        if one.version in line or is_left_over(history, one.version)
     ][:PROVISIONAL_MAX]
