@@ -218,7 +218,9 @@ def tag_moved(history: VersionHistory, tag: str, version: int, by_push: bool) ->
         if tag in was.provisional and one.version in chosen:
             one = _changed(one, provisional=tuple(o for o in was.provisional if o != tag))
         is_adopted = one.version == version > former and was.maker == Maker.BARE_PUSH
-        return _changed(one, former) if is_adopted and parent_in(one.about) in {0, *line} else one
+        if is_adopted and parent_in(one.about) in {0, *line} - {former}:
+            return _changed(one, former, provisional=())
+        return one
 
     return [*map(after, history.kept)]
 
