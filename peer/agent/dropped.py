@@ -94,9 +94,12 @@ class DroppedVersions:
         return len(firsts)
 
     def _untagged(self, references: Iterable[str]) -> set[str]:
-        """Return the references whose tag was removed, in a name that has several contents here."""
+        """Return the references of dropped contents that are gone: numbers and removed tags. Only
+        names that have several contents here count."""
         stored = self._store.snapshot().stored.values()
         counts = Counter(name for one in stored for name in {*map(name_of, one.names)})
-        asked = [one for one in references if tag_of(one) and counts[name_of(one)] > 1]
-        tags = {name: tags_of(self._client, name) for name in {*map(name_of, asked)}}
-        return {one for one in asked if tag_of(one) not in tags[name_of(one)]}
+        asked = [one for one in references if one != name_of(one) and counts[name_of(one)] > 1]
+        tags = {
+            name: tags_of(self._client, name) for name in {*map(name_of, filter(tag_of, asked))}
+        }
+        return {one for one in asked if tag_of(one) not in tags.get(name_of(one), ())}

@@ -38,16 +38,16 @@ def reasons_of(one: StoredContent, facts: HostFacts, *, is_used: bool) -> list[R
 
 def latest_of(stored: Iterable[StoredContent], untagged: Container[str] = ()) -> set[bytes]:
     """Return the latest content of each name and tag. It is the base of the next delta, and the
-    answer during an outage. A content that came by its number, or by one of the ``untagged``
-    references, is only such a base, so any later content of its name replaces it."""
+    answer during an outage. The ``untagged`` references are gone. Their content is only such a
+    base, so any later content of its name replaces it."""
     answers, bases = dict[str, bytes](), dict[str, bytes]()
     for one in sorted(stored, key=lambda one: (one.placed, one.used_s)):
-        for reference in sorted(one.names, reverse=True):  # the bare name comes last
+        for reference in sorted(one.names, key=lambda name: name not in untagged):
             bases[name := name_of(reference)] = one.content
-            if reference == name or (tag_of(reference) and reference not in untagged):
-                answers[reference] = one.content
-            else:
+            if reference in untagged:
                 answers.pop(name, None)
+            else:
+                answers[reference if tag_of(reference) else name] = one.content
     return {*answers.values(), *bases.values()}
 
 
