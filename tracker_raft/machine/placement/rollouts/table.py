@@ -665,12 +665,13 @@ class RolloutTable(Servers):
             tried = filter(None, (latest_of(one.history, base) for one in rollouts))
             if not any(one.is_given_up for one in tried):
                 yield base, Reason.UNDO
-        coming = self.coming(name) - {one.target.version for one in rollouts if one.target}
+        targets = {one.target.version for one in rollouts if one.target}
+        coming = self.coming(name) - targets
         running = coming.union(*map(self.review.machines.running, rollouts))
         tagged = running & {version for _, version in history.tags}
         others = sorted(filter(history.has, running - tagged))[-self._registry.versions_max :]
         if self._features.room_for_pushes:  # a gone host has a copy of its own
-            running = coming.union(*map(self.review.machines.attended, rollouts))
+            running = coming.union(targets, tagged, *map(self.review.machines.attended, rollouts))
         for version in (*sorted(tagged), *others):
             yield version, Reason.RUNNING if version in running else Reason.SURPLUS
 
