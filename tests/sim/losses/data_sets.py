@@ -68,6 +68,13 @@ class DataSetWorld(World):
         job = next((one for one in self.running() if one.last_sent is sent), None)
         if job is None or self.jobs.index(job) not in serial.works:
             serial.moved_by_hand(tags)
+        elif job.pushed and sent.op == "commit_stage":
+            failed = {
+                at
+                for at, one in enumerate(self.jobs)
+                if one.request.undo_on_failure and (one.error or not one.has_ended)
+            }
+            serial.repaired_by(self.jobs.index(job), job.pushed.version, tags, failed)
         else:
             (serial.undone_by if job.pushed else serial.moved_by)(self.jobs.index(job), tags)
 

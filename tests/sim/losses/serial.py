@@ -119,6 +119,20 @@ class Serial:
                 require(self.files[version] == former, "undid the work of another job", tag, former)
         self.moved_by_hand(tags, job)
 
+    def repaired_by(self, job, own, tags, failed):
+        """``job`` has followed its version ``own`` with another. That may only take back changes of
+        the ``failed`` jobs, which have asked for an undo and have not succeeded."""
+        tag = self.works[job].tags[0]
+        had, result, ways_back = self.files[own], self.files[tags[tag]], set()
+        for one in failed & self.replaced.keys():
+            for before in map(self.files.get, self.replaced[one].values()):
+                changed = before.items() ^ applied(self.works[one], before).items()
+                ways_back |= {(path, before.get(path)) for path, _ in changed}
+        taken = {(path, result.get(path)) for path, _ in had.items() ^ result.items()}
+        require(taken <= ways_back, "undid the work of another job", tag, taken - ways_back)
+        self.jobs_in[tags[tag]] |= self.jobs_in[own]
+        self.moved_by_hand(tags, job)
+
     def acknowledged(self, job):
         require(job in self.has_held, "acknowledged, but not applied", self.works[job])
 
