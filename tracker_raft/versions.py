@@ -188,6 +188,11 @@ class Features:
     """Each reference has a history of its own (:mod:`tracker_raft.machine.names.lineage`)."""
     job_results = Feature(10)
     """The trackers remember what an unfinished job has published."""
+    server_presence = Feature(10)
+    """Agents say whether their servers are there, and absence is no evidence
+    (:mod:`tracker_raft.machine.placement.rollouts.service`)."""
+    soaks = Feature(10)
+    """A placement says how long a server must outlive its load."""
 
 
 # The same numbers, for code that has only a number: requests, clients and messages.

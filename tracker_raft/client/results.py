@@ -18,6 +18,7 @@ from tracker_raft.protocol.commands import (
 )
 from tracker_raft.protocol.failure_codes import FailureCode, is_caused_by
 from tracker_raft.protocol.meta import NO_META
+from tracker_raft.protocol.presence import NO_WORKERS, ServerReport
 from tracker_raft.protocol.releases import ReleaseState
 from tracker_raft.support import deprecated
 from tracker_raft.support.as_json import AsJson
@@ -155,6 +156,15 @@ class Turn(AsJson):
     """The content of the last good version, while the reference names another."""
     floor: int = 0
     """The highest superseded version that the host must not switch to after a rollback."""
+    proved: int | None = None
+    """The last version that servers have proved and nobody has undone, or 0 for none. None means
+    that the trackers know of no server, or that the cluster is below version 10."""
+    undone: bool = False
+    """Whether the version :attr:`runs` has halted or was undone, and the reference has left it."""
+    soak_s: float | None = None
+    """The soak of the placement, or None if it was given none."""
+    server: ServerReport = NO_WORKERS
+    """What the trackers have recorded of the host's Python workers."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -309,6 +319,13 @@ class RolloutHost(AsJson):
     code: str = ""
     """The :class:`FailureCode` of the host's failure. It is empty without a failure, below cluster
     version 10, and for the fetches of agents before release 0.9.0."""
+    presence: str = ""
+    """The :class:`Presence` of the host's Python workers. It is empty if the host does not depend
+    on any, and below cluster version 10."""
+    programs: tuple[str, ...] = ()
+    """Up to four Python programs that follow the reference on this host."""
+    left: tuple[str, ...] = ()
+    """The programs that have left lately, and prove nothing."""
 
     def has_failed_with(self, cause: FailureCode) -> bool:
         """Whether the host's failure has this cause. Unlike a comparison with ``code``, this also

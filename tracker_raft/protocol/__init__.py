@@ -51,6 +51,7 @@ The rest are formats and phrases that both sides must agree on:
 * :mod:`.plain_words` names each operation for error messages. :mod:`.revocation` recognises the
   refusal of a revoked certificate.
 * :mod:`.failure_codes` says why an agent has failed. Older releases use :mod:`.failure_phrases`.
+* :mod:`.presence` says whether the Python workers of a host are there.
 * :mod:`.log_view` shows entries to people, and :mod:`.backup_format` defines the file of a backup.
 
 ``docs/internals/protocol.md`` specifies the protocol for authors of other clients.

@@ -34,6 +34,7 @@ from tracker_raft.protocol.roles import PUBLISHER, READER
 from tracker_raft.protocol.turns import AT_ONCE_MAX
 
 COPIES_MAX: Final = 10_000
+SOAK_MAX_MS: Final = 24 * 3_600_000
 TTL_MIN_MS: Final = 1_000
 TTL_MAX_MS: Final = 366 * 86_400_000
 REVISION_CHARS_MAX: Final = 64
@@ -83,7 +84,11 @@ class AddPlacement(Operation):
     """Up to this many hosts switch to a version at a time; 0: all. Needs cluster version 5."""
     at_once_percent: int = 0
     """The most hosts that switch at a time, as a percentage of the placement's live hosts. The
-    result is rounded down, but is at least one."""
+    result is rounded down, but is at least one. From cluster version 10 on, only servers count,
+    where there are any."""
+    soak_ms: int | None = None
+    """How long a server keeps its turn after it has loaded a new version. None leaves that to the
+    agents. It needs cluster version 10."""
 
     def __post_init__(self) -> None:
         check_bool("ahead", self.ahead)
@@ -95,6 +100,8 @@ class AddPlacement(Operation):
         check_int("at_once", self.at_once, 0, AT_ONCE_MAX)
         if check_int("at_once_percent", self.at_once_percent, 0, 100) and self.at_once:
             raise BadRequest("at_once and at_once_percent are both given, expected one of them")
+        if self.soak_ms is not None:
+            check_int("soak_ms", self.soak_ms, 0, SOAK_MAX_MS)
         if self.is_paced and self.name.startswith(PREFIX):
             raise BadRequest(
                 f"{repo_url(self.name)!r} has no versions that hosts switch to; place it without "
@@ -109,6 +116,8 @@ class AddPlacement(Operation):
         detail = f"{self.copies or 'all'} copies on {self.on or 'all hosts'}"
         if self.is_paced:
             detail += f", {self.at_once or f'{self.at_once_percent}%'} at once"
+        if self.soak_ms is not None:
+            detail += f", soak {self.soak_ms / 1000:g} s"
         yield 0, self.name, detail
 
 

@@ -18,6 +18,7 @@ from tracker_raft.protocol.fields import (
 )
 from tracker_raft.protocol.operation import AuditRows, Operation, Reply, write
 from tracker_raft.protocol.placements import AddPlacement
+from tracker_raft.protocol.presence import check_server
 from tracker_raft.protocol.roles import PUBLISHER, READER
 from tracker_raft.protocol.turns import ReportTurn, TurnStep
 from tracker_raft.versions import ROLLOUTS_SINCE
@@ -45,12 +46,18 @@ class ReportSwitch(ReportTurn):
     lagging: bool = False
     """Whether the host, in the step ``ask``, wants this version even if a later one supersedes it.
     From cluster version 7 on, the reply has ``stale`` if it may not take that version."""
+    presence: str = ""
+    """This and the next two fields are a :class:`~tracker_raft.protocol.presence.ServerReport`.
+    They need cluster version 10."""
+    programs: str = ""
+    left: str = ""
 
     def __post_init__(self) -> None:
         ReportTurn.__post_init__(self)
         check_int("runs", self.runs, 0, INTEGER_MAX)
         check_bool("down", self.down)
         check_bool("no_command", self.no_command)
+        check_server(self.presence, self.programs, self.left)
         check_bool("lagging", self.lagging)
         if check_bool("interrupted", self.interrupted) and self.step != TurnStep.DONE:
             raise BadRequest(f"interrupted is given with the step {self.step}, expected done")
@@ -70,6 +77,9 @@ class ReportRunning(Operation):
     down: bool = False
     serial: int = 0
     no_command: bool = False
+    presence: str = ""
+    programs: str = ""
+    left: str = ""
 
     def __post_init__(self) -> None:
         check_peer(self.peer)
@@ -79,6 +89,7 @@ class ReportRunning(Operation):
         check_bool("down", self.down)
         check_int("serial", self.serial, 0, INTEGER_MAX)
         check_bool("no_command", self.no_command)
+        check_server(self.presence, self.programs, self.left)
 
 
 @write(
@@ -125,3 +136,5 @@ class Preheat(AddPlacement):
         AddPlacement.__post_init__(self)
         if self.is_paced:
             raise BadRequest("at_once is given, but hosts that only fetch do not take turns")
+        if self.soak_ms is not None:
+            raise BadRequest("a soak is given, but hosts that only fetch load nothing")

@@ -458,6 +458,9 @@ def rollout_host(row: dict[str, Any]) -> RolloutHost:
         restarting=row.get("restarting") is True,
         behind=_optional(row, "behind"),
         code=str(row.get("code", "")),
+        presence=str(row.get("presence", "")),
+        programs=tuple(map(str, row.get("programs", ()))),
+        left=tuple(map(str, row.get("left", ()))),
     )
 
 

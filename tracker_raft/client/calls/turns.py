@@ -14,6 +14,7 @@ from tracker_raft.client.results import Release, Switches, SwitchFailure, Turn
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.agents import MESSAGE_BYTES_MAX
+from tracker_raft.protocol.presence import NO_WORKERS, ServerReport
 from tracker_raft.protocol.records import PUBLISHED_MS_MAX
 from tracker_raft.protocol.releases import ReleaseState
 from tracker_raft.protocol.turns import SwitchState, TurnStep, turns_too_early
@@ -45,6 +46,7 @@ class TurnCalls:
         interrupted: bool = False,
         no_command: bool = False,
         lagging: bool = False,
+        server: ServerReport = NO_WORKERS,
         deadline_s: Duration | None = None,
     ) -> Turn:
         """Ask for the turn of agent ``peer`` to switch ``name``, or report how the switch ended.
@@ -56,14 +58,15 @@ class TurnCalls:
 
         ``runs`` is the version that the host runs, or 0. It needs cluster version 6, as do ``down``
         and ``interrupted`` (:class:`~tracker_raft.protocol.rollouts.ReportSwitch`). ``no_command``
-        and ``lagging`` go with ``runs``, and a cluster below version 7 ignores them.
+        and ``lagging`` go with ``runs``, and a cluster below version 7 ignores them. So does one
+        below version 10 with ``server``.
         """
         fields = peer, run, name, version, content, step, _one_line(message), previous, serial
         if runs is None:
             operation = commands.ReportTurn(*fields)
         else:
             operation = commands.ReportSwitch(
-                *fields, runs, down, interrupted, no_command=no_command, lagging=lagging
+                *fields, runs, down, interrupted, no_command, lagging, *server
             )
         reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(operation, reply, lambda body: turn_of(body["turn"]))
@@ -78,15 +81,14 @@ class TurnCalls:
         down: bool = False,
         no_command: bool = False,
         serial: int = 0,
+        server: ServerReport = NO_WORKERS,
         deadline_s: Duration | None = None,
     ) -> Turn:
         """Say which version of ``name`` the host of agent ``peer`` runs, outside of a turn.
 
         It needs cluster version 6. The arguments and errors are those of :meth:`report_turn`.
         """
-        operation = commands.ReportRunning(
-            peer, run, name, runs, down, serial, no_command=no_command
-        )
+        operation = commands.ReportRunning(peer, run, name, runs, down, serial, no_command, *server)
         reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(operation, reply, lambda body: turn_of(body["turn"]))
 
@@ -157,6 +159,10 @@ def turn_of(row: dict[str, Any]) -> Turn:
         stale=row.get("stale") is True,
         good=commands.check_content("good", row["good"]) if "good" in row else b"",
         floor=count_of(row, "floor") if "floor" in row else 0,
+        proved=count_of(row, "proved") if "proved" in row else None,
+        undone=row.get("undone") is True,
+        soak_s=count_of(row, "soak_ms") / 1000 if "soak_ms" in row else None,
+        server=ServerReport._make(str(row.get(key, "")) for key in ServerReport._fields),
     )
 
 

@@ -14,5 +14,6 @@ modules that choose between the two. The number in a name is the last version th
 * :mod:`.uses8` lists the versions that rollouts keep from retention.
 * :mod:`.eviction8` and :mod:`.eviction9` decide whether an agent may evict a copy.
 * :mod:`.pushes9` orders pushes and cuts the lineage, for all references of a name alike.
+* :mod:`.successors9` lets any new server make up for a lost one.
 * :mod:`.decoding` hides the later fields of an operation. Each new field gets a line there.
 """

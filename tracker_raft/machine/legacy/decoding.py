@@ -70,3 +70,7 @@ def _unknown_fields(op: str, features: Features) -> Iterator[str]:
         yield "codes"
     if op == "commit_stage" and not features.reference_histories:
         yield from ("bare_job", "provisional", "spares", "takes_out")
+    if op in ("report_switch", "report_running") and not features.server_presence:
+        yield from ("presence", "programs", "left")
+    if not features.soaks:
+        yield "soak_ms"

@@ -316,6 +316,7 @@ class PlacementTable(TimedPart):
             self._drop(key)
         self.rollouts.members.set_preheat(key, is_preheat=isinstance(wanted, Preheat))
         self._put(row)
+        self.rollouts.soaks.put(key, wanted.soak_ms)
         if wanted.is_paced:
             self.rollouts.limits.put(Limit(*key, wanted.at_once, wanted.at_once_percent))
         if (demand := self.copies.demands.all.get(key)) is not None:
@@ -401,9 +402,10 @@ class PlacementTable(TimedPart):
 
     def _end(self, key: PlacementKey) -> None:
         """Drop a placement whose hosts leave the rollout."""
-        limit = self.rollouts.limits.get(key)
+        limit, soak_ms = self.rollouts.limits.get(key), self.rollouts.soaks.of(key[0])
         self._drop(key)
         self.rollouts.placement_ended(limit)
+        self.rollouts.soaks.pass_on(key[0], soak_ms)
 
     def _drop(self, key: PlacementKey) -> None:
         row = self._rows.pop(key)
@@ -416,6 +418,7 @@ class PlacementTable(TimedPart):
         self._chosen.unplace(key)
         self.copies.demands.drop(key)
         self.rollouts.limits.drop(key)
+        self.rollouts.soaks.put(key, None)
         self.rollouts.members.set_preheat(key, is_preheat=False)
         self.rollouts.table.placements_changed(row.name)
         self._touched.pop(key, None)
@@ -667,6 +670,8 @@ class PlacementTable(TimedPart):
             shown |= {"at_once": limit.hosts} if limit.hosts else {"at_once_percent": limit.percent}
         if self.rollouts.members.is_preheat(row[:2]):
             shown["fetch_only"] = True
+        elif (soak_ms := self.rollouts.soaks.of(row.name)) is not None:
+            shown["soak_ms"] = soak_ms
         return shown
 
     def due(self, key: PlacementKey, now_ms: int = 0) -> DueVersion:

@@ -32,10 +32,11 @@ Modules, in the order to read them
 * :mod:`transitions`: how a row changes when its host reports, falls silent or restarts
 * :mod:`review`: what the rest of the state means for a row, and when a rollout is complete
 * :mod:`machines`: which failures have ended with their machines
+* :mod:`service`: what an absent server means, and which new server replaces a lost one
 * :mod:`releases`: the history of a reference and its ways back; :mod:`recorder` keeps it
 * :mod:`provisional`: which changes of jobs a later job may take out of a failed release
 * :mod:`table`: applies operations and events to all rollouts; :mod:`stored` stores their rows
-* :mod:`members` finds the members, and :mod:`limits` stores the limits
+* :mod:`members` finds the members, :mod:`limits` stores the limits, and :mod:`soaks` the soaks
 * :mod:`replies`, :mod:`progress` and :mod:`events`: what agents and people are told
 * :mod:`cluster`: chooses between these rules and those of cluster version 5
 """

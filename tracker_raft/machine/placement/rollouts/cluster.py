@@ -20,6 +20,7 @@ from tracker_raft.machine.placement.rollouts.limits import Limit, LimitTable
 from tracker_raft.machine.placement.rollouts.members import Members
 from tracker_raft.machine.placement.rollouts.releases import History
 from tracker_raft.machine.placement.rollouts.replies import RolloutReplies
+from tracker_raft.machine.placement.rollouts.soaks import Soaks
 from tracker_raft.machine.placement.rollouts.table import RolloutTable, Signals
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Table
@@ -47,6 +48,7 @@ class Rollouts:
     ) -> None:
         self.members = members
         self.limits = limits = LimitTable(digest, members.selectors)
+        self.soaks = Soaks(digest, members)
         self._features = features
         self._registry = registry
         self._copies = copies
@@ -59,7 +61,7 @@ class Rollouts:
         )
         """The rollouts under the current rules. The table is empty before cluster version 6."""
         self.current_replies = RolloutReplies(
-            self.current, registry, agents, copies.failures, members
+            self.current, registry, agents, copies.failures, members, self.soaks
         )
         copies.servers, copies.eviction8.rollouts_of = self.current, self.current.of_name
         registry.used_by_rollouts = self.uses
@@ -84,7 +86,7 @@ class Rollouts:
 
     def tables(self) -> tuple[Table, ...]:
         former = self.limits.table(), self.version5.table()
-        return *former, self.members.table(), *self.current.tables()
+        return *former, self.members.table(), *self.current.tables(), self.soaks.table()
 
     def _servers_changed(self, name: str) -> None:
         has_copies = any(map(self.members.copies_of, self.members.placements(name)))

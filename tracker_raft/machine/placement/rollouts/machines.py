@@ -35,10 +35,12 @@ class Machines:
         elif self._has_ended(row):
             runs = 0 if row.is_down else row.runs
             row = _without_failure(rollout, row)._replace(runs=runs, has_command=False)
-        elif not row.runs or not rollout.is_limited:
+        elif not row.runs or not rollout.is_limited or row.fell_alone:
             row = _without_failure(rollout, row)
         if agent is None or not self._members.may_select(row.name, agent):
             row = row._replace(has_command=False)
+            if agent is not None and row.is_down and rollout.features.server_presence:
+                row = _without_failure(rollout, row)._replace(runs=0)
         return row._replace(key=_key_of(row, agent) if row.is_down else "")
 
     def excused_if_drained(self, rollout: Rollout, row: HostRow) -> HostRow:
@@ -70,22 +72,15 @@ class Machines:
         is_replaced = bool(row.replaced_ms) or row.has_successor
         return is_replaced or is_revoked or self._agents.has_left(row.peer, row.host)
 
-    def succeeded(self, rollout: Rollout) -> HostRow | None:
-        """Choose the lost server that a new one makes up for. One that is gone comes first."""
-        lost = []
-        for row in map(rollout.rows.__getitem__, rollout.special):
-            if row.runs and not (row.has_successor or row.is_skipped):
-                is_here = self._agents.live(row.peer) is not None
-                if row.is_down or (row.has_turn and not is_here):
-                    lost.append((is_here, row))
-        return min(lost)[1] if lost else None
-
     def restarts_until_ms(self, rollout: Rollout, row: HostRow) -> int:
         """Return until when the release waits for a server whose agent has gone, or 0 if it does
         not wait.
 
-        It does not wait for a server that has already tried the target, or that is skipped.
+        It does not wait for a server that has already tried the target, or that is skipped or
+        absent. A rollback waits for none.
         """
+        if row.is_absent or rollout.is_rollback:
+            return 0
         agent, target = self._agents.get(row.peer), rollout.target
         if agent is None or not agent.gone or target is None or not row.has_command:
             return 0
@@ -99,7 +94,7 @@ class Machines:
 
 
 def _without_failure(rollout: Rollout, row: HostRow) -> HostRow:
-    row = row._replace(is_down=False, has_successor=False)
+    row = row._replace(is_down=False, has_successor=False, fell_alone=False)
     if row.verdict and rollout.is_limited:
         return row
     return row.in_state(IDLE)._replace(verdict=0)

@@ -134,6 +134,9 @@ class Members:
             self._counts[name] = min(most, len({*self.all(name)}))
         return self._counts[name]
 
+    def count_gone(self, peers: Collection[str]) -> int:
+        return sum(agent.peer in peers for agent in self._agents.gone())
+
     # -- snapshot ---------------------------------------------------------------------------------
 
     def table(self) -> Table:

@@ -14,6 +14,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from tracker_raft.machine.names.registry import Registry
+from tracker_raft.machine.placement.copies.conditions import AWAY_MS
 from tracker_raft.machine.placement.rollouts import releases
 from tracker_raft.machine.placement.rollouts.releases import (
     COMPLETE,
@@ -51,7 +52,11 @@ class Recorder:
         likeness = releases.likeness_of(content, meta_text(target.meta))
         new = ReleaseRow(rollout.name, 0, target.version, content, likeness, target.pointer)
         new = new._replace(time_ms=time_ms, by=target.publisher if by is None else by)
-        self.put(rollout, releases.begun(rollout.history, new, self._good_ones(rollout)[:2]))
+        history = releases.begun(rollout.history, new, self._good_ones(rollout)[:2])
+        is_known = any(one.likeness == likeness for one in releases.ways_back(history))
+        if rollout.features.server_presence and not is_known:  # it may have halted since its proof
+            history = *history[:-1], history[-1]._replace(is_proven=False)
+        self.put(rollout, history)
 
     def host_changed(self, rollout: Rollout, before: HostRow, changed: HostRow) -> None:
         """Note a switch that has failed on a superseded version. ``changed`` is not yet reviewed,
@@ -97,7 +102,11 @@ class Recorder:
             return release
         rows = (row for row in rollout.rows.values() if row.runs == release.version)
         release = release._replace(is_proven=release.is_proven or any(map(_proves, rows)))
-        if (until_ms := self._review.machines.awaited_until_ms(rollout)) > now_ms:
+        until_ms = self._review.machines.awaited_until_ms(rollout)
+        if not release.is_proven:  # the last server may only be restarting
+            absent = (row for row in rollout.rows.values() if row.is_absent and row.has_command)
+            until_ms = max([until_ms, *(row.absent_ms + AWAY_MS for row in absent)])
+        if until_ms > now_ms:
             return release._replace(awaits_ms=until_ms)
         return release._replace(lacks_proof=not release.is_proven)
 
@@ -139,7 +148,9 @@ def _with_loaded(rollout: Rollout) -> History:
     """Complete the newest superseded release that every working server has loaded at some time."""
     if rollout.features.passed_releases and rollout.working:
         for one in releases.overtaken(rollout.history):
-            servers = (row for row in rollout.rows.values() if row.has_command)
+            servers = (
+                row for row in rollout.rows.values() if row.has_command and not row.is_absent
+            )
             working = (row for row in servers if not (row.is_down or row.is_skipped))
             if one.is_proven and all(row.has_loaded(one.version) for row in working):
                 return releases.with_state(rollout.history, one, COMPLETE)
@@ -147,7 +158,7 @@ def _with_loaded(rollout: Rollout) -> History:
 
 
 def _proves(row: HostRow) -> bool:
-    return row.has_command and row.state == IDLE and bool(row.runs) and not row.is_down
+    return row.serves and row.state == IDLE
 
 
 def _with_failure(rollout: Rollout, release: ReleaseRow) -> ReleaseRow:

@@ -13,7 +13,7 @@ from tracker_raft.machine.placement.agents.table import AgentTable
 from tracker_raft.machine.placement.copies.conditions import AWAY_MS, Failures
 from tracker_raft.machine.placement.rollouts.members import Members
 from tracker_raft.machine.placement.rollouts.progress import HostView
-from tracker_raft.machine.placement.rollouts.releases import COMPLETE, behind
+from tracker_raft.machine.placement.rollouts.releases import COMPLETE, behind, latest_of
 from tracker_raft.machine.placement.rollouts.review import is_held_back
 from tracker_raft.machine.placement.rollouts.rollout import Rollout
 from tracker_raft.machine.placement.rollouts.rows import (
@@ -25,6 +25,7 @@ from tracker_raft.machine.placement.rollouts.rows import (
     SWITCHING,
     HostRow,
 )
+from tracker_raft.machine.placement.rollouts.soaks import Soaks
 from tracker_raft.machine.placement.rollouts.table import RolloutTable
 from tracker_raft.protocol.failure_codes import FailureCode
 from tracker_raft.protocol.fields import split_reference
@@ -50,7 +51,9 @@ class RolloutReplies:
         agents: AgentTable,
         failures: Failures,
         members: Members,
+        soaks: Soaks,
     ) -> None:
+        self._soaks = soaks
         self._table = table
         self._registry = registry
         self._agents = agents
@@ -75,6 +78,8 @@ class RolloutReplies:
         if not self._members.only_fetches(name, peer):
             floor = rollout.history[-1].floor if rollout.history else 0
             hint |= {key: one for key, one in (("good", rollout.to_keep), ("floor", floor)) if one}
+            if rollout.features.server_presence:
+                hint |= self._for_servers(rollout, row)
         if row is None:
             is_asked = rollout.is_limited and not self._table.stored.is_full
             return hint | {"runs": 0} if is_asked and self._members.is_member(name, peer) else hint
@@ -95,6 +100,22 @@ class RolloutReplies:
         if runs_target and not row.has_command and rollout.is_halted and rollout.to_keep:
             hint["halted"] = True
         return hint
+
+    def _for_servers(self, rollout: Rollout, row: HostRow | None) -> dict[str, Any]:
+        """Return the keys of a hint that tell a server what to begin with, and how long to soak."""
+        hint: dict[str, Any] = {}
+        if (proved := rollout.proved) or (row is not None and row.has_command):
+            hint["proved"] = proved
+        if (soak_ms := self._soaks.of(rollout.name)) is not None:
+            hint["soak_ms"] = soak_ms
+        if row is None:
+            return hint
+        own = latest_of(rollout.history, row.runs)
+        is_undone = own is not None and own.is_given_up and own is not rollout.release
+        more = {"presence": row.presence, "programs": row.programs, "left": row.left}
+        if proved and is_undone and row.runs != proved:
+            hint["undone"] = True
+        return hint | {key: value for key, value in more.items() if value}
 
     def is_halted(self, name: str) -> bool:
         return name in self._table.all and self._table.all[name].is_halted
@@ -200,7 +221,8 @@ class RolloutReplies:
             found["undo"] = self._table.recorder.way_back(rollout)
         if self._members.placements(name):  # a preheat releases nothing
             found |= _of_release(rollout)
-        return {key: value for key, value in found.items() if value}
+        soak = {} if (soak_ms := self._soaks.of(name)) is None else {"soak_ms": soak_ms}
+        return {key: value for key, value in found.items() if value} | soak
 
     def histories(self, wanted: ReadReleases, sees: View | None) -> dict[str, Any]:
         """Return the reply to ``releases``: one page of references, each with its release
@@ -226,6 +248,8 @@ class RolloutReplies:
         if rollout.room():
             return None
         rows = [rollout.rows[peer] for peer in sorted(rollout.down)]
+        if rollout.features.server_presence:
+            rows.sort(key=lambda row: row.has_successor)
         causes = [self._why_it_cannot_try(row, target, now_ms) for row in rows]
         if not all(causes):
             return None
@@ -242,6 +266,8 @@ class RolloutReplies:
             return "" if may_restart else "its agent is gone"
         if not self._members.is_member(row.name, row.peer):
             return "it has left the placement"
+        if row.is_absent:
+            return "" if now_ms < row.absent_ms + AWAY_MS else "its server has not come back"
         if not self._failures.has(agent, target.content):
             return ""
         said = self._failures.report_of(agent, target.content)
@@ -298,6 +324,9 @@ def _view(rollout: Rollout, row: HostRow, now_ms: int) -> HostView:
         switch = FAILED
     more: dict[str, Any] = {"runs": row.runs, "down": row.is_down, "skipped": row.is_skipped}
     more["retries"] = row.has_failed and not row.verdict and rollout.is_limited
+    more["presence"] = row.presence
+    for key, names in ("programs", row.programs), ("left", row.left):
+        more[key] = names and names.split(",")
     more = {key: value for key, value in more.items() if value}
     if row.has_failed and rollout.features.failure_codes:
         more["code"] = FailureCode.SWITCH_FAILED.value

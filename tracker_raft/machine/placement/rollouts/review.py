@@ -94,6 +94,8 @@ class Review:
             return rollout.is_target(row.target) and self._members.only_fetches(row.name, row.peer)
         if row.state == QUEUED:
             return is_member and rollout.is_due(row, row.target)
+        if row.is_absent and not row.verdict:  # the workers that have failed are gone
+            return False
         has_recovered = row.runs == row.version and not row.is_down
         return rollout.is_due(row, row.target) and not has_recovered
 
@@ -117,7 +119,7 @@ class Review:
     # -- the whole rollout ------------------------------------------------------------------------
 
     def is_complete(self, rollout: Rollout) -> bool:
-        """Whether a member runs the target, and so do all others that are not skipped."""
+        """Whether all members run the target, or are skipped or absent, and not all are skipped."""
         if rollout.target is None or rollout.is_halted or (rollout.good and rollout.good.awaits_ms):
             return False
         if rollout.busy:  # also a host that has fallen silent, and is no member any more
@@ -131,13 +133,20 @@ class Review:
         rollout.lacking += islice((o for o in members if self._is_awaited(rollout, o)), LACKING_MAX)
         if rollout.lacking:
             return False
-        return any(self.runs_target(rollout, peer) for peer in self._members.all(rollout.name))
+        return any(
+            self.runs_target(rollout, peer) or _is_absent(rollout.rows.get(peer))
+            for peer in self._members.all(rollout.name)
+        )
 
     def _is_awaited(self, rollout: Rollout, peer: str) -> bool:
         """Return whether the rollout still waits for this agent to run the target. Agents before
         release 0.3.0 report no marks, so no rollout waits for them."""
         row = rollout.rows.get(peer)
-        if self._holders.get(peer) is None or (row is not None and row.is_skipped):
+        if (
+            self._holders.get(peer) is None
+            or (row is not None and row.is_skipped)
+            or _is_absent(row)
+        ):
             return False
         if row is not None and _cannot_load(rollout, row) and rollout.has_judges:
             return False
@@ -154,7 +163,13 @@ def is_held_back(rollout: Rollout, row: HostRow | None) -> bool:
     runs_another = (
         row.is_exact and rollout.target is not None and row.runs != rollout.target.version
     )
-    return row.state != IDLE or row.is_down or bool(row.verdict) or runs_another
+    is_sick = row.is_down and not row.is_absent
+    return row.state != IDLE or is_sick or bool(row.verdict) or runs_another
+
+
+def _is_absent(row: HostRow | None) -> bool:
+    """Whether a host's server has left, and had not failed on the target before."""
+    return row is not None and row.is_absent and not row.verdict
 
 
 def _cannot_load(rollout: Rollout, row: HostRow) -> bool:

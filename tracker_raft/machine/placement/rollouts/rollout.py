@@ -18,9 +18,17 @@ from sortedcontainers import SortedList
 
 from tracker_raft.machine.placement.rollouts.limits import Limit, LimitTable
 from tracker_raft.machine.placement.rollouts.members import Members
-from tracker_raft.machine.placement.rollouts.releases import COMPLETE, History, ReleaseRow, may_pass
+from tracker_raft.machine.placement.rollouts.releases import (
+    COMPLETE,
+    History,
+    ReleaseRow,
+    latest_of,
+    may_pass,
+    ways_back,
+)
 from tracker_raft.machine.placement.rollouts.rows import QUEUED, GoodRow, HostRow, Version
 from tracker_raft.protocol.copies import ready_mark
+from tracker_raft.protocol.presence import Presence
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.versions import Features
 
@@ -43,7 +51,12 @@ class Rollout:
         self.starting: Counter[Version] = Counter()
         """How many hosts switch to each version as their first one."""
         self.working = 0
-        """The number of servers that run a version, and are neither down nor skipped."""
+        """The number of servers that run a version, and are neither down, absent nor skipped."""
+        self.present: set[str] = set()
+        """The servers of which a limit is a percentage: all but those that have left by
+        themselves."""
+        self.silent: Counter[Version] = Counter()
+        """How many of the busy hosts that switch to each version have lost their agent."""
         self.history: History = ()
         self.servers = 0
         """The number of hosts with a switch command, also those that are gone and may come back."""
@@ -87,12 +100,14 @@ class Rollout:
         self._count(row, 1)
         if not row.is_plain:
             self.special.add(row.peer)
-        if row.state == QUEUED and not row.is_down:
+        if row.state == QUEUED and not (row.is_down or row.is_absent):
             self.queue.add((row.order, row.peer))
         if row.verdict:
             self.verdicts.add((row.verdict, row.peer))
         if row.is_down and not row.is_skipped:
             self.down.add(row.peer)
+        if row.has_command and (not row.is_absent or (row.is_down and not row.has_successor)):
+            self.present.add(row.peer)
         if row.is_leaving:
             self.leaving.add(row.peer)
 
@@ -101,7 +116,7 @@ class Rollout:
         self._count(row, -1)
         self.queue.discard((row.order, row.peer))
         self.verdicts.discard((row.verdict, row.peer))
-        for peers in (self.special, self.down, self.leaving):
+        for peers in (self.special, self.down, self.leaving, self.present):
             peers.discard(row.peer)
 
     def _count(self, row: HostRow, change: int) -> None:
@@ -110,14 +125,17 @@ class Rollout:
         self.versions[row.runs] += change
         if row.has_turn:
             self.versions[row.version] += change
-            if not row.is_down:
+            if not (row.is_down or row.is_absent):
                 self.busy += change
+                if row.due_ms and not _is_new(row):
+                    self.silent[row.target] += change
+                    self.silent = +self.silent
             if _is_new(row):
                 self.starting[row.target] += change
                 self.starting = +self.starting
         if row.runs and not row.is_skipped:
             self.lost += change * (row.is_down and not row.has_successor)
-            self.working += change * (row.has_command and not row.is_down)
+            self.working += change * (row.has_command and not (row.is_down or row.is_absent))
         for version in (row.runs, row.version):
             if not self.versions[version]:
                 del self.versions[version]
@@ -168,6 +186,26 @@ class Rollout:
         return self.repeats_good or self._repeats(self.good.before, self.good.before_content)
 
     @property
+    def is_rollback(self) -> bool:
+        """Whether the release goes back, so that it needs no proof and waits for no missing
+        server."""
+        if not self.features.server_presence or self.release is None:
+            return False
+        return self.release.is_back and (self.goes_back or self.good is None)
+
+    @property
+    def proved(self) -> int:
+        """The last version that servers have proved and nobody has undone, or 0. Without servers,
+        the last good version may be a later one."""
+        if not self.features.server_presence:
+            return 0
+        if not self.servers:
+            return next((one.version for one in ways_back(self.history) if one.is_proven), 0)
+        if self.target is not None and (self.goes_back or self.is_rollback):
+            return self.target.version
+        return 0 if self.good is None else self.good.version
+
+    @property
     def to_keep(self) -> bytes:
         """The content of the last good version while hosts must keep it beside the target."""
         if not self.features.releases or self.good is None or self.repeats_good:
@@ -179,9 +217,17 @@ class Rollout:
 
         A host that runs nothing must not wait for a rollout that may never go on.
         """
+        if row is not None and self._begins_with_good(row):
+            return True
         if not self.is_stalled or (row is not None and row.runs):
             return False
         return self.is_halted or row is None or not row.is_down
+
+    def _begins_with_good(self, row: HostRow) -> bool:
+        """Whether a host without a version must run the last good one before it tries the
+        target."""
+        is_empty = row.presence in (Presence.WAITING, Presence.ABSENT) and not row.runs
+        return is_empty and not row.is_down and self.good is not None and not self.goes_back
 
     def is_due(self, row: HostRow, version: Version) -> bool:
         """Return whether the host with this row may ask to switch to ``version``."""
@@ -222,7 +268,12 @@ class Rollout:
         return min(limits, key=lambda one: (self._hosts(one), one), default=None)
 
     def _hosts(self, limit: Limit) -> int:
-        return limit.hosts or limit.among(self._members.count(self.name))
+        if limit.hosts:
+            return limit.hosts
+        count = self._members.count(self.name)
+        if self.features.server_presence and self.servers:
+            count = min(count, len(self.present) - self._members.count_gone(self.present))
+        return limit.among(count)
 
     @property
     def limit(self) -> int:
@@ -246,23 +297,37 @@ class Rollout:
         if self.is_halted:
             return 0
         busy = self.busy - sum(n for version, n in self.starting.items() if self._is_safe(version))
-        if self.goes_back:
+        if self.is_rollback:
+            busy -= sum(n for version, n in self.silent.items() if not self.is_target(version))
+        if self.goes_back or self.is_rollback:
             return max(self.limit - busy, 0)
         if self.has_judges:
             return max(self.limit - busy - self.lost, 0)
         room = self.limit - busy - len(self.down)
-        if room <= 0 or any(self._members.is_member(self.name, peer) for peer in self.down):
+        first = (peer for peer in self.down if not self.rows[peer].is_absent)
+        if room <= 0 or any(self._members.is_member(self.name, peer) for peer in first):
             return 0
         return room
 
     def may_begin(self, row: HostRow) -> bool:
         """Return whether the queued host with this row would get its turn now."""
-        if not self.is_limited or not self.is_forward(row, row.target):
+        if not self.is_forward(row, row.target):
+            return True
+        if row.is_absent or self._begins_with_good(row):
+            return row.is_absent and self._needs_no_trial(row)
+        if not self.is_limited:
             return True
         if row.is_down or (_is_new(row) and self._is_safe(row.target)):
             return not self.is_halted
         ahead: int = self.queue.bisect_left((row.order, row.peer))
         return ahead < self.room()
+
+    def _needs_no_trial(self, row: HostRow) -> bool:
+        """Whether a host may take its version without a server. One proof is enough while it lags,
+        because no release may complete then."""
+        release = latest_of(self.history, row.version) if row.is_lagging else None
+        is_proven = release is not None and release.is_proven and not release.host
+        return row.version == self.proved or is_proven
 
     def next_order(self) -> int:
         return _after(self.queue)
@@ -280,7 +345,7 @@ class Rollout:
 
 
 def _is_new(row: HostRow) -> bool:
-    return row.is_exact and not row.runs and not row.is_down
+    return row.is_exact and not (row.runs or row.is_down or row.is_absent)
 
 
 def _after(ranks: SortedList[Rank]) -> int:

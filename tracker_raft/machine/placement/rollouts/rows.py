@@ -9,6 +9,7 @@ from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.table import Row
 from tracker_raft.protocol.agents import MESSAGE_BYTES_MAX, check_host
 from tracker_raft.protocol.fields import check_peer, check_text, split_reference
+from tracker_raft.protocol.presence import Presence, check_server
 from tracker_raft.protocol.signatures import check_signature
 from tracker_raft.protocol.turns import SwitchState
 
@@ -29,6 +30,7 @@ it, so that hosts have time to come back."""
 _FIELDS_6: Final = 23
 """The number of fields of a host's row at cluster version 6."""
 _FIELDS_7: Final = 27
+_FIELDS_8: Final = 29
 
 Version = tuple[int, bytes]
 """The number and the content of a version."""
@@ -119,12 +121,27 @@ class HostRow(NamedTuple):
     the next field are unused before cluster version 8."""
     passed: int = 0
     """The superseded versions that the host has loaded. Bit n stands for version ``runs - n``."""
+    presence: str = ""
+    """This and the next two fields are the agent's last
+    :class:`~tracker_raft.protocol.presence.ServerReport` outside a turn. They and all later ones
+    are unused before cluster version 10."""
+    programs: str = ""
+    left: str = ""
+    absent_ms: int = 0
+    """The time since which the server is absent."""
+    began_in: int = 0
+    """The number of the release during which the host began to serve. It is 0 once the host has
+    replaced another."""
+    ceased_in: int = 0
+    """The number of the release during which the host last ceased to serve."""
+    fell_alone: bool = False
+    """Whether the host is down, and no release has caused that."""
 
     def stored(self) -> Row:
         """Return the row for snapshots and the digest. Fields added after cluster version 6 are
         left out if all are unset."""
         if any(self[_FIELDS_7:]):
-            return self
+            return self if any(self[_FIELDS_8:]) else self[:_FIELDS_8]
         return self[:_FIELDS_7] if any(self[_FIELDS_6:]) else self[:_FIELDS_6]
 
     @property
@@ -134,6 +151,16 @@ class HostRow(NamedTuple):
     @property
     def has_turn(self) -> bool:
         return self.state in (SWITCHING, RETURNING)
+
+    @property
+    def is_absent(self) -> bool:
+        return self.presence == Presence.ABSENT
+
+    @property
+    def serves(self) -> bool:
+        """Whether a server runs the host's version, or did so when its turn began."""
+        is_there = self.has_command and self.presence in ("", Presence.SERVING)
+        return is_there and bool(self.runs) and not self.is_down
 
     @property
     def has_failed(self) -> bool:
@@ -152,6 +179,7 @@ class HostRow(NamedTuple):
     def plain(self) -> HostRow:
         """The row without the remains of earlier turns."""
         own = HostRow(self.name, self.peer, self.host, self.runs)
+        own = HostRow._make(own[:_FIELDS_8] + self[_FIELDS_8:])
         own = own._replace(has_command=self.has_command, replaced_ms=self.replaced_ms)
         return own._replace(
             is_exact=self.is_exact, asks=self.asks, serial=self.serial, passed=self.passed
@@ -197,7 +225,7 @@ def carried(rows: Iterable[Row]) -> Iterator[Row]:
     """Yield the host rows that a restored cluster inherits. It has no agents, but its halts and
     turns hold."""
     for fields in rows:
-        row = HostRow(*fields)._replace(serial=0, is_leaving=False)
+        row = HostRow(*fields)._replace(serial=0, is_leaving=False, absent_ms=0)
         if row.has_turn:
             yield row._replace(due_ms=RESTORED_MS).stored()
         elif row.verdict or (row.is_down and not row.is_skipped):
@@ -209,7 +237,7 @@ def carried_good(rows: Iterable[Row]) -> Iterator[Row]:
 
 
 def check_host_row(*fields: Any) -> None:
-    if len(fields) not in (_FIELDS_6, _FIELDS_7, len(HostRow._fields)):
+    if len(fields) not in (_FIELDS_6, _FIELDS_7, _FIELDS_8, len(HostRow._fields)):
         raise ValueError(f"a host of a rollout with {len(fields)} fields")
     row = HostRow(*fields)
     if len(row.stored()) != len(fields):
@@ -217,6 +245,7 @@ def check_host_row(*fields: Any) -> None:
     split_reference(row.name)
     check_peer(row.peer)
     check_host(row.host)
+    check_server(row.presence, row.programs, row.left)
     check_text("message", row.message, MESSAGE_BYTES_MAX)
     for field, default in HostRow._field_defaults.items():
         value = getattr(row, field)

@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple
 
 from tracker_raft.errors import Conflict, LimitReached, NotFound
 from tracker_raft.machine.access.namespaces import NamespaceTable
-from tracker_raft.machine.legacy import completion6
+from tracker_raft.machine.legacy import completion6, successors9
 from tracker_raft.machine.names.about import meta_in
 from tracker_raft.machine.names.lineage import undo_bases
 from tracker_raft.machine.names.reasons import Uses
@@ -26,7 +26,7 @@ from tracker_raft.machine.placement.agents.holders import HolderTable
 from tracker_raft.machine.placement.agents.table import ENDED_MAX, AgentRow, AgentTable
 from tracker_raft.machine.placement.copies.conditions import AWAY_MS
 from tracker_raft.machine.placement.copies.servers import Servers
-from tracker_raft.machine.placement.rollouts import transitions
+from tracker_raft.machine.placement.rollouts import service, transitions
 from tracker_raft.machine.placement.rollouts.events import (
     EVENTS_MAX,
     Happened,
@@ -155,17 +155,15 @@ class RolloutTable(Servers):
             self._require_room(rollout, row)
         if said.peer in rollout.rows or self._members.is_placed(said.name, said.peer):
             self._put(rollout, row)
-            if self._features.serving_hosts and _has_served(row) and not _has_served(before):
-                self._make_up_for_one(rollout, row)
+            if self._features.serving_hosts and not self._features.server_presence:
+                lost = successors9.succeeded(rollout, self._agents, before, row)
+                if lost is not None and not self._has_replaced_namesake(row):
+                    self._put(rollout, lost._replace(has_successor=True))
             self.settle()
         return is_granted
 
-    def _make_up_for_one(self, rollout: Rollout, new: HostRow) -> None:
-        """Let a new server stand in for a lost one, unless it has replaced its own namesake."""
-        if new.is_down or any(one.replaced_ms for one in self.stored.of_host(new.host)):
-            return
-        if (lost := self.review.machines.succeeded(rollout)) is not None:
-            self._put(rollout, lost._replace(has_successor=True))
+    def _has_replaced_namesake(self, row: HostRow) -> bool:
+        return any(one.replaced_ms for one in self.stored.of_host(row.host))
 
     def _after(
         self, rollout: Rollout, row: HostRow, said: ReportTurn | ReportRunning
@@ -512,7 +510,7 @@ class RolloutTable(Servers):
         """Wake the agents whose assignments change with the rollout's overall state. Assignments
         say whether the reference has a limit and what to keep, and may offer the last good
         version."""
-        if self._gates.get(rollout.name, (False, b""))[:2] != _gates(rollout)[:2]:
+        if self._gates.get(rollout.name, (False, b"", 0))[:3] != _gates(rollout)[:3]:
             self._signals.wake_placed(rollout.name)
         elif rollout.is_limited:
             for peer in self._members.all(rollout.name):
@@ -547,6 +545,13 @@ class RolloutTable(Servers):
             self.recorder.host_changed(rollout, before, changed)
             if rollout.history is not history:  # lagging hosts may be queued for the failed version
                 self._signals.wake_placed(rollout.name)
+        blank = HostRow(rollout.name, peer, changed.host)
+        if self._features.server_presence:
+            changed = service.with_service(rollout, before or blank, changed, self.now_ms)
+            if changed.began_in > (before or blank).began_in and self._has_replaced_namesake(
+                changed
+            ):
+                changed = changed._replace(began_in=0)
         row = self.review.row(rollout, changed, self.now_ms)
         if self._features.passed_releases and before and row and before.runs != row.runs:
             row = with_passed(rollout, before, row)
@@ -559,7 +564,6 @@ class RolloutTable(Servers):
             return
         self.stored.put(rollout, peer, row)
         self._dirty.add(rollout.name)
-        blank = HostRow(rollout.name, peer, changed.host)
         before, row = before or blank, row or blank
         if rollout.is_limited or not (before.is_plain and row.is_plain) or row.is_exact:
             self._signals.wake(peer)
@@ -569,6 +573,9 @@ class RolloutTable(Servers):
             self._signals.servers_changed(rollout.name)
         if (event := event_of(rollout, before, row, self.now_ms)) is not None:
             self.events.append(event)
+        if (pair := service.replacement(rollout, self._members, before, row)) is not None:
+            self._put(rollout, pair[0]._replace(has_successor=True))
+            self._put(rollout, pair[1]._replace(began_in=0))
 
     def _lookup(self, reference: str) -> FileRecord | None:
         try:
@@ -695,11 +702,7 @@ def _gates(rollout: Rollout) -> tuple[object, ...]:
     depend."""
     fallback = rollout.good if rollout.is_stalled else None
     states = rollout.is_halted, rollout.is_stalled, rollout.goes_back
-    return rollout.is_limited, rollout.to_keep, *states, fallback
-
-
-def _has_served(row: HostRow) -> bool:
-    return row.has_command and bool(row.runs)
+    return rollout.is_limited, rollout.to_keep, rollout.proved, *states, fallback
 
 
 def _is_coming(row: HostRow) -> bool:
@@ -709,7 +712,7 @@ def _is_coming(row: HostRow) -> bool:
 def _only_waits(row: HostRow) -> bool:
     """Whether a host serves a version and is queued, like most hosts during a rollout. Only its own
     agent, its placement or another target can change such a row."""
-    is_troubled = row.is_down or row.is_skipped or row.verdict
+    is_troubled = row.is_down or row.is_skipped or row.verdict or row.is_absent
     return row.state == QUEUED and bool(row.runs) and not is_troubled
 
 

@@ -18,6 +18,7 @@ from tracker_raft.machine.placement.rollouts.rows import (
     SWITCHING,
     HostRow,
 )
+from tracker_raft.protocol.presence import Presence
 from tracker_raft.protocol.rollouts import ReportRunning, ReportSwitch
 from tracker_raft.protocol.turns import ReportTurn, TurnStep
 
@@ -36,6 +37,7 @@ def with_facts(row: HostRow, said: ReportTurn | ReportRunning) -> HostRow:
         return row
     if row.has_turn:
         return row._replace(is_exact=True)
+    row = row._replace(presence=str(said.presence), programs=said.programs, left=said.left)
     return row._replace(is_exact=True, runs=said.runs, is_down=said.down)
 
 
@@ -121,6 +123,8 @@ def fell_silent(rollout: Rollout, row: HostRow) -> HostRow:
     time."""
     if not rollout.is_limited:
         return _returned(rollout, row) if row.state == RETURNING else row.in_state(IDLE)
+    if row.is_absent:
+        return row.in_state(IDLE)
     if not row.runs and rollout.is_good(row.target):  # the host had no server to lose
         return row.in_state(IDLE)._replace(is_down=False)
     return taken_away(rollout, row, SILENT)
@@ -196,7 +200,8 @@ def _returning(rollout: Rollout, row: HostRow, message: str, previous: int) -> H
         if rollout.features.releases:
             message = message or NO_REASON
         return row if row.verdict else _explained(row, message, previous)
-    was_sick = row.is_down and rollout.is_limited
+    crashes_on_it = row.presence == Presence.CRASHING and row.runs == row.version
+    was_sick = row.is_down and rollout.is_limited and not crashes_on_it
     if not (was_sick and (rollout.goes_back or rollout.has_judges)):
         row = row._replace(verdict=row.verdict or rollout.next_verdict())
     return _explained(row, message, previous)

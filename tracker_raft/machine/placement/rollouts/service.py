@@ -1,0 +1,59 @@
+"""Records when hosts begin and cease to serve, and which lost ones are replaced. Pure.
+
+Rules, from cluster version 10 on
+---------------------------------
+* Absence is no evidence. An absent server takes no room and proves nothing, and no release waits
+  for it. Its host takes a version once other servers have proved that.
+* A host that a release has taken out of service is down, also while it is absent or gone.
+* A *replacement* ends that. It did not serve when that release began, serves now, and counts once.
+  So a server that only restarts replaces nobody.
+"""
+
+from __future__ import annotations
+
+from tracker_raft.machine.placement.rollouts.members import Members
+from tracker_raft.machine.placement.rollouts.rollout import Rollout
+from tracker_raft.machine.placement.rollouts.rows import HostRow
+from tracker_raft.protocol.presence import Presence
+
+
+def with_service(rollout: Rollout, before: HostRow, row: HostRow, now_ms: int) -> HostRow:
+    """Return a changed row with what that change says about its service."""
+    number = rollout.history[-1].number if rollout.history else 0
+    if row.is_absent != before.is_absent:
+        row = row._replace(absent_ms=now_ms if row.is_absent else 0)
+    if row.is_down and not before.is_down:
+        is_good = rollout.good is not None and row.runs == rollout.good.version
+        is_sick = row.presence in (Presence.SERVING, Presence.CRASHING) and not before.has_turn
+        return row._replace(began_in=0, ceased_in=number, fell_alone=is_good and is_sick)
+    if before.serves and not row.serves:
+        return row._replace(began_in=0, ceased_in=number)
+    if row.serves and not before.serves and not (before.is_down and before.runs):
+        row = row._replace(began_in=number)
+    return row._replace(fell_alone=False) if row.fell_alone and not row.is_down else row
+
+
+def replacement(
+    rollout: Rollout, members: Members, before: HostRow, row: HostRow
+) -> tuple[HostRow, HostRow] | None:
+    """Return a lost host and its replacement, if the change of one row has made such a pair. A
+    lost host that is gone comes first."""
+    if not rollout.lost or not rollout.is_limited:
+        return None
+    if row.began_in > before.began_in:
+        pairs = [(rollout.rows[peer], row) for peer in rollout.down]
+    elif row.peer in rollout.down and not before.is_down:
+        pairs = [(row, one) for one in rollout.rows.values()]
+    else:
+        return None
+    found = [
+        (members.is_member(row.name, lost.peer), lost, new)
+        for lost, new in pairs
+        if _replaces(new, lost) and members.is_member(row.name, new.peer)
+    ]
+    return min(found)[1:] if found else None
+
+
+def _replaces(new: HostRow, lost: HostRow) -> bool:
+    is_new = new.serves and new.ceased_in < max(lost.ceased_in, 1) <= new.began_in
+    return is_new and bool(lost.runs) and not lost.has_successor
