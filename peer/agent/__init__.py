@@ -49,8 +49,9 @@ A host asks for its turn, and switches:
 * :mod:`paths` moves the links, and repairs them.
 * :mod:`switch_commands` defines the interface of switch commands. :mod:`shell_commands` runs them
   under a :mod:`command_watcher`, and :mod:`command_output` shortens their output for the log.
-* :mod:`workers` lets programs that follow a name act as its switch command, and :mod:`servers`
-  decides what they show. It is pure.
+* :mod:`workers` lets programs that follow a name act as its switch command. :mod:`worker` describes
+  one, :mod:`servers` gives them orders, :mod:`trial` judges a switch, and :mod:`crash_loops` their
+  deaths. These four are pure.
 * :mod:`running` determines which version the host runs, and whether its server is down.
 
 A host reports:

@@ -23,9 +23,10 @@ from peer.agent.paths import PlacedPaths
 from peer.agent.reconciler import Parts, Reconciler
 from peer.agent.serving import StoreServing
 from peer.agent.stalls import Stalls
-from peer.agent.switch_commands import SwitchCommands, Witnesses
+from peer.agent.switch_commands import SwitchCommands
 from peer.agent.switch_steps import SwitchSteps
 from peer.agent.switches import Switches
+from peer.agent.switching import Witnesses
 from peer.agent.wakeups import Wakeups
 from peer.store import ContentStore
 from peer.store.local.journal import Journal
@@ -95,7 +96,15 @@ class AgentCore:
         copies = CopyReports(scope, self._peer, store, trackers, transfers, serving, wakeups)
         journal, commands, on_event = self.journal, self._commands, self._on_event
         steps = SwitchSteps(
-            scope, self._peer, trackers, heartbeat, paths, journal, commands, on_event
+            scope,
+            self._peer,
+            trackers,
+            heartbeat,
+            paths,
+            journal,
+            commands,
+            on_event,
+            self._witnesses,
         )
         switches = Switches(
             scope, paths, journal, commands, steps, wakeups, on_event, self._witnesses

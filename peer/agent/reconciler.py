@@ -176,10 +176,11 @@ class Reconciler:
             return RETRY_S
         self._problems.pop("read the store", None)
         self._look_at_room(now_s)
+        here = self._contents(snapshot, now_s)
         if assigned is not None:
-            assigned = self._courses.steer(assigned, self._contents(snapshot, now_s))
+            assigned = self._courses.steer(assigned, here)
             duties = assigned.duties
-        parts.switches.step(assigned, self._versions(duties, snapshot), now_s)
+        parts.switches.step(assigned, self._versions(duties, here), now_s)
         self._collect_lookups()
         decided = plan(self._observe(duties, snapshot, succeeded, now_s))
         self._memory = decided.memory
@@ -275,9 +276,9 @@ class Reconciler:
         failing.update(t.content for t, one in self._begun.items() if one.is_sourceless(now_s))
         return Contents(snapshot.stored, snapshot.durable, failing)
 
-    def _versions(self, duties: Sequence[Duty], snapshot: Snapshot) -> Versions:
-        stored = preparable(duties, snapshot.stored, self._failures)
-        return Versions(stored=stored, prepared=self._memory.prepared & stored)
+    def _versions(self, duties: Sequence[Duty], here: Contents) -> Versions:
+        stored = preparable(duties, here.stored, self._failures)
+        return Versions(stored, self._memory.prepared & stored, here.failing)
 
     def _observe(
         self, duties: Sequence[Duty], snapshot: Snapshot, succeeded: set[Task], now_s: float

@@ -5,14 +5,15 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import field
 from datetime import datetime
-from enum import Enum, auto
+from enum import Enum
 from pathlib import Path
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from peer.tasks import Cancel
 from tracker_raft.errors import LocalError
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.meta import NO_META
+from tracker_raft.protocol.presence import NO_WORKERS, ServerReport
 from tracker_raft.support.structs import dataclass
 
 NO_SERVER: Final = "no server runs on this host"
@@ -22,6 +23,19 @@ it has not proved the version either."""
 
 class Interrupted(LocalError):
     """A command began, and ended without a verdict: its watcher was killed."""
+
+
+class Terms(NamedTuple):
+    """What the rollout asks of one switch."""
+
+    is_paced: bool = False
+    soak_s: float | None = None
+    """The soak of the placement, if it has one."""
+    is_proved: bool = False
+    """Whether other servers have proved the version."""
+    is_back: bool = False
+    may_be_empty: bool = False
+    """Whether a host that has no worker when it begins may switch all the same."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +54,7 @@ class Switch:
     is_return: bool = False
     """The host goes back to the version that it ran, after a switch that did not succeed."""
     record: FileRecord | None = field(default=None, compare=False)
+    terms: Terms = field(default=Terms(), compare=False)
 
 
 class SwitchCommands(Protocol):
@@ -63,16 +78,18 @@ class SwitchCommands(Protocol):
 class Evidence(Enum):
     """What the workers of a reference show between its switches (:mod:`peer.agent.servers`)."""
 
-    SERVES = auto()
-    DOWN = auto()
-    RETIRED = auto()
+    SERVES = "up"
+    DOWN = "down"
+    ABSENT = "absent"
+    RETIRED = "retired"
 
 
-class Witnesses(Protocol):
-    """The interface to the workers of a host, whose verdicts count whenever they arrive."""
+class Sight(NamedTuple):
+    """All that the workers of a reference show now. The default stands for none at all."""
 
-    def evidence(self, reference: str, good: FileRecord | None) -> Evidence | None:
-        """Return what they show about the version ``good``, or None. This does not block."""
-
-    def contents(self) -> set[bytes]:
-        """Return the contents that they use, which must stay in the store."""
+    evidence: Evidence | None = None
+    report: ServerReport = NO_WORKERS
+    is_lost: bool = False
+    """Whether a switch has taken the server out of service."""
+    is_unknown: bool = False
+    """Whether there is no worker, but one may be about to connect."""

@@ -25,10 +25,11 @@ from peer.agent.heartbeat import CALL_S, Heartbeat
 from peer.agent.paths import PlacedPaths
 from peer.agent.reports import cut_message
 from peer.agent.running import RunningVersions
-from peer.agent.switch_commands import Interrupted, Switch, SwitchCommands
+from peer.agent.switch_commands import Interrupted, Sight, Switch, SwitchCommands, Terms
 from peer.agent.switching import (
     Name,
     Step,
+    Witnesses,
     after_command,
     after_return,
     can_return,
@@ -37,6 +38,7 @@ from peer.agent.switching import (
     intent,
     is_same,
     retracted,
+    terms_of,
     with_evidence,
 )
 from peer.store.local.journal import Entry, Journal, Phase
@@ -82,7 +84,9 @@ class SwitchSteps:
         journal: Journal,
         commands: SwitchCommands | None,
         on_event: Callable[[str], object],
+        witnesses: Witnesses | None = None,
     ) -> None:
+        self._witnesses = witnesses
         self.has_turns = True
         """Whether the trackers can grant turns to switch. It is false if the last call found a
         cluster below version 5."""
@@ -109,18 +113,20 @@ class SwitchSteps:
             case Step.RESUME:
                 assert entry.target is not None
                 self._paths.switch(reference, entry.target)
-                self._finish(entry, superseded)
+                self._finish(entry, terms_of(name), superseded)
             case Step.RETURN:
                 self._return(entry)
             case Step.RECOVER:
                 self._recover(entry, superseded)
             case Step.RETRACT:
-                self._note(reference, retracted(entry))
-                self._on_event(f"{reference}: the rollout has halted, so this host goes back")
+                linked = entry.good or self._paths.record(reference)
+                self._note(reference, retracted(entry._replace(good=linked)))
+                why = "the rollout has halted" if name.turn.halted else "a server has started"
+                self._on_event(f"{reference}: {why}, so this host goes back to a proved version")
             case Step.NOTE:
-                self._note(reference, noted := with_evidence(entry, name.evidence))
-                state = "retired" if noted.no_server else "up" if noted.runs_good else "down"
-                self._on_event(f"{reference}: its server is {state}")
+                assert name.workers.evidence is not None
+                self._note(reference, with_evidence(entry, name.workers.evidence))
+                self._on_event(f"{reference}: its server is {name.workers.evidence.value}")
                 self._correct(name)
             case Step.CORRECT:
                 self._correct(name)
@@ -158,7 +164,8 @@ class SwitchSteps:
             self._tell(reference, wanted, TurnStep.DONE)
             raise
         if entry is not None:
-            self._finish(entry, superseded, before=name if turn.paced and not is_back else None)
+            terms = terms_of(name._replace(turn=turn))
+            self._finish(entry, terms, superseded, name if turn.paced and not is_back else None)
 
     def _refused(self, name: Name, turn: Turn) -> None:
         entry = name.entry
@@ -215,13 +222,17 @@ class SwitchSteps:
         left_s = min(until_s, self._heartbeat.registered_until_s) - self._scope.now_s()
         return left_s >= LEASE_LEFT_S
 
-    def _finish(self, entry: Entry, superseded: Cancel, before: Name | None = None) -> None:
+    def _finish(
+        self, entry: Entry, terms: Terms, superseded: Cancel, before: Name | None = None
+    ) -> None:
         """Run the switch command, record and report its result, and go back to the good version if
         it fails. ``before`` is the state to restore if the command cannot start."""
         reference, target = entry.reference, entry.target
         assert target is not None
         try:
-            outcome = self._command(reference, target, entry.previous, superseded, entry.is_return)
+            outcome = self._command(
+                reference, target, entry.previous, superseded, terms, entry.is_return
+            )
         except Closing:
             if self._scope.cancel.is_set():  # the next agent goes on, and keeps the turn
                 raise
@@ -251,14 +262,20 @@ class SwitchSteps:
             self._report(entry)
 
     def _command(
-        self, reference: str, record: FileRecord, previous: bytes, cancel: Cancel, is_return: bool
+        self,
+        reference: str,
+        record: FileRecord,
+        previous: bytes,
+        cancel: Cancel,
+        terms: Terms,
+        is_return: bool,
     ) -> str | None:
         """Run the switch command for ``record``, and return its outcome as
         :meth:`SwitchCommands.run` does."""
         assert self._commands is not None
         paths = self._paths
         left = paths.path_of(previous) if previous else None
-        about = record.published_at, record.publisher, record.meta, is_return, record
+        about = record.published_at, record.publisher, record.meta, is_return, record, terms
         switch = Switch(reference, record.version, paths.path_of(record.content), left, *about)
         self._on_event(f"{reference}: starting the command for v{record.version}")
         outcome = self._commands.run(switch, cancel)
@@ -279,7 +296,9 @@ class SwitchSteps:
             self._tell(reference, target, TurnStep.RETURNING, entry, ALARM_S)
         try:
             self._paths.switch(reference, good, back=True)
-            outcome = self._command(reference, good, target.content, self._scope.cancel, True)
+            outcome = self._command(
+                reference, good, target.content, self._scope.cancel, Terms(), True
+            )
         except P2PError as error:
             if is_first and not self._scope.cancel.is_set():
                 why = entry.failure and _both(entry.failure, good, str(error))
@@ -302,7 +321,7 @@ class SwitchSteps:
         left = b"" if entry.target is None else entry.target.content
         self._paths.switch(reference, good, back=True)
         try:
-            outcome = self._command(reference, good, left, superseded, True)
+            outcome = self._command(reference, good, left, superseded, Terms(is_proved=True), True)
         except Closing:
             return
         if (failure := failure_in(outcome)) is None:
@@ -377,6 +396,7 @@ class SwitchSteps:
         did not answer; the journal or their next hint then causes a repeat."""
         good = failed.good if failed is not None and can_return(failed) else None
         running = self.running.of(reference, about if isinstance(about, FileRecord) else None)
+        running = running.with_workers(seen := self._sight(reference))
         report = partial(
             self._trackers.report_turn,
             self._peer,
@@ -397,7 +417,8 @@ class SwitchSteps:
                     runs=running.version,
                     down=running.is_down,
                     interrupted=interrupted,
-                    no_command=not self._is_server(reference),
+                    no_command=not self._is_server(reference, seen),
+                    server=seen.report,
                     lagging=lagging,
                 )
             if turn is None:
@@ -409,15 +430,22 @@ class SwitchSteps:
         self.has_turns = True
         return turn
 
-    def _is_server(self, reference: str) -> bool:
+    def _sight(self, reference: str) -> Sight:
+        return Sight() if self._witnesses is None else self._witnesses.sight(reference)
+
+    def _is_server(self, reference: str, seen: Sight) -> bool:
+        if seen.report.presence:
+            return True
         if (entry := self._journal.get(reference)) is not None and entry.no_server:
             return False
         return self._commands is not None and self._commands.command_for(reference) is not None
 
     def _correct(self, name: Name) -> None:
-        running = self.running.of(name.reference, name.wanted)
+        seen = self._sight(name.reference)
+        running = self.running.of(name.reference, name.wanted).with_workers(seen)
         # Until a command has run, only the link says what runs, and that proves no version.
-        is_loaded = name.entry is not None and self._is_server(name.reference)
+        is_explained = bool(seen.report.presence) and name.turn.proved is not None
+        is_loaded = name.entry is not None and self._is_server(name.reference, seen)
         try:
             self._trackers.report_running(
                 self._peer,
@@ -425,7 +453,8 @@ class SwitchSteps:
                 name.reference,
                 running.version,
                 down=running.is_down,
-                no_command=not is_loaded,
+                no_command=not (is_loaded or is_explained),
+                server=seen.report,
                 serial=next(self._serials),
                 deadline_s=CALL_S,
             )

@@ -27,11 +27,12 @@ from peer.agent.heartbeat import RETRY_S
 from peer.agent.paths import PlacedPaths
 from peer.agent.plan import LOCAL_RETRY_S, WRITES_MAX, Duty, Failure, failure_after
 from peer.agent.reports import failure_report
-from peer.agent.switch_commands import SwitchCommands, Witnesses
+from peer.agent.switch_commands import SwitchCommands
 from peer.agent.switch_steps import SwitchSteps
 from peer.agent.switching import (
     Name,
     Step,
+    Witnesses,
     has_failed,
     is_same,
     is_superseded,
@@ -54,12 +55,14 @@ FUTILE_S: Final = 10.0
 
 
 class Versions(NamedTuple):
-    """Says how far the assigned versions have come. Both fields hold marks of duties."""
+    """Says how far the assigned versions have come. The first two fields hold marks of duties."""
 
     stored: Container[bytes] = ()
     """These versions are in the store, and their preparation has not failed."""
     prepared: Container[bytes] = ()
     """These versions are also durable, and have paths."""
+    failing: Container[bytes] = ()
+    """The contents whose task has failed, or whose fetch has no source."""
 
 
 class _Attempt(NamedTuple):
@@ -191,10 +194,11 @@ class Switches:
         self._recoveries = {name: o for name, o in self._recoveries.items() if name in references}
         self.held, self.reports, self.is_idle = set(), [], not self._running
         may_act = assigned is not None or now_s >= self._alone_at_s
+        names = dict[str, Name]()
         # If names share a command, the one that has waited longest comes first.
         for reference in sorted(references, key=lambda one: (self._last_s(one), one)):
             duty = duties.get(reference)
-            name = self._observe(reference, assigned, duty, versions, now_s)
+            names[reference] = name = self._observe(reference, assigned, duty, versions, now_s)
             running = self._running.get(reference)
             if duty is not None and (needs_turn(name) or (running and running.step.switches)):
                 self.held.add(duty.mark)
@@ -205,6 +209,8 @@ class Switches:
             self.is_idle &= not steps and not name.has_fault
             if running is None and may_act:
                 self._start(self._without_early_recovery(steps, reference, now_s), name, now_s)
+        if self._witnesses is not None and assigned is not None:
+            self._witnesses.follow(names)
 
     def _without_early_recovery(
         self, steps: list[Step], reference: str, now_s: float
@@ -240,8 +246,8 @@ class Switches:
             self._paths.current(reference),
             is_saved=reference not in self._journal.unsaved(),
         )
-        if self._witnesses is not None and name.entry is not None:
-            name = name._replace(evidence=self._witnesses.evidence(reference, name.entry.good))
+        if self._witnesses is not None and name.command is not None:
+            name = name._replace(workers=self._witnesses.sight(reference))
         if assigned is not None:
             turn = assigned.turns.get(reference, Turn())
             if not turn.may_ask:
@@ -258,8 +264,11 @@ class Switches:
                 is_stored=duty.mark in versions.stored,
                 is_prepared=duty.mark in versions.prepared,
             )
-        if name.turn.paced or name.turn.runs is not None or name.is_behind:
-            name = name._replace(running=self._steps.running.of(reference, name.wanted))
+            is_over = name.is_prepared or duty.record.content in versions.failing
+            name = name._replace(is_coming=not is_over)
+        if name.turn.paced or name.turn.runs is not None or name.turn.proved or name.is_behind:
+            running = self._steps.running.of(reference, name.wanted)
+            name = name._replace(running=running.with_workers(name.workers))
         fault = self._fault(name)
         return name._replace(has_fault=fault is not None and now_s < fault.retry_at_s)
 

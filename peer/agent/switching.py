@@ -11,18 +11,22 @@ Rules
 * A lagging host keeps its place in the queue when it turns to a newer version that is here.
 * Under a limit, a host whose return has failed repeats it, and a rollback ends a running command.
 * A host without a server does not keep a version that has halted, because a server may arrive.
+* If the first workers find a version that is unproved or undone, their host goes back to the last
+  proved one, and then takes a turn. While its workers are unknown, it asks only for a rollback.
 * Between switches, the journal follows what the workers show. A server that goes down runs its
   command again, so that the trackers learn why.
 """
 
 from __future__ import annotations
 
-from enum import Enum, auto
-from typing import NamedTuple
+from collections.abc import Mapping
+from enum import Enum, Flag, auto
+from typing import NamedTuple, Protocol
 
-from peer.agent.switch_commands import NO_SERVER, Evidence
+from peer.agent.switch_commands import NO_SERVER, Evidence, Sight, Terms
 from peer.store.local.journal import Entry, Phase
 from tracker_raft.client.results import Turn
+from tracker_raft.protocol.presence import Presence
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.turns import SwitchState
 
@@ -65,6 +69,20 @@ class Running(NamedTuple):
     is_down: bool = False
     """Whether the server's last switch command has failed or has not ended."""
 
+    def with_workers(self, seen: Sight) -> Running:
+        """An absent server is down only if a switch has caused that."""
+        is_there = seen.report.presence != Presence.ABSENT
+        return Running(self.version, seen.is_lost or (self.is_down and is_there))
+
+
+class Start(Flag):
+    """What the first worker of a host may wait for, instead of loading the host's version."""
+
+    AT_ONCE = 0
+    WITH_PROVED = auto()
+    WITH_FIX = auto()
+    """Another version is ready, in case the host's version crashes."""
+
 
 class Name(NamedTuple):
     """The state of one placed reference on this host, from which its next steps are chosen."""
@@ -93,10 +111,24 @@ class Name(NamedTuple):
     """The host wants its version even if another supersedes it (:mod:`peer.support.lagging`)."""
     is_behind: bool = False
     """Another version has superseded the wanted one."""
-    evidence: Evidence | None = None
+    workers: Sight = Sight()
+    is_coming: bool = False
+    """The wanted version is being fetched or prepared, and that has not failed."""
 
     def __repr__(self) -> str:
         return f"<Name {self.reference} entry={self.entry} wanted={self.wanted}>"
+
+
+class Witnesses(Protocol):
+    """The interface to the workers of a host, whose verdicts count whenever they arrive."""
+
+    def sight(self, reference: str) -> Sight: ...
+
+    def follow(self, names: Mapping[str, Name]) -> None:
+        """Take the state of the references, once the trackers have answered."""
+
+    def contents(self) -> set[bytes]:
+        """Return the contents that they use, which must stay in the store."""
 
 
 def is_same(one: FileRecord | Turn | None, other: FileRecord | None) -> bool:
@@ -138,7 +170,7 @@ def steps_for(name: Name) -> list[Step]:
         return [Step.RETURN]
     if _must_retract(name, entry):
         return [Step.RETRACT]
-    if name.entry is not None and with_evidence(entry, name.evidence) != entry:
+    if name.entry is not None and with_evidence(entry, name.workers.evidence) != entry:
         return [Step.NOTE]
     steps = list[Step]()
     if entry.failure and name.is_placed:
@@ -164,6 +196,8 @@ def with_evidence(entry: Entry, evidence: Evidence | None) -> Entry:
         return entry
     if evidence is Evidence.RETIRED:
         return entry._replace(runs_good=True, no_server=True)
+    if evidence is Evidence.ABSENT:
+        return entry._replace(runs_good=True)
     if entry.good is None:
         return entry
     return entry._replace(runs_good=evidence is Evidence.SERVES, no_server=False)
@@ -184,7 +218,10 @@ def _is_misrecorded(name: Name) -> bool:
     During a turn they keep what they knew before it. If they do not record the running version,
     they go by ready marks, which cannot show a superseded version.
     """
-    turn = name.turn
+    turn, seen = name.turn, name.workers
+    is_news = turn.server.presence != seen.report.presence or not seen.is_unknown
+    if turn.proved is not None and turn.server != seen.report and is_news:
+        return not _has_turn(name)
     if turn.runs is None:
         return name.is_behind and bool(name.running.version) and not _has_turn(name)
     return not _has_turn(name) and (turn.runs, turn.down) != name.running
@@ -200,9 +237,39 @@ def _must_recover(name: Name, entry: Entry) -> bool:
 
 def _must_retract(name: Name, entry: Entry) -> bool:
     """Return whether this host has no server, and has linked a version whose rollout has since
-    halted."""
+    halted. Or its first workers wait for a proved version."""
+    if name.workers.report.presence == Presence.WAITING and entry.phase is Phase.IDLE:
+        return bool(name.running.version or entry.good) and not entry.failure
     is_untried = entry.no_server and entry.phase is Phase.IDLE and is_same(entry.good, name.wanted)
     return is_untried and name.turn.halted
+
+
+def start_for(name: Name, running: FileRecord | None, *, is_bare: bool) -> Start:
+    """Choose what the first worker may wait for, on a host that has the version ``running``."""
+    entry, turn, proved = name.entry, name.turn, name.turn.proved or 0
+    has_fix = name.is_prepared and not is_same(name.wanted, running)
+    start = Start.WITH_FIX if has_fix else Start.AT_ONCE
+    if name.wanted is None or (entry is not None and not entry.runs_good):
+        return start
+    if running is None or (entry is not None and entry.good is None):
+        is_unfit = bool(proved)
+    else:
+        is_untried = bool(proved) if entry is None else entry.no_server
+        is_undone = is_bare and turn.undone and turn.runs in (None, running.version)
+        is_unfit = is_undone or (is_untried and running.version > proved)
+    return start | Start.WITH_PROVED if is_unfit else start
+
+
+def terms_of(name: Name) -> Terms:
+    """Return what the trackers ask of the switch to the wanted version."""
+    turn, version = name.turn, name.wanted.version if name.wanted else -1
+    if turn.proved is None:
+        is_proved = is_back = goes_back(name)
+    else:
+        is_proved = version == turn.proved
+        is_back = is_proved and (turn.undone or version < name.running.version)
+    is_absent = turn.server.presence == Presence.ABSENT
+    return Terms(turn.paced, turn.soak_s, is_proved, is_back, may_be_empty=is_absent)
 
 
 def retracted(entry: Entry) -> Entry:
@@ -268,6 +335,10 @@ def _may_ask(name: Name, entry: Entry) -> bool:
     already may be stale, so it asks then too."""
     if entry.phase is Phase.SWITCHING and can_return(entry):
         return True  # only a reply tells it of a halt
+    if name.workers.is_unknown and not (_has_turn(name) or terms_of(name).is_back):
+        is_crashing = name.workers.report.presence == Presence.CRASHING
+        if not (is_crashing and is_same(entry.good, name.wanted)):
+            return False
     waits = name.turn.state in (SwitchState.QUEUED, SwitchState.FAILED)
     return name.turn.may_ask or not waits or not is_same(name.turn, name.wanted)
 

@@ -5,10 +5,10 @@
 Rules
 -----
 * A reference that has had a worker has a server, also after a restart of the agent, until the
-  operator retires it. A file in the store marks that: it says ``retired``, or has a line for each
-  missing program.
+  operator retires it. A file in the store marks that (:class:`~peer.agent.servers.Mark`).
 * Workers prove nothing just after the agent has started, because further ones may connect.
-* The owner's shell command, if there is one, runs after the workers have succeeded.
+* The owner's shell command, if there is one, runs after the workers have succeeded. Its host is
+  not absent without workers, and the soak then follows the command.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from __future__ import annotations
 import hashlib
 import logging
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import lru_cache
 from pathlib import Path
@@ -24,9 +24,10 @@ from typing import Final
 
 from peer.agent.paths import PlacedPaths
 from peer.agent.reports import cut_message
-from peer.agent.servers import Server, Worker
-from peer.agent.switch_commands import NO_SERVER, Evidence, Switch, SwitchCommands
-from peer.agent.switching import is_same
+from peer.agent.servers import Mark, Server
+from peer.agent.switch_commands import NO_SERVER, Evidence, Sight, Switch, SwitchCommands
+from peer.agent.switching import Name, Start, is_same, start_for
+from peer.agent.worker import Worker
 from peer.store.disk import DISK, Disk
 from peer.store.local.journal import Journal, Phase
 from peer.support.agent_socket.events import Order
@@ -34,20 +35,19 @@ from peer.tasks import Cancel
 from peer.tasks.scope import Closing
 from tracker_raft.client.transport.outages import Trouble
 from tracker_raft.errors import Conflict, LocalError, NotFound
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.presence import Presence
 from tracker_raft.support.system import real_time as time
 
 GATHER_S: Final = 5.0
 """How long workers may take to connect after the agent has started."""
 LOOK_S: Final = 2.0
-_RETIRED: Final = b"retired"
 
 _log = logging.getLogger(__name__)
 
 
 class Workers:
     """Implements :class:`SwitchCommands` with workers, followed by ``shell``, and
-    :class:`~peer.agent.switch_commands.Witnesses`. Any thread may call it. ``marks`` is a directory
+    :class:`~peer.agent.switching.Witnesses`. Any thread may call it. ``marks`` is a directory
     in the store, and ``limit_s`` gives a reference's time limit."""
 
     def __init__(
@@ -66,9 +66,9 @@ class Workers:
         self._servers: dict[str, Server] = {}
         self._marked: dict[str, bytes] = {}
         """What each file in ``marks`` says."""
-        self._overdue: set[str] = set()
+        self._names: Mapping[str, Name] | None = None
         self._unmarked = Trouble(_log, "cannot record a server")
-        self._is_closed = self._has_gathered = False
+        self._is_closed = False
 
     def start(self, journal: Journal, on_changed: Callable[[], object]) -> None:
         """Resume from ``journal``. ``on_changed`` is called when the evidence may have changed."""
@@ -85,14 +85,12 @@ class Workers:
     def _server(self, reference: str) -> Server | None:
         is_unknown = reference not in self._servers and self._marked
         if is_unknown and (mark := self._marked.get(_key(reference))) is not None:
-            new = self._add(reference, self._started_s, is_retired=mark == _RETIRED)
-            programs = mark.decode(errors="replace").split("\n")[:-1]
-            new.missing = dict.fromkeys(programs, self._started_s)
+            known = (one for one in Mark if one.value == mark)  # release 0.8.0 lists programs
+            self._add(reference, self._started_s, next(known, Mark.PRESENT))
         return self._servers.get(reference)
 
-    def _add(self, reference: str, since_s: float, *, is_retired: bool = False) -> Server:
-        new = Server(reference, self._limit_s(reference), since_s, is_retired=is_retired)
-        return self._servers.setdefault(reference, new)
+    def _add(self, reference: str, since_s: float, mark: Mark = Mark.ABSENT) -> Server:
+        return self._servers.setdefault(reference, Server(self._limit_s(reference), since_s, mark))
 
     def _mark(self, reference: str, text: bytes) -> None:
         """Raises :class:`OSError`."""
@@ -115,7 +113,18 @@ class Workers:
         shell = self._shell
         if outcome not in (None, NO_SERVER) or not (shell and shell.command_for(switch.name)):
             return outcome
-        return outcome if (last := shell.run(switch, cancel)) == NO_SERVER else last
+        if (last := shell.run(switch, cancel)) is None and outcome == NO_SERVER:
+            self._soak(switch, cancel)
+        return outcome if last == NO_SERVER else last
+
+    def _soak(self, switch: Switch, cancel: Cancel) -> None:
+        if switch.terms.soak_s and not (switch.is_return or switch.terms.is_proved):
+            until_s = self._now_s() + switch.terms.soak_s
+            with cancel.waking(self._notify), self._changed:
+                while (left_s := until_s - self._now_s()) > 0:
+                    if cancel.is_set():
+                        raise Closing("the switch was stopped")
+                    self._wait(left_s)
 
     def _load(self, switch: Switch, cancel: Cancel) -> str | None:
         with cancel.waking(self._notify), self._changed:
@@ -123,18 +132,23 @@ class Workers:
                 return NO_SERVER
             assert switch.record is not None
             self._refresh(switch.name, server)
-            server.begin(switch.record, self._now_s(), is_return=switch.is_return)
+            terms = switch.terms
+            if self._shell_command(switch.name) and not self.sight(switch.name).is_unknown:
+                terms = terms._replace(may_be_empty=True)
+            server.begin(switch.record, self._now_s(), terms, is_return=switch.is_return)
             outcome = "the switch was stopped"
             try:
                 outcome = self._outcome(server, cancel)
             finally:
-                server.end(has_succeeded=outcome in ("", NO_SERVER))
+                server.end(self._now_s(), has_succeeded=outcome in ("", NO_SERVER))
+                self._record(switch.name)
             return cut_message(outcome) or None
 
     def _outcome(self, server: Server, cancel: Cancel) -> str:
         while not cancel.is_set():
             outcome = server.outcome(now_s := self._now_s())
-            if outcome == "" and now_s < self._started_s + GATHER_S:
+            is_open = outcome in ("", NO_SERVER) and not server.is_retired
+            if is_open and now_s < self._started_s + GATHER_S:
                 outcome = self._started_s + GATHER_S
             if isinstance(outcome, str):
                 return outcome
@@ -148,24 +162,39 @@ class Workers:
         with self._changed:
             self._changed.notify_all()
 
-    def evidence(self, reference: str, good: FileRecord | None) -> Evidence | None:
+    def sight(self, reference: str) -> Sight:
+        entry = self._journal.get(reference)
         with self._changed:
-            server = None if self._is_closed else self._server(reference)
-            found = None if server is None else server.evidence(good, self._now_s())
-        if found is Evidence.SERVES and not self._has_gathered:
-            return None
-        # Workers cannot show that the shell command's own server is up.
-        return None if found is not Evidence.DOWN and self._shell_command(reference) else found
+            if (server := self._server(reference)) is None:
+                return Sight()
+            seen = server.sight(entry.good if entry else None, now_s := self._now_s())
+        evidence, presence = seen.evidence, seen.report.presence
+        if self._is_closed or (evidence is Evidence.SERVES and now_s < self._started_s + GATHER_S):
+            evidence = None
+        if presence == Presence.SERVING and (entry is None or entry.no_server):
+            presence = Presence.STARTING.value
+        if self._shell_command(reference):  # workers cannot show that its own server is up
+            evidence = evidence if evidence is Evidence.DOWN else None
+            presence = presence if seen.is_lost or presence == Presence.CRASHING else ""
+        return seen._replace(evidence=evidence, report=seen.report._replace(presence=presence))
+
+    def follow(self, names: Mapping[str, Name]) -> None:
+        with self._changed:
+            self._names = names
+            for reference, server in self._servers.copy().items():
+                if self._paths.is_placed(reference) is False:
+                    server.write_off()
+                elif reference in names and names[reference].is_coming:
+                    server.hold_on(self._now_s())
 
     def look(self, now_s: float) -> float:
-        """Report the evidence that time alone has changed, and return the time until the next
-        look."""
+        """Report what time alone has changed, and return the time until the next look."""
         with self._changed:
-            servers = self._servers.copy().items()
-            overdue = {reference for reference, one in servers if one.is_overdue(self._now_s())}
-        has_gathered = self._now_s() >= self._started_s + GATHER_S
-        if (overdue, has_gathered) != (self._overdue, self._has_gathered):
-            self._overdue, self._has_gathered = overdue, has_gathered
+            sights = {reference: self.sight(reference) for reference in self._servers.copy()}
+            for reference in sights:
+                self._record(reference)
+        names = (self._names or {}).items()
+        if any(sights.get(key, one.workers) != one.workers for key, one in names if one.command):
             self._on_changed()
         return LOOK_S
 
@@ -175,19 +204,20 @@ class Workers:
 
     def retire(self, reference: str) -> None:
         """Let this host have no server for ``reference``, until a worker connects again. Beside
-        other workers, only the missing programs are retired. Raises :class:`NotFound`,
+        other workers, only the programs that have left are forgotten. Raises :class:`NotFound`,
         :class:`Conflict` and :class:`OSError`."""
         with self._changed:
             if (server := self._server(reference)) is None:
                 known = ", ".join(sorted(self._servers)) or "none"
                 raise NotFound(f"no program of this host has loaded {reference}; it has: {known}")
-            if server.workers and not server.missing:
+            if server.workers and not server.left:
                 process = next(iter(server.workers.values())).process
                 raise Conflict(
                     f"process {process} still follows {reference}; stop its server first"
                 )
-            self._mark(reference, b"" if server.workers else _RETIRED)
-            server.missing, server.is_retired = {}, not server.workers
+            self._mark(reference, (Mark.PRESENT if server.workers else Mark.RETIRED).value)
+            server.write_off()
+            server.is_retired = not server.workers
             self._changed.notify_all()
         self._on_changed()
 
@@ -201,7 +231,7 @@ class Workers:
         """Return the worker's order, or None while the agent does not know its placements."""
         reference, now_s = worker.reference, self._now_s()
         is_placed = self._paths.is_placed(reference)
-        if is_placed is None and now_s < self._started_s + GATHER_S:
+        if self._names is None and now_s < self._started_s + GATHER_S:
             return None
         with self._changed:
             if worker.id not in self._workers:  # it has closed
@@ -216,19 +246,25 @@ class Workers:
                 server = server or self._add(reference, now_s)
                 self._refresh(reference, server)
                 before = worker.order
-                server.admit(worker, now_s)
+                server.admit(worker, now_s, self._start_of(worker, server))
                 if worker.order != before:
                     self._changed.notify_all()
                     self._on_changed()
             self._record(reference)
             return worker.order
 
+    def _start_of(self, worker: Worker, server: Server) -> Start:
+        name = (self._names or {}).get(reference := worker.reference)
+        if name is None or self._shell_command(reference):
+            return Start.AT_ONCE
+        name = name._replace(entry=self._journal.get(reference))
+        return start_for(name, server.running, is_bare=worker.is_bare)
+
     def _record(self, reference: str) -> None:
-        """Mark a server that is not retired. After a failure, each worker's next look tries
-        again."""
-        if (server := self._server(reference)) is not None and not server.is_retired:
+        """Mark a server. After a failure, the next look tries again."""
+        if (server := self._server(reference)) is not None:
             try:
-                self._mark(reference, "".join(f"{one}\n" for one in server.missing).encode())
+                self._mark(reference, server.mark(self._now_s()).value)
             except OSError as error:
                 text = f"a restart would forget that of {reference}: {error}"
                 self._unmarked.began(text, error.errno)

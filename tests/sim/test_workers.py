@@ -5,8 +5,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from peer.agent.servers import AWAY_S, YOUNG_S, Server
+from peer.agent.crash_loops import YOUNG_S
+from peer.agent.servers import Server
 from peer.agent.switch_commands import NO_SERVER
+from peer.agent.worker import AWAY_S
 from tests.sim.fleet.turns import wait_until
 from tests.sim.losses.seeded import search
 from tests.sim.losses.workers import (

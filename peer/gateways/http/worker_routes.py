@@ -14,7 +14,7 @@ from collections.abc import AsyncGenerator, Callable, Collection, Mapping
 from contextlib import suppress
 from typing import Final
 
-from peer.agent.servers import Worker
+from peer.agent.worker import Worker
 from peer.agent.workers import Workers
 from tracker_raft.errors import P2PError
 from tracker_raft.support.http.connection import HttpConnection

@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
 from in_memory import MEMORY
 
-from peer.agent.servers import AWAY_S, Worker
+from peer.agent.worker import AWAY_S, Worker
 from peer.agent.workers import Workers
 from peer.following.plan import Action, Proof, Seen, next_step, version_of
 from tests.sim.fleet.host import Host

@@ -104,7 +104,8 @@ class RolloutReplies:
     def _for_servers(self, rollout: Rollout, row: HostRow | None) -> dict[str, Any]:
         """Return the keys of a hint that tell a server what to begin with, and how long to soak."""
         hint: dict[str, Any] = {}
-        if (proved := rollout.proved) or (row is not None and row.has_command):
+        proved = 0 if row is None and self._table.stored.is_full else rollout.proved
+        if proved or (row is not None and row.has_command):
             hint["proved"] = proved
         if (soak_ms := self._soaks.of(rollout.name)) is not None:
             hint["soak_ms"] = soak_ms

@@ -1,0 +1,118 @@
+"""Decides how one switch of a server's workers ends. Pure.
+
+Rules
+-----
+* It succeeds when all workers have loaded the version, and the *soak* has passed since.
+* A recycled worker does not restart the soak. The soak only pauses while no worker has the version.
+* It fails as soon as a worker raises an error or dies, or when the host has been without a worker
+  for a while. A worker that closes has no say.
+* A version that servers have proved needs no worker, and no soak.
+* No death fails a way back, because the version that the host leaves may have caused it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Final
+
+from peer.agent.switch_commands import NO_SERVER, Terms
+from peer.agent.switching import is_same
+from peer.agent.worker import AWAY_S, Worker
+from tracker_raft.protocol.commands import FileRecord
+
+SOAK_S: Final = 5.0
+"""The default soak under a limit."""
+SETTLE_S: Final = 1.0
+"""The default soak otherwise, so that the first requests count too."""
+LOADS_MAX: Final = 3
+"""A switch lasts this many time limits at most, besides its soak: one load, and two of a worker
+that came meanwhile."""
+
+
+class Trial:
+    """A switch from ``running`` to ``record``. ``workers`` is a view of the live workers, which
+    have ``limit_s`` for a load."""
+
+    def __init__(
+        self,
+        record: FileRecord,
+        running: FileRecord | None,
+        terms: Terms,
+        workers: Collection[Worker],
+        limit_s: float,
+        now_s: float,
+    ) -> None:
+        self.record, self.terms, self.began_s = record, terms, now_s
+        self.is_repeat = is_same(record, running)
+        self.failure = ""
+        self.has_hurt = False
+        """Whether it has cost the host a worker."""
+        self.programs = set[str]()
+        """The programs that have loaded the version."""
+        self._workers, self._limit_s, self._soak_s = workers, limit_s, _soak_of(terms)
+        self._needs_worker = not (terms.is_proved or terms.is_back) and (
+            bool(workers) or not terms.may_be_empty
+        )
+        self._left_s = self._soaked_s = self._unserved_s = now_s
+        self._latest_s = now_s + LOADS_MAX * limit_s + self._soak_s
+
+    def _is_served(self) -> bool:
+        return any(is_same(one.loaded, self.record) for one in self._workers)
+
+    def answered(self, worker: Worker, failure: str, now_s: float) -> None:
+        """Take a verdict, before it is recorded in ``worker``."""
+        if failure:
+            is_alone = all(one.program == worker.program for one in self._workers)
+            self.failure = self.failure or (failure if is_alone else f"{worker.name}: {failure}")
+            return
+        if worker.joined_s <= self.began_s or not self.programs:
+            self._soaked_s = now_s + self._soak_s
+        elif not self._is_served() and now_s < self._latest_s:
+            self._soaked_s += now_s - self._unserved_s
+        self.programs.add(worker.program)
+
+    def lost(self, worker: Worker, now_s: float, *, has_died: bool) -> None:
+        self._left_s = now_s
+        if is_same(worker.loaded, self.record):
+            self._unserved_s = now_s
+        terms = self.terms
+        if not has_died or (terms.is_proved and (self.is_repeat or worker.loaded is None)):
+            return
+        self.has_hurt = True
+        if not (self.failure or terms.is_back):
+            when = " in load()" if worker.verdict is None else " just after load()"
+            is_ordered = is_same(worker.order.record, self.record)
+            self.failure = f"{worker.name} has died{when if is_ordered else ''}"
+
+    def outcome(self, now_s: float) -> str | float:
+        """Return the time until which the switch waits, or else how it has ended: with empty text,
+        with :data:`NO_SERVER`, or with a failure."""
+        if self.failure:
+            return self.failure
+        if not self._workers:
+            return self._without_workers(now_s)
+        is_served = self._is_served()
+        due_s = [o.loads[1] for o in self._workers if o.loads and (o.is_awaited or not is_served)]
+        if due_s and now_s >= self._latest_s:
+            return f"new workers were still loading after {LOADS_MAX * self._limit_s:g} s"
+        if due_s:
+            return min(*due_s, self._latest_s)
+        return self._soaked_s if now_s < self._soaked_s else ""
+
+    def _without_workers(self, now_s: float) -> str | float:
+        if not self._needs_worker:
+            return NO_SERVER
+        away_s = min(AWAY_S, self._limit_s)
+        if now_s < (until_s := self._left_s + away_s):
+            return until_s
+        self.has_hurt = True
+        return f"its server has left in its turn, and no worker came back within {away_s:g} s"
+
+
+def _soak_of(terms: Terms) -> float:
+    if terms.is_back:
+        return 0.0
+    if terms.is_proved:
+        return SETTLE_S
+    default_s = SOAK_S if terms.is_paced else SETTLE_S
+    return default_s if terms.soak_s is None else terms.soak_s
