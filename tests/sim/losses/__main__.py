@@ -9,7 +9,7 @@ import click
 from hypothesis import HealthCheck, Phase, seed, settings
 from hypothesis.stateful import run_state_machine_as_test
 
-from tests.sim.losses import nightly_jobs, nights
+from tests.sim.losses import churn, nightly_jobs, nights
 from tests.sim.losses.commands import Commands
 from tests.sim.losses.data_sets import DataSetJobs
 from tests.sim.losses.workers import ServerEvents
@@ -21,7 +21,7 @@ from tests.sim.losses.workers import ServerEvents
 @click.option("--shrink", is_flag=True, help="Reduce each sequence, which takes minutes.")
 @click.option("--data-sets", is_flag=True, help="Search among the jobs of one data set.")
 @click.option("--workers", is_flag=True, help="Search among the workers of Python servers.")
-@click.option("--nightly", is_flag=True, help="Repeat fixed command lines for 60 nights.")
+@click.option("--nightly", is_flag=True, help="Repeat fixed command lines night after night.")
 def main(minutes, first, shrink, data_sets, workers, nightly):
     machine = DataSetJobs if data_sets else ServerEvents if workers else Commands
     os.environ["P2P_HASH_CACHE"] = "off"
@@ -38,7 +38,9 @@ def main(minutes, first, shrink, data_sets, workers, nightly):
     found, counts, number, until_s = {}, Counter(), first, time.monotonic() + 60 * minutes
     while number == first or time.monotonic() < until_s:
         try:
-            if nightly:
+            if nightly and workers:
+                churn.run_month(number)
+            elif nightly:
                 (nightly_jobs if data_sets else nights).run_nights(number)
             else:
                 run_state_machine_as_test(seed(number)(lambda: machine()), settings=limits)

@@ -18,6 +18,7 @@ from in_memory import MEMORY
 
 from peer.agent.worker import AWAY_S, Worker
 from peer.agent.workers import Workers
+from peer.following.loading import FIRST_ORDER_S
 from peer.following.plan import Action, Proof, Seen, next_step, version_of
 from tests.sim.fleet.host import Host
 from tests.sim.fleet.turns import wait_until
@@ -29,8 +30,8 @@ from tracker_raft.versions import NEWEST
 
 REFERENCE = "m@stable"
 LIMIT_S, LOAD_S, SLOW_S, HANG_S = 20.0, 2.0, 14.0, 50.0
-BAD = "refused", "deadly", "fatal"
-LIVES_S = {"fatal": 0.5, "crashing": 5.0}
+BAD = "refused", "deadly", "fatal", "late"
+LIVES_S = {"fatal": 0.5, "late": 3.5, "crashing": 8.0}
 """How long a worker lives once it has confirmed a version of this kind."""
 NAMES = count(1)
 
@@ -62,8 +63,6 @@ class ServerHost(Host):
     def __init__(self, fleet, peer):
         super().__init__(fleet, peer, zone=peer)
         self.processes, self.kept, self.is_retired = [], None, False
-        self.dead = {}
-        """The programs whose last worker has died, and whether another one could hide that."""
 
     def switch_commands(self):
         marks, clock = self.directory / "marks", self.fleet.now_s
@@ -82,7 +81,7 @@ class Process:
         self.name, self.parent, self.program = str(next(NAMES)), parent, program
         self.host, self.model, self.is_picky = host, model, is_picky
         self.children, self.loading, self.agent, self.dies_s = [], None, None, inf
-        self.seen = Seen(None, Proof(), False, {})
+        self.seen, self.tried, self.ordered_s = Seen(None, Proof(), False, {}), [], 0.0
         host.processes.append(self)
         host.is_retired = False
 
@@ -107,7 +106,7 @@ class Process:
             self._finish(self.loading[0])
         if self in host.processes:
             if order != self.seen.order:
-                self.seen = Seen(order, Proof(), False, {})
+                self.seen, self.ordered_s = Seen(order, Proof(), False, {}), world.now_s()
             self.seen = self.seen._replace(has_version=self.model is not None)
             self._take(*next_step(self.seen))
 
@@ -120,10 +119,11 @@ class Process:
         elif action is Action.REPORT and all(one.is_known() for one in self.children):
             self.agent.report(self.worker.id, seen.order.number, seen.verdicts[version_of(record)])
             self.seen = seen._replace(has_reported=True)
-            self.host.dead.pop(self.program, None)
             if self.model:
                 self.dies_s = world.now_s() + LIVES_S.get(world.kind_of(self.model), inf)
-        elif action is Action.FALL_BACK:
+        elif action is Action.FALL_BACK and (
+            record or world.now_s() >= self.ordered_s + FIRST_ORDER_S
+        ):
             self.seen = seen._replace(has_fallen_back=True)
             if self.host.kept and version_of(self.host.kept) not in seen.verdicts:
                 self._begin(self.host.kept)
@@ -136,8 +136,9 @@ class Process:
     def _begin(self, record):
         world = self.host.fleet
         kind = world.kind_of(record)
+        self.tried.append(record.version)
         self.loading = record, world.now_s() + {"hanging": HANG_S, "slow": SLOW_S}.get(kind, LOAD_S)
-        if kind in BAD and self.model is not None:
+        if kind in BAD:
             world.reached(record, self.host)
 
     def _finish(self, record):
@@ -166,12 +167,6 @@ class Process:
     def end(self, *, closes):
         self.host.processes.remove(self)
         if self.host.is_up and self.agent is self.host.workers:
-            others = [one for one in self.host.processes if one.agent is self.agent]
-            if closes:
-                self.host.dead.pop(self.program, None)
-            elif all(one.program != self.program for one in others):
-                is_missed = bool(others) and not self.parent and self.worker.order.is_placed
-                self.host.dead[self.program] = self.host.dead.get(self.program) or is_missed
             self.agent.report(self.worker.id, 0, None) if closes else self.agent.lose(self.worker)
 
 
@@ -225,9 +220,9 @@ class ServerWorld(World):
     # -- the oracle -------------------------------------------------------------------------------
 
     def reached(self, record, host):
-        """A server that serves begins to load a broken version. One that is down has no limit."""
+        """A server begins to load a broken version. One that is down has no limit."""
         row = self.row(host)
-        if self.at_once and not row.down and row.runs != record.version:
+        if self.at_once and not row.down:
             (hosts := self._reached[record.version]).add(host.peer)
             require(len(hosts) <= self.at_once, "a broken version reached too many", record, hosts)
 
@@ -251,10 +246,12 @@ class ServerWorld(World):
         row, models = self.row(host), {one.model and one.model.version for one in host.processes}
         if host.is_retired:
             return row.down and ("a retired server is down", row)
+        if not models:
+            return row.presence != "absent" and ("rollout hides an absent server", row)
         says_up = not row.down and (row.runs or row.state is RolloutState.HAS)
-        if says_up and (models != {row.runs} or any(host.dead.values())):
+        if says_up and models != {row.runs}:
             return "rollout says what the workers do not serve", row, models
-        is_calm = not host.dead and not any(one.loading or one.is_picky for one in host.processes)
+        is_calm = not any(one.loading or one.is_picky for one in host.processes)
         return (
             is_calm and models == {row.runs} and row.down and ("a server that serves is down", row)
         )
@@ -279,7 +276,7 @@ class ServerEvents(RuleBasedStateMachine):
         return pick(self.world.hosts.values(), number)
 
     @rule(
-        kind=of(["good", "slow", "refused", "refused", "deadly", "fatal", "hanging"]),
+        kind=of(["good", "slow", "refused", "late", "deadly", "fatal", "hanging"]),
         then_s=of([0, 1, 2, 3, 30]),
     )
     def release(self, kind, then_s):
@@ -312,9 +309,9 @@ class ServerEvents(RuleBasedStateMachine):
 
     @rule(host=ANY)
     def retire(self, host):
-        if (host := self._host(host)).is_up and (any(host.dead.values()) or not host.processes):
+        if (host := self._host(host)).is_up and not host.processes:
             host.workers.retire(REFERENCE)
-            host.is_retired, host.dead = not host.processes, {}
+            host.is_retired = True
 
     @rule(host=ANY)
     def restart_agent(self, host):
