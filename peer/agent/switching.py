@@ -335,12 +335,19 @@ def _may_ask(name: Name, entry: Entry) -> bool:
     already may be stale, so it asks then too."""
     if entry.phase is Phase.SWITCHING and can_return(entry):
         return True  # only a reply tells it of a halt
-    if name.workers.is_unknown and not (_has_turn(name) or terms_of(name).is_back):
-        is_crashing = name.workers.report.presence == Presence.CRASHING
-        if not (is_crashing and is_same(entry.good, name.wanted)):
-            return False
+    if not (_has_turn(name) or _are_workers_ready(name, entry)):
+        return False
     waits = name.turn.state in (SwitchState.QUEUED, SwitchState.FAILED)
     return name.turn.may_ask or not waits or not is_same(name.turn, name.wanted)
+
+
+def _are_workers_ready(name: Name, entry: Entry) -> bool:
+    """Whether the workers, or their absence, allow a turn for the wanted version."""
+    presence, terms = name.workers.report.presence, terms_of(name)
+    if presence == Presence.WAITING and name.turn.proved:
+        return terms.is_proved
+    has_verdict = presence == Presence.CRASHING and is_same(entry.good, name.wanted)
+    return not name.workers.is_unknown or terms.is_back or has_verdict
 
 
 def _release(name: Name) -> list[Step]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from selectors import DefaultSelector
 
+from peer.agent import trial
 from peer.pushing import bare_name
 from tests.defects import corrections as without
 from tests.defects.corrections import both, instead, never
@@ -1117,6 +1118,16 @@ RECORD: dict[str, dict[str, Defect]] = {
                 never(bare_name, "require_kept"),
                 "sim/test_nightly_jobs.py::test_the_bare_name_is_guarded_until_the_commit",
                 "Conflict",
+            ),
+        ),
+        "no-soak": Defect(
+            "A version that killed its workers 3 s after the load reached every host.",
+            "2027-01-01",
+            TRIAL,
+            ByTest(
+                never(trial, "_soak_of", 1.0),
+                "sim/test_workers.py::test_a_host_that_a_release_has_emptied_stays_counted[start]",
+                "reached too many",
             ),
         ),
     },

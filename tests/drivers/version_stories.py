@@ -650,6 +650,19 @@ def first_server_appears(log):
     log.note(ops.ReadRollout(STABLE), lambda found: found.get("undo"))
 
 
+@story(9)
+def fields_of_servers(log):
+    running = ops.ReportRunning("a", 1, "m").to_wire()
+    log.write(*(running | {field: 1.5} for field in ("presence", "programs", "left")))
+    log.write(ops.AddPlacement("m").to_wire() | {"soak_ms": 1.5})
+
+
+@story(9)
+def percentage_beside_hosts_without_servers(log):
+    log.serve("abcd", at_once=0, at_once_percent=50)
+    log.say("cd", 2, "ask", no_command=True)
+
+
 @story(5)
 def another_host_has_the_release(log):
     log.serve("a", copies=1)

@@ -1,15 +1,15 @@
 """What ``rollout`` says is what the workers serve: a short search, and stories under its oracle."""
 
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from types import SimpleNamespace
 
 import pytest
 
+from peer.agent import trial
 from peer.agent.crash_loops import YOUNG_S
-from peer.agent.servers import Server
-from peer.agent.switch_commands import NO_SERVER
 from peer.agent.worker import AWAY_S
 from tests.sim.fleet.turns import wait_until
+from tests.sim.losses.churn import run_month
 from tests.sim.losses.seeded import search
 from tests.sim.losses.workers import (
     HANG_S,
@@ -18,10 +18,13 @@ from tests.sim.losses.workers import (
     SLOW_S,
     Process,
     ServerEvents,
+    ServerHost,
     ServerWorld,
     Untrue,
 )
+from tracker_raft.client.verdict import judge
 from tracker_raft.errors import Conflict
+from tracker_raft.protocol.placements import AddPlacement
 
 pytestmark = pytest.mark.full
 
@@ -29,6 +32,11 @@ pytestmark = pytest.mark.full
 @pytest.mark.parametrize("number", range(1, 5))
 def test_no_sequence_of_workers_makes_a_rollout_untrue(number):
     search(ServerEvents, number, examples=3, steps=8)
+
+
+@pytest.mark.parametrize("number", [1, 5])
+def test_releases_go_on_while_servers_come_and_go(number):
+    run_month(number, days=8)
 
 
 @pytest.fixture
@@ -111,22 +119,15 @@ def test_a_worker_that_starts_during_the_shell_command_loads_the_new_version(fle
     assert [one.model.version for one in host.processes] == [2, 2]
 
 
-@pytest.mark.parametrize("cure", ["start", "retire"])
-def test_no_program_answers_for_another_that_has_died(fleet, cure):
+def test_a_program_that_has_died_is_named_in_one_release_and_fails_none(fleet):
     world, host = fleet()
     other = Process(host, program="other")
     world.run(10)
     other.end(closes=False)
-    host.crash(None)
-    assert world.run(AWAY_S + 20, lambda: "start other, or" in world.row(host).message)
-    world.release("good")
-    world.run(30)
-    assert world.rollout().last_good == 1 and world.row(host).down
-    Process(host, program="other") if cure == "start" else host.workers.retire(REFERENCE)
-    assert world.run(30, lambda: not world.row(host).down)
-    with suppress(Conflict):
-        world.operator.retry_rollout(REFERENCE)
-    assert world.run(30, lambda: world.rollout().last_good == 2)
+    for left in ("other",), ():
+        world.release("good")
+        assert world.run(20, lambda: world.rollout().is_complete)
+        assert (world.row(host).programs, world.row(host).left) == (("app",), left)
 
 
 def test_a_release_waits_for_a_program_that_comes_back_in_its_turn(fleet):
@@ -170,27 +171,97 @@ def test_a_restart_of_the_agent_does_not_hide_a_worker_that_hangs(fleet):
     assert not world.run(3 * LIMIT_S, lambda: not world.row(host).down)
 
 
-def test_a_server_that_is_away_is_down_also_after_a_restart_of_its_agent(fleet):
+@pytest.mark.parametrize("comes_back", [True, False])
+def test_a_restarted_agent_awaits_its_workers_for_a_while(fleet, comes_back):
     world, host = fleet(2)
-    stop_server(host)
     host.crash(None)
-    assert world.run(AWAY_S + 20, lambda: "--retire" in world.row(host).message)
-    world.release("refused")
-    world.run(20)
-    assert world.rollout().last_good == 1 and world.row(host).down
-    assert not world.hosts["h1"].processes[0].seen.order.is_switch or world.rollout().halted
-    Process(host)
-    assert world.run(15, lambda: not world.row(host).down)
-
-
-def test_the_oracle_notices_an_agent_that_takes_an_absent_server_for_none(fleet, monkeypatch):
-    monkeypatch.setattr(Server, "_away", lambda _: NO_SERVER)
-    monkeypatch.setattr(Server, "evidence", lambda *_: None)
-    world, host = fleet()
     stop_server(host)
+    world.run(3)
+    world.release("good")
+    assert not world.run(AWAY_S - 20, lambda: world.rollout().last_good == 2)
+    if comes_back:
+        Process(host)
+    assert world.run(30, lambda: world.rollout().is_complete)
+    assert world.row(host).presence == ("serving" if comes_back else "absent")
+
+
+def test_the_oracle_notices_a_turn_without_a_soak(fleet, monkeypatch):
+    monkeypatch.setattr(trial, "SOAK_S", trial.SETTLE_S)
+    world, _ = fleet(2)
+    world.release("late")
+    with pytest.raises(Untrue, match="reached too many"):
+        world.run(20)
+
+
+@pytest.mark.parametrize("is_shell", [False, True])
+def test_a_soak_may_exceed_the_time_limit_and_a_rollback_has_none(fleet, is_shell):
+    world, host = fleet()
+    if is_shell:
+        stop_server(host)
+        host.workers._shell = SimpleNamespace(command_for=lambda _: "reload", run=lambda *_: None)
+    world.operator.call(AddPlacement(REFERENCE, at_once=1, soak_ms=int(4000 * LIMIT_S)))
+    world.release("good")
+    assert not world.run(4 * LIMIT_S - 2, lambda: world.rollout().is_complete)
+    assert world.run(10, lambda: world.rollout().is_complete)
+    world.operator.undo_rollout(REFERENCE)
+    assert world.run(5, lambda: world.rollout().is_complete)
+
+
+@pytest.mark.parametrize("at_once", [1, None])
+@pytest.mark.parametrize("place", ["absent", "retired", "spare", "new"])
+def test_a_starting_server_loads_the_proved_version_and_then_takes_a_turn(fleet, place, at_once):
+    world, host = fleet(1, at_once)
+    stop_server(host)
+    if place == "retired":
+        host.workers.retire(REFERENCE)
     world.release("refused")
-    with pytest.raises(Untrue, match="do not serve"):
-        world.check_at_rest()
+    world.run(5)
+    if place in ("spare", "new"):
+        host = world.hosts["new"] = ServerHost(world, "new")
+        host.fetch_s = 15
+        world.run(25 if place == "spare" else 0)
+    host.kept, new = None, Process(host)
+    assert world.run(70, lambda: judge(world.rollout()).is_failure)
+    assert (new.tried, new.model.version, world.rollout().last_good) == ([1, 2], 1, 1)
+
+
+@pytest.mark.parametrize("cure", ["start", "retire", "replace"])
+def test_a_host_that_a_release_has_emptied_stays_counted(fleet, cure):
+    world, _ = fleet(2)
+    world.release("late")
+    assert world.run(20, lambda: world.rollout().halted)
+    host = world.hosts[world.rollout().halted.peer]
+    world.operator.undo_rollout(REFERENCE)
+    assert world.run(5, lambda: world.rollout().is_complete)
+    host.crash(None)
+    world.release("good")
+    assert world.run(AWAY_S + 10, lambda: world.rollout().blocked)
+    assert {one.runs for one in world.rollout().hosts} == {1}
+    if cure == "replace":
+        host = world.hosts["new"] = ServerHost(world, "new")
+    host.workers.retire(REFERENCE) if cure == "retire" else Process(host)
+    assert world.run(50, lambda: world.rollout().is_complete)
+
+
+def test_a_crash_loop_after_its_turn_halts_a_rollout_that_still_runs(fleet):
+    world, host = fleet(2)
+    world.hosts["h1"].fetch_s = 200
+    world.operator.drain("h1")  # so that the push chooses the other host
+    world.release("crashing")
+    assert world.run(60, lambda: (host.processes or Process(host)) and world.rollout().halted)
+    assert (world.row(host).presence, world.rollout().last_good) == ("crashing", 1)
+
+
+def test_a_server_that_dies_in_a_rollback_does_not_reverse_it(fleet):
+    world, host = fleet()
+    other = Process(host)
+    world.release("good")
+    assert world.run(20, lambda: world.rollout().is_complete)
+    world.operator.undo_rollout(REFERENCE)
+    assert world.run(5, lambda: other.loading)
+    other.end(closes=False)
+    assert world.run(5, lambda: world.rollout().is_complete)
+    assert host.processes[0].tried == [1, 2, 1]
 
 
 @pytest.mark.parametrize("at_once", [1, None])
@@ -235,13 +306,14 @@ def test_a_server_in_a_crash_loop_is_down_until_it_gets_another_version(fleet, c
     assert not restarts_until(lambda: not world.row(host).down)
     world.operator.undo_rollout(REFERENCE) if cure == "undo" else world.release("good")
     assert restarts_until(lambda: world.rollout().is_complete and not world.row(host).down)
+    assert restarts_until(lambda: host.processes[0].model)
     assert world.kind_of(host.processes[0].model) == "good"
 
 
 def test_workers_that_overlap_in_a_crash_loop_are_noticed(fleet):
     world, host = fleet()
     world.release("crashing")
-    for _ in range(10):
+    for _ in range(14):
         Process(host)
         world.run(3)
     assert world.row(host).down
@@ -267,6 +339,14 @@ def test_a_further_victim_of_a_version_does_not_fail_the_return(fleet):
         process.dies_s = world.now_s() + {second: 1.0, host.processes[0]: 0.5}.get(process, 999)
     world.run(10)
     assert world.rollout().halted and not world.row(host).down
+
+
+def test_a_script_that_is_killed_again_and_again_beside_a_server_is_no_crash_loop(fleet):
+    world, host = fleet()
+    for _ in range(5):
+        script = Process(host, program="script")
+        assert not world.run(4, lambda: world.row(host).down)
+        script.end(closes=False)
 
 
 def test_one_kill_of_many_new_workers_is_no_crash_loop(fleet):

@@ -229,7 +229,14 @@ class ServerWorld(World):
     def forget_reach(self):
         self._reached.clear()
 
+    def _after_write(self, sent, reply):
+        super()._after_write(sent, reply)
+        self._looked = False
+
     def look(self):
+        if self._looked:
+            return
+        self._looked = True
         with suppress(NotFound):
             found = self.rollout()
             if found.last_good and any(one.server for one in found.hosts):

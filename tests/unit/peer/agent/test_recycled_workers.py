@@ -1,20 +1,24 @@
-"""A server that replaces all its workers more often than they would settle."""
+"""A server that replaces all its workers more often than a soak lasts."""
 
 from types import SimpleNamespace
 
-from peer.agent.servers import NEWCOMERS_MAX, SETTLE_S, Server, Worker
+import pytest
+
+from peer.agent.servers import Server
+from peer.agent.switch_commands import Terms
+from peer.agent.worker import Worker
 
 
-def test_a_switch_ends_although_no_worker_lives_for_a_second():
-    server = Server("m@stable", 600.0, 0.0, is_retired=False)
-    server.begin(SimpleNamespace(version=1, content=b"1"), 0.0, is_return=False)
-    outcomes = []
-    for number in range(1, NEWCOMERS_MAX + 4):
-        now_s = number * 0.6 * SETTLE_S
+@pytest.mark.parametrize("gap_s", [0, 20])
+def test_a_soak_adds_up_the_times_in_which_any_worker_has_the_version(gap_s):
+    server, outcomes = Server(600.0, 0.0), []
+    terms = Terms(soak_s=4.0)
+    server.begin(SimpleNamespace(version=1, content=b"1"), 0.0, terms, is_return=False)
+    for number in range(1, 5):
+        now_s = number * (1 + gap_s)
         worker = Worker(str(number), "m@stable", str(number), lambda: None, is_bare=True)
         server.admit(worker, now_s)
         server.report(worker, worker.order.number, "", now_s)
-        outcomes.append(server.outcome(now_s))
-        server.lose(worker, now_s, has_closed=True)
-    assert "" not in outcomes[:NEWCOMERS_MAX]
-    assert outcomes[-1] == ""
+        outcomes.append(server.outcome(now_s + 1))
+        server.lose(worker, now_s + 1, has_closed=True)
+    assert outcomes.index("") == 3

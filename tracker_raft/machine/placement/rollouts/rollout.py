@@ -313,8 +313,8 @@ class Rollout:
         """Return whether the queued host with this row would get its turn now."""
         if not self.is_forward(row, row.target):
             return True
-        if row.is_absent or self._begins_with_good(row):
-            return row.is_absent and self._needs_no_trial(row)
+        if row.is_absent:
+            return self._needs_no_trial(row)
         if not self.is_limited:
             return True
         if row.is_down or (_is_new(row) and self._is_safe(row.target)):
