@@ -372,6 +372,7 @@ def follow(
     dest: str | os.PathLike[str] | None = None,
     *,
     load: Callable[[Fetched], object] | None = None,
+    children: bool = True,
     signed_by: str | Sequence[str] = (),
     fresh: bool = False,
     offline: bool | None = None,
@@ -397,6 +398,8 @@ def follow(
         load: A plain or async function that gets each version at a path of its own, from the start
             of the ``with`` block on. If it raises, the old version stays, and a rollout on this
             host fails. ``dest``, if given, gets a copy of each version that has loaded.
+        children: Whether forked children call ``load`` too. Pass False if they need no model, like
+            the helpers of a GPU server. The workers of gunicorn and uWSGI follow in any case.
         signed_by: The key or name of a publisher, or a list. One of them must have signed the
             version. The default is the first signer that this user saw for the name.
         fresh: Ask the trackers for the first version too. By default, the stored version may come
@@ -435,6 +438,7 @@ def follow(
         lambda: Peer(**own),
         cancel,
         load=load,
+        children=children,
         signed_by=signed_by,
         fresh=fresh,
         offline=offline,

@@ -8,7 +8,8 @@ Rules
 * A fork of the main thread waits for a running ``load``, because the child would inherit its locks
   and its half-made state. A load holds up forks only for a while, and only once. A server that
   replaces a worker stops waiting when half of its other workers have ended too.
-* A child that ``load`` itself forks is its helper, and follows nothing.
+* A child that ``load`` itself forks is its helper, and follows nothing. With
+  ``children=False``, so is each child but a server's worker, and its fork waits for no load.
 """
 
 from __future__ import annotations
@@ -23,9 +24,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from functools import partial
-from types import FrameType
 from typing import Final, Protocol
 
+from peer.following import forkers, under_uwsgi
 from peer.progress import Fetched
 from peer.tasks import Cancel
 from peer.tasks.runner import THREADS
@@ -42,9 +43,9 @@ TORN: Final = (
     ". It was forked during a load, and may have inherited a held lock; call follow() after the "
     "fork, and with gunicorn leave out --preload"
 )
-PREFORK: Final = ("gunicorn",)
-"""The packages whose children are a server's workers, and close their followers unless they crash.
-The children of pools end without that."""
+FOR_HELPERS: Final = ". If forked children need no model, pass children=False to follow()"
+"""It is a short last sentence, because the agent keeps that when it cuts a message."""
+FOR_WORKERS: Final = ". Follow after the fork: without --preload, or with uWSGI's --lazy-apps"
 
 _IN_LOAD: Final = ContextVar("in_load", default=False)
 
@@ -56,9 +57,10 @@ class Family:
     def __init__(self, inherited: Fetched | None = None, to_parent: int | None = None) -> None:
         self.inherited = self.version = inherited
         self.is_child = to_parent is not None
-        self._parent = os.getppid()
+        self._process, self._parent = os.getpid(), os.getppid()
         self._to_parent = [] if to_parent is None else [to_parent]
-        self._children: list[int] = []
+        self._children: dict[int, bool] = {}
+        """The pipe of each awaited child, and whether that child serves."""
         self._is_loading = self._began_in_load = False
         self._lock = threading.RLock()
         self.serves = self.is_forking = self._has_crashed = False
@@ -70,10 +72,23 @@ class Family:
         return TORN if self._began_in_load else ""
 
     @property
+    def cure(self) -> str:
+        """The sentence that ends a failure of this process, if it may need no model."""
+        return FOR_HELPERS if self.is_child and not self.serves else ""
+
+    def stay_in_parent(self) -> None:
+        """Block forever in a forked child. gevent's threads survive a fork, and must neither work
+        nor clean up in their parent's name."""
+        if self._process != os.getpid():
+            Cancel().wait()
+
+    @property
     def has_crashed(self) -> bool:
         """Whether an error ends the follower's block, or its whole program."""
         is_exiting = not threading.main_thread().is_alive() and not hasattr(sys, "ps1")
-        return self._has_crashed or (is_exiting and _is_crash(getattr(sys, "last_value", None)))
+        last = getattr(sys, "last_value", None)
+        is_fatal = under_uwsgi.is_fatal(last) if under_uwsgi.is_present() else is_exiting
+        return self._has_crashed or (is_fatal and _is_crash(last))
 
     def left_block(self, exc_info: tuple[object, ...]) -> None:
         self._has_crashed |= any(map(_is_crash, exc_info))
@@ -129,10 +144,8 @@ class Family:
         late_s = time.monotonic() + JOIN_S
         while self._has_absent_children():
             if until.wait(LOOK_S) or time.monotonic() >= late_s:
-                return (
-                    f"process {os.getpid()} has forked a child whose follower does not run; call "
-                    f"follow() after the fork, and with gunicorn leave out --preload"
-                )
+                cure = FOR_WORKERS if any(self._children.copy().values()) else FOR_HELPERS
+                return f"process {os.getpid()} has forked a child whose follower does not run{cure}"
         return ""
 
     def _has_absent_children(self) -> bool:
@@ -140,11 +153,11 @@ class Family:
             for pipe in [*self._children]:
                 with suppress(BlockingIOError):
                     os.read(pipe, 1)
-                    self._children.remove(pipe)
+                    del self._children[pipe]
                     os.close(pipe)
             return bool(self._children)
 
-    def before_fork(self) -> int | None:
+    def before_fork(self, *, serves: bool) -> int | None:
         """Return the child's end of a new pipe, or None if the child is a helper of ``load``."""
         if self.is_helped():
             return None
@@ -152,7 +165,7 @@ class Family:
         own, theirs = os.pipe()
         os.set_blocking(own, False)
         with self._lock:
-            self._children.append(own)
+            self._children[own] = serves
         return theirs
 
     def in_child(self, to_parent: int | None) -> Family:
@@ -166,17 +179,13 @@ class Family:
         self.joined()
         with self._lock:
             while self._children:
-                os.close(self._children.pop())
+                os.close(self._children.popitem()[0])
 
 
 def _is_crash(error: object) -> bool:
     if isinstance(error, SystemExit):  # a handler of a signal exits with 128 plus its number
         return error.code not in (None, 0, 128 + signal.SIGINT, 128 + signal.SIGTERM)
     return isinstance(error, Exception) and not isinstance(error, P2PError)
-
-
-def _is_server(caller: FrameType | None) -> bool:
-    return caller is not None and str(caller.f_globals.get("__name__")).split(".")[0] in PREFORK
 
 
 def _watch_workers() -> Callable[[], bool]:
@@ -202,10 +211,14 @@ def _runs_a_loop() -> bool:
 
 
 class Forkable(Protocol):
+    _children_follow: bool
+
     def _family(self) -> Family | None:
         """Return the follower's family, or None if it does not run in this process."""
 
-    def _go_on(self, family: Family) -> None: ...
+    def _inherit(self, family: Family) -> None: ...
+    def _go_on(self) -> None: ...
+    def _close_at_exit(self) -> None: ...
 
 
 RUNNING: Final[weakref.WeakSet[Forkable]] = weakref.WeakSet()
@@ -214,12 +227,23 @@ _forking: dict[int, list[tuple[Forkable, Family, int | None]]] = {}
 _deferred: list[int] = []
 
 
+def close_all() -> None:
+    """Close the followers of a process that is about to end on purpose."""
+    for one in RUNNING.copy():
+        one._close_at_exit()
+
+
 def _before() -> None:
     found = ((one, one._family()) for one in RUNNING.copy())
     families = [(one, family) for one, family in found if family is not None]
+    serves = forkers.is_server(sys._getframe().f_back)
+    inherited = [family for one, family in families if serves or one._children_follow]
     if threading.current_thread() is threading.main_thread() and not _runs_a_loop():
-        _await_loads([family for _, family in families], _is_server(sys._getframe().f_back))
-    _forking[threading.get_ident()] = [(o, f, f.before_fork()) for o, f in families]
+        _await_loads(inherited, serves)
+    _forking[threading.get_ident()] = [
+        (one, family, family.before_fork(serves=serves) if family in inherited else None)
+        for one, family in families
+    ]
 
 
 def _await_loads(families: list[Family], is_server: bool) -> None:
@@ -231,6 +255,8 @@ def _await_loads(families: list[Family], is_server: bool) -> None:
     may_wait = _watch_workers() if has_clients else lambda: True
     handlers = {one: signal.getsignal(one) for one in (signal.SIGINT, signal.SIGTERM)}
     handlers = {number: one for number, one in handlers.items() if callable(one)}
+    if under_uwsgi.is_present():  # Python could not restore its handlers, which are in C
+        handlers.clear()
     try:
         for number in handlers:
             signal.signal(number, lambda number, _: _deferred.append(number))
@@ -271,9 +297,10 @@ def _in_child() -> None:
         _close_pipes(thread)
     for follower, family, pipe in forked:
         child = family.in_child(pipe)
-        child.serves = _is_server(caller)
+        child.serves = forkers.is_server(caller)
         if pipe is not None:
-            follower._go_on(child)
+            follower._inherit(child)
+            forkers.when_ready(caller, follower._go_on)
 
 
 os.register_at_fork(before=_before, after_in_parent=_in_parent, after_in_child=_in_child)

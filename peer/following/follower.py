@@ -12,7 +12,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from peer.fetching.cancelling import cancellable
-from peer.following.family import RUNNING, Family
+from peer.following import under_uvicorn, under_uwsgi
+from peer.following.family import RUNNING, Family, close_all
 from peer.progress import Fetched
 from peer.support.collector import close_outside_collector
 from peer.tasks import Cancel
@@ -86,9 +87,13 @@ class Handover:
 
     # -- the program's side -----------------------------------------------------------------------
 
+    @property
+    def is_unused(self) -> bool:
+        return self._thread is None and not self.ended.is_set()
+
     def start(self, run: Callable[[Handover], None]) -> None:
         with self._changed:
-            if self._thread is None and not self.ended.is_set():
+            if self.is_unused:
                 work = partial(contextvars.copy_context().run, self._work, run)
                 self._thread = THREADS.once("follower", work)
 
@@ -147,7 +152,7 @@ class Following(AsyncClosing, Generator[Fetched, None, None]):
     Without ``load``, it changes the files only while the loop asks for the next version, so give
     each follower its own destination. With ``load``, it works from the start of the ``with`` block
     or the first step on, and each step gives the newest version that has loaded. It
-    also goes on in each child that the process forks.
+    also goes on in each child that the process forks, unless ``children`` is false.
 
     A step that times out or is interrupted loses no version, and the download goes on. ``close()``,
     from any thread, ends the loop, and so does the end of a ``with`` block.
@@ -164,7 +169,7 @@ class Following(AsyncClosing, Generator[Fetched, None, None]):
 
     def _set_up(self, name: str, run: Callable[[Handover], None], *, is_eager: bool) -> None:
         self._name, self._run, self._is_eager = name, run, is_eager
-        self._is_awaited = False
+        self._is_awaited, self._children_follow, self._is_offline = False, True, False
         self._adopt(Handover())
         self._reminder = Reminder(
             "follow() does nothing until it is iterated; write 'for ... in follow(...):'", 4
@@ -178,11 +183,19 @@ class Following(AsyncClosing, Generator[Fetched, None, None]):
         """Return the handover of this process, because a forked child has no thread yet."""
         self._reminder.cancel()
         if self._handover.process != os.getpid() and not self._handover.ended.is_set():
+            is_helper = not (self._children_follow or self._handover.is_unused)
             self._adopt(Handover(self._handover.last))
+            if is_helper:
+                self._handover.close()
         self._handover.loop = loop or self._handover.loop
         return self._handover
 
     def _start(self, handover: Handover) -> None:
+        if self._is_eager and handover.is_unused and not self._is_offline:
+            if not handover.family.is_child:
+                under_uwsgi.check(self._name)
+            under_uwsgi.at_exit(close_all)
+            under_uvicorn.at_exit(close_all)
         # An eager follower's thread refers to this object, so the program need not keep it.
         handover.start((lambda own: self._run(own)) if self._is_eager else self._run)
         if self._is_eager:
@@ -193,11 +206,19 @@ class Following(AsyncClosing, Generator[Fetched, None, None]):
         runs = own.process == os.getpid() and not (own.closed.is_set() or own.ended.is_set())
         return own.family if runs else None
 
-    def _go_on(self, family: Family) -> None:
-        """Start again in a child that has just been forked."""
+    def _inherit(self, family: Family) -> None:
+        """Belong to the child that has just been forked."""
         self._is_awaited = False
         self._adopt(Handover(self._handover.last, family))
-        self._start(self._handover)
+
+    def _go_on(self) -> None:
+        """Start in that child, with new locks, because gevent may have patched it meanwhile."""
+        if self._handover.is_unused:
+            self._inherit(self._handover.family)
+            self._start(self._handover)
+
+    def _close_at_exit(self) -> None:
+        self._handover.close(EXIT_S)
 
     def __next__(self) -> Fetched:
         handover, woken, waiter = self._own(), threading.Event(), interrupting() or Cancel()
@@ -278,10 +299,13 @@ class Following(AsyncClosing, Generator[Fetched, None, None]):
         return f"<Following {self._name}>"
 
 
-def following(name: str, run: Callable[[Handover], None], *, is_eager: bool) -> Following:
+def following(
+    name: str, run: Callable[[Handover], None], *, is_eager: bool, children: bool, is_offline: bool
+) -> Following:
     """Return the iterator over the versions that ``run`` hands over."""
     new = Following.__new__(Following)
     new._set_up(name, run, is_eager=is_eager)
+    new._children_follow, new._is_offline = children or not is_eager, is_offline
     return new
 
 

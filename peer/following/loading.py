@@ -35,7 +35,6 @@ RELOAD_S: Final = 5.0
 """The pause before a program that has no version at all tries again."""
 PROOF_S: Final = 2.0
 """The interval at which a follower that cannot take turns asks what the rollout has proved."""
-IN_CHILD: Final = " (in a forked child; one that needs no new version should close the follower)"
 
 
 class Loader:
@@ -67,6 +66,7 @@ class Loader:
         seen = Seen(None, Proof(), False, {})
         with closing(self._shelf), closing(self._orders):
             while not self._stop.is_set():
+                family.stay_in_parent()
                 standing = self._orders.standing
                 until, proof = Cancel(self._stop, standing.replaced), Proof()
                 if standing.order is not None and not standing.order.is_placed:
@@ -181,6 +181,7 @@ class Loader:
     def _try(self, fetched: Fetched, *, counts_deaths: bool) -> str:
         """Load a version unless the program has it. Return why that failed, or empty text."""
         loaded, family = self._loaded, self._handover.family
+        family.stay_in_parent()
         has, record = None if loaded is None else loaded.record, fetched.record
         if has is not None and record is not None and version_of(has) == version_of(record):
             if loaded is family.inherited:  # only the parent has kept its files so far
@@ -199,11 +200,11 @@ class Loader:
                     self._handover.loop,
                     self._stop,
                     self._trouble,
-                    family.advice,
+                    family.advice + family.cure,
                 )
         except BaseException as error:  # noqa: BLE001 even sys.exit() rejects only this version
             why = f"{type(error).__name__}: {error}".removesuffix(": ")
-            why += IN_CHILD if family.is_child and not family.serves else ""
+            why += family.cure
             stays = "" if loaded is None else f", so v{loaded.version} stays in use"
             if not self._stop.is_set():
                 text = f"v{fetched.version} did not load{stays}: {why}"

@@ -60,6 +60,7 @@ class Orders:
             self._set(Order())
 
     def _listen(self, _now_s: float) -> float:
+        self._family.stay_in_parent()
         obstacle = f"no agent listens at {self._sockets[0]}"
         for place in self._sockets:
             try:
@@ -83,6 +84,7 @@ class Orders:
                     self.obstacle = "the reference is not placed on this host"
                     self._set(order if order.is_placed else Order(), place)
             finally:
+                self._family.stay_in_parent()
                 self._heard_s = self._scope.now_s()
 
     def _set(self, order: Order, agent: Path | None = None) -> None:
@@ -97,6 +99,7 @@ class Orders:
         assert standing.agent is not None
         assert standing.order is not None
         while not until.is_set():
+            self._family.stay_in_parent()
             with suppress(AgentFailed):
                 LocalAgent(standing.agent).report(standing.order, failure, until)
                 return
@@ -105,6 +108,7 @@ class Orders:
     def close(self) -> None:
         """Leave, without a verdict on a version that is being loaded. A program that has crashed
         does not say that it leaves, so the agent sees a death."""
+        self._family.stay_in_parent()
         order, _, agent = self.standing
         if (
             order is not None

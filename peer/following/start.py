@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from peer.fetching.cancelling import cancellable
 from peer.fetching.fetcher import Fetcher
+from peer.following.family import FOR_WORKERS
 from peer.following.follower import Following, Handover, following
 from peer.following.lasting import Lasting
 from peer.following.options import LOG, FollowingPeer, FollowOptions
@@ -38,12 +39,14 @@ def iterator(
     cancel: threading.Event | None,
     *,
     load: Load | None = None,
+    children: bool = True,
     **options: Any,
 ) -> Following:
     """Return the iterator that programs get. ``owner`` gives it its peer."""
     loads = None if load is None else (program_of(load), load)
     run = partial(_run, FollowOptions(name, dest, **options), owner, cancel, loads)
-    return following(name, run, is_eager=load is not None)
+    is_offline = bool(options.get("offline"))
+    return following(name, run, is_eager=load is not None, children=children, is_offline=is_offline)
 
 
 def checked_for(peer: FollowingPeer, options: FollowOptions) -> FollowOptions:
@@ -68,9 +71,8 @@ def _run(
             _follow(options, owner, cancel, loads, handover)
         except Exception as error:
             LOG.error(
-                "%s: this forked process gets no new version (%s). Call follow() after the fork, "
-                "and with gunicorn leave out --preload",
-                *(options.name, error),
+                "%s: this forked process gets no new version (%s)%s",
+                *(options.name, error, handover.family.cure or FOR_WORKERS),
             )
             raise
 
