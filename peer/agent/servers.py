@@ -206,11 +206,11 @@ class Server:
     def _hanging(self, now_s: float) -> str:
         for one in self.workers.values():
             if one.loads is not None and now_s >= one.loads[1]:
-                return (
-                    f"process {one.process} is still in load(), and lacks v{one.loads[0]} after "
-                    f"{self._limit_s:g} s; no retry helps until you restart the server. If its "
-                    f"load is only slow, raise --switch-timeout"
-                )
+                cure = "Restart it, or raise --switch-timeout if its load is only slow"
+                if one.parent and not one.serves:
+                    cure = "If forked children need no model, pass children=False to follow()"
+                lacks = f"lacks v{one.loads[0]} after {self._limit_s:g} s"
+                return f"{one.name} is still in load(), and {lacks}. {cure}"
         return ""
 
     # -- between switches -------------------------------------------------------------------------

@@ -1125,7 +1125,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             "2027-01-01",
             TRIAL,
             ByTest(
-                never(trial, "_soak_of", 1.0),
+                instead(trial, "_soak_of", lambda *_: 1.0),
                 "sim/test_workers.py::test_a_host_that_a_release_has_emptied_stays_counted[start]",
                 "reached too many",
             ),

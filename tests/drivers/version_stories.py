@@ -663,6 +663,24 @@ def percentage_beside_hosts_without_servers(log):
     log.say("cd", 2, "ask", no_command=True)
 
 
+@story(9)
+def lost_host_is_unplaced(log):
+    log.serve("a")
+    log.say("a", 2, "ask", "failed", down=True)
+    log.write(ops.AddPlacement(STABLE, "pool=new", at_once=1))
+    log.write(ops.Preheat(STABLE))
+
+
+@story(9)
+def rollback_beside_a_gone_server(log):
+    log.serve("ab")
+    log.say("ab", 2, "ask", "done")
+    log.lose("b")
+    log.write(ops.Tag("m", "stable", 1))
+    log.say("a", 1, "ask", "done")
+    log.write(ops.Tag("m", "stable", 2))
+
+
 @story(5)
 def another_host_has_the_release(log):
     log.serve("a", copies=1)

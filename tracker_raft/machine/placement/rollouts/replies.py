@@ -249,8 +249,7 @@ class RolloutReplies:
         if rollout.room():
             return None
         rows = [rollout.rows[peer] for peer in sorted(rollout.down)]
-        if rollout.features.server_presence:
-            rows.sort(key=lambda row: row.has_successor)
+        rows.sort(key=lambda row: row.has_successor)
         causes = [self._why_it_cannot_try(row, target, now_ms) for row in rows]
         if not all(causes):
             return None

@@ -197,8 +197,6 @@ class Rollout:
     def proved(self) -> int:
         """The last version that servers have proved and nobody has undone, or 0. Without servers,
         the last good version may be a later one."""
-        if not self.features.server_presence:
-            return 0
         if not self.servers:
             return next((one.version for one in ways_back(self.history) if one.is_proven), 0)
         if self.target is not None and (self.goes_back or self.is_rollback):
