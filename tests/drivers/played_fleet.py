@@ -14,6 +14,7 @@ from tracker_raft import TrackerClient, TurnStep, errors
 from tracker_raft.cli import placements, rollout, tags
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.copies import ready_mark
+from tracker_raft.server.read_extras import EXTENDED, with_extras
 
 
 class Fleet(TrackerClient):
@@ -35,6 +36,8 @@ class Fleet(TrackerClient):
             body = {"cluster_version": self.version}
         elif type(operation) in commands.READS:
             body = self.driver.query(operation)
+            if type(operation) in EXTENDED:
+                body = with_extras(operation, body, self.driver.machine)
         elif early := commands.too_early(operation.op, self.version):
             raise early
         else:

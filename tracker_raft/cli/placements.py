@@ -23,7 +23,7 @@ from tracker_raft.errors import BadRequest, NotFound, Unsupported
 from tracker_raft.protocol.agents import HOST_LABEL, LABELS_MAX, AgentState, join_labels
 from tracker_raft.protocol.commands import split_reference
 from tracker_raft.protocol.placed_repos import is_repo, placed_name, repo_url
-from tracker_raft.protocol.placements import COPIES_MAX, TTL_MAX_MS, TTL_MIN_MS
+from tracker_raft.protocol.placements import COPIES_MAX, SOAK_MAX_MS, TTL_MAX_MS, TTL_MIN_MS
 from tracker_raft.protocol.turns import parse_at_once
 from tracker_raft.settings import Settings
 from tracker_raft.support.output.hints import command_line, quoted_command
@@ -118,7 +118,7 @@ def on_option(help: str) -> Callable[[_Function], _Function]:
     \b
     Examples:
       p2p-cluster place models/a@stable --on gpu=h200,zone=a
-      p2p-cluster place models/a@stable --at-once 25%
+      p2p-cluster place models/a@stable --at-once 25% --soak 30s
       p2p-cluster place models/a --copies 3
       p2p-cluster place tools --on host=worker-7
       p2p-cluster place hf://org/model
@@ -133,6 +133,15 @@ def on_option(help: str) -> Callable[[_Function], _Function]:
     "first failure. All hosts still fetch at once. The strictest limit among the placements of a "
     "reference applies to all its hosts. Default: no limit."
 )
+@click.option(
+    "--soak",
+    "soak_s",
+    type=Duration(0.001, SOAK_MAX_MS / 1000, or_zero=True),
+    metavar="TIME",
+    help="How long each host must run a new version before its turn ends. A worker that dies in "
+    "that time fails the switch. Default: 5s for Python workers under --at-once, 1s without it, "
+    "and 0 for switch commands.",
+)
 @trackers_option
 @json_option
 def place(
@@ -140,10 +149,11 @@ def place(
     on: str,
     copies: int | str,
     at_once: int | str | None,
+    soak_s: float | None,
     trackers: str | None,
     as_json: bool,
 ) -> None:
-    _place(name, on, copies, at_once, None, trackers, as_json)
+    _place(name, on, copies, at_once, None, trackers, as_json, soak_s=soak_s)
 
 
 @click.command(
@@ -193,16 +203,19 @@ def _place(
     ttl_s: float | None,
     trackers: str | None,
     as_json: bool,
+    *,
+    soak_s: float | None = None,
 ) -> None:
-    if at_once is not None and is_repo(name):
-        raise click.UsageError(
-            f"hosts do not switch to a repository such as {repo_url(name)}; omit --at-once"
-        )
+    for flag, value in ("--at-once", at_once), ("--soak", soak_s):
+        if value is not None and is_repo(name):
+            raise click.UsageError(
+                f"hosts do not switch to a repository such as {repo_url(name)}; omit {flag}"
+            )
     settings = cluster_meant(trackers)
     with TrackerClient(settings=settings) as client:
         before = _placements_of(client, name)
         count = copies if isinstance(copies, int) else None
-        put = partial(client.place, repo_url(name), on, count, ttl_s)
+        put = partial(client.place, repo_url(name), on, count, ttl_s, soak_s=soak_s)
         ask = partial(_place_now_or_ahead, settings, put)
         done = ask(at_once=at_once) if ttl_s is None else _preheat(ask, name, at_once)
         has_labels = done.at_once and client.identity is not None
@@ -210,12 +223,15 @@ def _place(
         after = _placements_of(client, name) if any(one.at_once for one in before) else []
     for warning in _limit_warnings(before, after, done, at_once, older):
         echo(f"warning: {warning}", err=True)
+    if warning := _soak_warning(before, done, soak_s):
+        echo(f"warning: {warning}", err=True)
     if as_json:
         emit_json(asdict(done))
         return
     name, where = repo_url(name), f" with {done.on}" if done.on else ""
     end = f" for {duration(done.left_s)}" if done.left_s else ""
     end += f", {done.at_once} at a time" if done.at_once else ""
+    end += "" if done.soak_s is None else f", with a soak of {done.soak_s:g} s"
     placed = "preheated" if done.fetch_only else "placed"
     if not done.hosts:
         echo(
@@ -230,6 +246,18 @@ def _place(
     few = f", {done.copies} are wanted" if done.copies and done.copies > done.hosts else ""
     echo(f"{name} is {placed} on {_hosts(done.hosts)}{where}{end}{few}")
     echo(f"to see their progress, run: {command_line('rollout', name)}", err=True)
+
+
+def _soak_warning(before: list[Placement], done: Placement, asked_s: float | None) -> str:
+    if asked_s is not None and (done.soak_s or 0) > asked_s + 0.001:
+        return f"another placement of {done.name} has a longer soak, which applies to all its hosts"
+    lost_s = max((one.soak_s or 0 for one in before), default=0)
+    if lost_s and done.soak_s is None and not done.fetch_only:
+        return (
+            f"{done.name} now has the default soak. To keep the former one, place it again with "
+            f"--soak {lost_s:g}s"
+        )
+    return ""
 
 
 def _placements_of(client: TrackerClient, reference: str) -> list[Placement]:
@@ -386,6 +414,7 @@ def placements(prefix: str, trackers: str | None, as_json: bool) -> None:
         return
     columns = ["name", "on", "copies", "hosts", "ends in"]
     columns += ["at once"] if paced else []
+    columns += ["soak"] if any(one.soak_s is not None for one in found) else []
     columns += ["kind"] if any(one.fetch_only for one in found) else []
     print_table(columns, ([row[column] for column in columns] for row in map(_row, found)))
     if halted:
@@ -402,6 +431,7 @@ def _row(one: Placement) -> dict[str, object]:
         "hosts": one.hosts,
         "ends in": duration(one.left_s) if one.left_s else "-",
         "at once": "-" if one.fetch_only else one.at_once or ALL,
+        "soak": "-" if one.soak_s is None else f"{one.soak_s:g} s",
         "kind": "preheat" if one.fetch_only else "placement",
     }
 

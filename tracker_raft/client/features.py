@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 from tracker_raft.client.transport.call import ProtocolRefused
 from tracker_raft.errors import UnknownOperation, Unsupported
 from tracker_raft.protocol import commands
+from tracker_raft.versions import SOFTWARE_SINCE, Features
 
 if TYPE_CHECKING:
     from tracker_raft.client.transport.call import Reply
@@ -30,6 +31,7 @@ class Feature(Enum):
 
     COPIES = commands.ReadMissingCopies(limit=1), ""
     TURNS = commands.ReadSwitches(limit=1), ""
+    SOAKS = commands.ReadSwitches(limit=1), "soaks"
     META = commands.NextVersions(()), "meta"
     IMAGES = META
 
@@ -44,6 +46,14 @@ def supports(client: _Client, feature: Feature, deadline_s: Duration | None = No
         reply = client.call(question, deadline_s=deadline_s)
         return not key or reply.body.get(key) is True
     return False
+
+
+def soaks_too_early() -> Unsupported:
+    since = Features.soaks.since
+    return Unsupported(
+        f"a soak needs cluster version {since}; nothing was placed. Upgrade all trackers to "
+        f"release {SOFTWARE_SINCE[since]} or later, or place it without a soak"
+    )
 
 
 def if_supported() -> AbstractContextManager[None, bool]:

@@ -93,6 +93,8 @@ class Placement(AsJson):
     all."""
     fetch_only: bool = False
     """Whether the placement's hosts only fetch the files, and run no switch command."""
+    soak_s: float | None = None
+    """How long each host must run a new version before its turn ends. None means the default."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,6 +119,8 @@ class AgentRecord(AsJson):
     late_s: float = 0.0
     """How much longer the agent gets copies only if no other can, because a spare has finished one
     before it. It is 0 for a healthy agent."""
+    start_id: int = 0
+    """A number that changes when the agent restarts, or 0 if it is not known."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -326,6 +330,10 @@ class RolloutHost(AsJson):
     """Up to four Python programs that follow the reference on this host."""
     left: tuple[str, ...] = ()
     """The programs that have left lately, and prove nothing."""
+    start_id: int = 0
+    """A number that changes when the agent restarts, or 0 if it is not known."""
+    keeps_restarting: bool = False
+    """Whether the host's agent restarts again and again without progress. Only a wait sets this."""
 
     def has_failed_with(self, cause: FailureCode) -> bool:
         """Whether the host's failure has this cause. Unlike a comparison with ``code``, this also
@@ -377,6 +385,8 @@ class Rollout(AsJson):
     is_past: bool = False
     """Whether the release has completed and the reference has moved on since, so that ``hosts`` is
     empty. Only the result of a wait sets this."""
+    soak_s: float | None = None
+    """How long each host must run a new version before its turn ends. None means the default."""
 
     def __repr__(self) -> str:
         version = "no version" if self.file is None else f"v{self.file.version}"

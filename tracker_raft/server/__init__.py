@@ -34,4 +34,5 @@ Modules, in reading order
 No request may stop a tracker: unexpected exceptions end at :mod:`tracker_raft.support.boundary`.
 
 :mod:`.mirror_use` has the counts that the agents' mirrors report for the live page.
+:mod:`.read_extras` adds keys that only clients need to the replies of the state machine.
 """

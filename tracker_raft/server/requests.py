@@ -18,6 +18,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, NamedTuple
 
+from tracker_raft.client.features import soaks_too_early
 from tracker_raft.config import Address, MachineLimits, WireLimits
 from tracker_raft.errors import (
     BadRequest,
@@ -65,6 +66,7 @@ from tracker_raft.server.own_signatures import check_signer
 from tracker_raft.server.owners import User, admit, check_secret
 from tracker_raft.server.peer_polls import PollCallback
 from tracker_raft.server.reach import Reach
+from tracker_raft.server.read_extras import EXTENDED, with_extras
 from tracker_raft.server.renewals import Renewals
 from tracker_raft.server.time_slices import RoundBudget
 from tracker_raft.server.watches import Watches
@@ -79,6 +81,7 @@ from tracker_raft.versions import (
     RELEASES_SINCE,
     SIGNED_SINCE,
     SOFTWARE_SINCE,
+    Features,
 )
 
 log = logging.getLogger(__name__)
@@ -123,6 +126,8 @@ def _check_fields_allowed(operation: Operation, version: int) -> None:
         )
     if isinstance(operation, commands.AddPlacement) and operation.is_paced:
         require_turns(version)
+    if version < Features.soaks.since and getattr(operation, "soak_ms", None) is not None:
+        raise soaks_too_early()
     if version < PLACED_AHEAD_SINCE and getattr(operation, "ahead", False):
         raise Unsupported(
             f"the cluster is at version {version}, placing a name before its push needs "
@@ -505,6 +510,8 @@ class Requests:
         seen = check_int("seen", message.get("seen", 0), 0, INTEGER_MAX)
         if isinstance(operation, commands.Peers) and self._reach.applies:
             answer = partial(self._answer_peers, answer, connection.is_near)
+        elif type(operation) in EXTENDED:
+            answer = partial(self._answer_extended, answer, operation)
         query = partial(self._query, operation, connection.actor if connection else None, answer)
         answered = query
         if level is not Level.LOCAL:
@@ -517,6 +524,13 @@ class Requests:
     ) -> None:
         if "ok" in (found := opened(reply)):
             reply = {"ok": self._reach.peers(found["ok"], is_near)}
+        answer(reply, at)
+
+    def _answer_extended(
+        self, answer: ReplyCallback, read: Operation, reply: Reply, at: Position
+    ) -> None:
+        if "ok" in (found := opened(reply)):
+            reply = {"ok": with_extras(read, found["ok"], self._replica.machine)}
         answer(reply, at)
 
     def _query_in_slice(

@@ -12,7 +12,7 @@ from tracker_raft.client.calls.decode import count_of, lease_of, milliseconds, r
 from tracker_raft.client.calls.omitted import OMITTED, narrowing
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.calls.turns import failure_of, release_of, turn_of
-from tracker_raft.client.features import Feature, is_too_old, supports
+from tracker_raft.client.features import Feature, is_too_old, soaks_too_early, supports
 from tracker_raft.client.references import Reference, placed_reference, reference_of
 from tracker_raft.client.results import (
     AgentRecord,
@@ -85,6 +85,7 @@ class PlacementCalls:
         *,
         ahead: bool = False,
         at_once: int | str | None = None,
+        soak_s: Duration | None = None,
         fetch_only: bool = False,
         deadline_s: Duration | None = None,
     ) -> Placement:
@@ -104,6 +105,9 @@ class PlacementCalls:
             at_once: How many hosts switch to a version at a time: a number, or a share such as
                 ``"25%"``. The first failure halts the rollout. The strictest limit among the
                 placements of a reference applies to all its hosts.
+            soak_s: How long each host must run a new version before its turn ends. None means 5 s
+                for Python workers under ``at_once``, 1 s without it, and 0 for switch commands.
+                The longest soak among the placements of a reference applies to all its hosts.
             fetch_only: Preheat: the hosts fetch the files, and run no switch command.
             deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
                 the default of the client.
@@ -115,8 +119,8 @@ class PlacementCalls:
             NotFound: The reference does not exist, and ``ahead`` is not set.
             Conflict: The call would give a permanent placement an end, or remove the ``at_once``
                 limit of a halted rollout.
-            Unsupported: ``ahead`` and ``at_once`` need cluster version 5, ``fetch_only`` 6, and
-                an image 7.
+            Unsupported: ``ahead`` and ``at_once`` need cluster version 5, ``fetch_only`` 6, an
+                image 7, and ``soak_s`` 10.
             BadRequest: An argument is invalid.
             Unavailable: No tracker answered, or the cluster has no leader.
             OutcomeUnknown: The reply was lost, so the change may have happened.
@@ -127,6 +131,9 @@ class PlacementCalls:
         given, name = reference_of(name), placed_reference(name)
         if at_once is not None and is_image(name):
             raise BadRequest(f"hosts do not switch to an image; place {given} without at_once")
+        if soak_s is not None and (name != given or is_image(name)):
+            raise BadRequest(f"hosts do not switch to a repository; place {given} without soak_s")
+        soak_ms = None if soak_s is None else milliseconds("soak_s", soak_s)
         ttl_ms = 0 if ttl_s is None else milliseconds("ttl_s", ttl_s)
         if copies == 0:
             raise BadRequest("copies is 0, expected 1 or more, or None for all agents")
@@ -136,7 +143,9 @@ class PlacementCalls:
         selector = ordered_selector(narrowing("on", on, "for all agents"))
         pace = (0, 0) if at_once is None else parse_at_once(at_once)
         make = commands.Preheat if fetch_only else commands.AddPlacement
-        operation = make(name, selector, copies or 0, ttl_ms, ahead, *pace)
+        operation = make(name, selector, copies or 0, ttl_ms, ahead, *pace, soak_ms=soak_ms)
+        if soak_ms is not None and not supports(self, Feature.SOAKS, deadline_s):
+            raise soaks_too_early()
         if operation.is_paced:
             self._require_turns(deadline_s)
         if name != given or is_image(name):
@@ -397,7 +406,11 @@ def _placement(row: dict[str, Any]) -> Placement:
     if percent := _optional(row, "at_once_percent"):
         at_once = f"{percent}%"
     name, on, fetch_only = str(row["name"]), str(row["on"]), row.get("fetch_only") is True
-    return Placement(name, on, copies, hosts, left_s, is_pending, at_once, fetch_only)
+    return Placement(name, on, copies, hosts, left_s, is_pending, at_once, fetch_only, _soak_s(row))
+
+
+def _soak_s(row: dict[str, Any]) -> float | None:
+    return count_of(row, "soak_ms") / 1000 if "soak_ms" in row else None
 
 
 def _optional(row: dict[str, Any], key: str) -> int:
@@ -419,6 +432,7 @@ def rollout_of(name: str, hosts: tuple[RolloutHost, ...], body: dict[str, Any]) 
         undo=_optional(body, "undo"),
         release=release_of(body["release"]) if "release" in body else None,
         unproven=body.get("unproven") is True,
+        soak_s=_soak_s(body),
     )
 
 
@@ -436,6 +450,7 @@ def _agent(row: dict[str, Any]) -> AgentRecord:
         str(row.get("key", "")),
         row.get("reader") is True,
         _optional(row, "late_ms") / 1000,
+        _optional(row, "start_id"),
     )
 
 
@@ -461,6 +476,7 @@ def rollout_host(row: dict[str, Any]) -> RolloutHost:
         presence=str(row.get("presence", "")),
         programs=tuple(map(str, row.get("programs", ()))),
         left=tuple(map(str, row.get("left", ()))),
+        start_id=_optional(row, "start_id"),
     )
 
 

@@ -1,0 +1,34 @@
+"""Adds to the replies to reads what only clients act on, and no replicated rule. Pure."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from tracker_raft.machine import TrackerMachine
+from tracker_raft.protocol import commands
+from tracker_raft.protocol.operation import Operation
+
+STARTS: Final = 2**31 - 1
+"""How many values ``start_id`` has. It fits a JSON number, and is no use as the agent's ``run``."""
+_ROWS: Final[dict[type[Operation], str]] = {
+    commands.ReadRollout: "hosts",
+    commands.ReadCopies: "hosts",
+    commands.ReadAgents: "agents",
+}
+EXTENDED: Final = (*_ROWS, commands.ReadSwitches)
+
+
+def with_extras(read: Operation, body: dict[str, Any], machine: TrackerMachine) -> dict[str, Any]:
+    """Return the reply to one of the :data:`EXTENDED` reads. ``soaks`` says that the cluster keeps
+    a placement's soak. An agent's ``start_id`` changes when it restarts."""
+    if isinstance(read, commands.ReadSwitches):
+        return {**body, "soaks": True} if machine.features.soaks else body
+    if not machine.features.server_presence:
+        return body
+
+    def extended(row: dict[str, Any]) -> dict[str, Any]:
+        holder = machine.placements.copies.holders.get(row["peer"])
+        return row if holder is None else {**row, "start_id": holder.run % STARTS + 1}
+
+    key = _ROWS[type(read)]
+    return {**body, key: [*map(extended, body[key])]}
