@@ -21,6 +21,7 @@ from peer.agent.signers import FIRST_ONLY, SIGNERS_LABEL
 from peer.pushing.restarts import has_labels, takers
 from tracker_raft.client import AgentRecord, RolloutHost
 from tracker_raft.client.calls.copies import VersionCopies
+from tracker_raft.client.crash_loops import CrashLoops, is_moving
 from tracker_raft.client.old_failures import OldFailures
 from tracker_raft.protocol.agents import AgentState
 from tracker_raft.protocol.failure_codes import FailureCode
@@ -73,6 +74,7 @@ class Waiting:
 
     def __init__(self, found: VersionCopies, now_s: float, until_s: float = math.inf) -> None:
         self._old = OldFailures(found.hosts, now_s)
+        self._loops = CrashLoops(is_moving)
         self._until_s = until_s
 
     def next(self, found: VersionCopies, now_s: float, broken: str = "") -> Decision:
@@ -88,6 +90,9 @@ class Waiting:
         if why := replace(found, hosts=hosts).obstacle:
             cures = cures_for(found.hosts) or [MORE_HOSTS]
             return Decision(Step.ABORT, why, ". ".join(cures), lacks_hosts=True)
+        if looping := self._loops.among(found.hosts):
+            why = f"the agent on {looping[0].host} keeps restarting, and makes no progress"
+            return Decision(Step.ABORT, why, "See its log, repair or stop it, and push again")
         if now_s < self._until_s:
             return Decision(Step.WAIT)
         going = sum(one.state is not RolloutState.FAILED for one in found.hosts)

@@ -11,6 +11,7 @@ from tracker_raft.cli.common import EXIT_FAILED, emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import time_option
 from tracker_raft.client import Draining, TrackerClient
+from tracker_raft.client.drain_loops import DrainLoops
 from tracker_raft.support.output.hints import command_line
 from tracker_raft.support.output.printing import echo
 from tracker_raft.support.output.units import first_few
@@ -51,11 +52,14 @@ def drain(
     if undo and waits:
         raise click.UsageError("--undo takes effect at once; leave out --wait")
     until_s = time.monotonic() + timeout_s if timeout_s else float("inf")
-    lacking = ""
+    lacking, looping = "", list[str]()
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         found = client.drain(host, undo=undo)
+        loops = DrainLoops(client)
         note_at_s = time.monotonic() + TURN_S  # the trackers choose successors a moment later
         while waits and found.agents and not found.is_complete and time.monotonic() < until_s:
+            if looping := loops.hosts(found):
+                break
             if time.monotonic() >= note_at_s:
                 note_at_s = time.monotonic() + NOTE_S
                 lacking = _lacking_hosts(client)
@@ -80,7 +84,13 @@ def drain(
     if waits and not found.is_complete:
         cure = ". Start an agent on another host, or remove those versions" if lacking else ""
         back = command_line("drain", host, "--undo")
-        echo(f"error: {_state(found)}{cure if found.needed else ''}", err=True)
+        why = _state(found) + (cure if found.needed else "")
+        if looping:
+            why = (
+                f"{host} is not drained: the agent on {first_few(looping)} keeps restarting, and "
+                f"makes no progress. See its log, and repair it"
+            )
+        echo(f"error: {why}", err=True)
         echo(f"the drain goes on; to cancel it, run: {back}", err=True)
         click.get_current_context().exit(EXIT_FAILED)
 
