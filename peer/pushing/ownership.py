@@ -69,9 +69,9 @@ def cause(found: Rollout) -> str:
     """Say where and why a release has failed, unescaped."""
     assert found.file is not None
     first = found.halted or _broken(found)[0]
-    why = f" ({first.message})" if first.message else ""
+    why = f": {first.message}" if first.message else ""
     end = ", so the rollout has halted" if found.halted else ""
-    return f"{found.name}: the switch to v{found.file.version} failed on {first.host}{why}{end}"
+    return f"{found.name}: the switch to v{found.file.version} failed on {first.host}{end}{why}"
 
 
 def _broken(found: Rollout) -> list[RolloutHost]:

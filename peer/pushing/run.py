@@ -531,8 +531,8 @@ class Push:
                 except Cancelled:
                     raise
                 except P2PError as error:
-                    stuck.append(f"The way back has not completed: {error}")
-                    stuck.append("A further undo would go back one more version")
+                    said.append("The way back has not completed; it needs no further undo")
+                    stuck.append(str(error))
                 else:
                     restored += 1
                     said.append(f"The hosts of {done.name} run v{done.file.version}")

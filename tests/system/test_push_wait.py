@@ -78,7 +78,9 @@ def test_a_release_is_one_command_and_its_advice_works(cluster, tmp_path):
     assert "m@v2 is pushed and stays published" in failed.stderr
     assert "mismatch" in failed.stderr and "\x1b" not in failed.stdout + failed.stderr
     assert "halted: m@stable" in run(cluster, "placements").stderr
-    back, retry, skip = map(shlex.split, re.findall(r"'p2p-cluster (.*?)'", failed.stderr))
+    assert "--undo" in failed.stderr and "--skip" not in failed.stderr
+    ways = run(cluster, "rollout", "m@stable").stderr
+    back, retry, skip = map(shlex.split, re.findall(r"'p2p-cluster (.*?)'", ways))
     assert "--undo" in back and "--skip" in skip
     as_typed = partial(CliRunner().invoke, main, env={"P2P_AGENT": "none"})
     assert as_typed(retry).exit_code == 1

@@ -19,6 +19,7 @@ from tracker_raft.cli.placements import reference_argument
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import Parsed, time_option
 from tracker_raft.client import Rollout, RolloutHost, TrackerClient
+from tracker_raft.client.absences import awaited_server, departures
 from tracker_raft.client.calls.waiting import Waiter
 from tracker_raft.client.rollout_wait import RolloutFailed, Wait
 from tracker_raft.client.stragglers import Stragglers
@@ -29,6 +30,7 @@ from tracker_raft.errors import BadRequest, NotFound, P2PError
 from tracker_raft.protocol.commands import RolloutState, SkipHost
 from tracker_raft.protocol.fields import VERSION_MAX, brief
 from tracker_raft.protocol.placed_repos import repo_url
+from tracker_raft.protocol.presence import Presence
 from tracker_raft.protocol.turns import SwitchState
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.printing import aligned, echo, echo_lines
@@ -49,6 +51,12 @@ ORDER: Sequence[str] = (*TROUBLE, *MOVING, RolloutState.HAS)
 """The order in which a rollout's hosts are listed by state. Those that need attention come
 first."""
 STYLES = {RolloutState.FAILED: "red", RolloutState.GONE: "yellow", RolloutState.HAS: "green"}
+PRESENCES: dict[str, str] = {
+    Presence.WAITING: "its server waits for a proven version",
+    Presence.STARTING: "its server is starting",
+    Presence.ABSENT: "no server runs",
+    Presence.CRASHING: "its server is in a crash loop",
+}
 
 
 def _version_of(text: object) -> int:
@@ -177,6 +185,8 @@ def rollout(
         warn_of_uncounted(wait.found)
     elif not as_json and wait.verdict.cure:
         echo(wait.verdict.text, err=True)
+        if wait.verdict.otherwise:
+            echo(wait.verdict.otherwise, err=True)
     if failure is not None:
         if as_json:
             raise failure  # the group prints it as an object
@@ -310,6 +320,8 @@ def warn_of_uncounted(found: Rollout) -> None:
     for why in (Standing.GONE, Standing.SKIPPED):
         if names := hosts.names(why):
             echo(f"warning: {repo_url(found.name)}: {why}, and not counted: {names}", err=True)
+    for note in departures(found) if found.is_complete else ():
+        echo(f"{repo_url(found.name)}: {note}", err=True)
     version = found.file.version if found.file else 0
     gone = (one for one in found.hosts if one.state is RolloutState.GONE and one.peer not in twins)
     stale = [one for one in gone if one.server and one.runs not in (0, version)]
@@ -352,7 +364,10 @@ def headline(found: Rollout) -> str:
 def frame(found: Rollout, columns: int, rows: int) -> list[Line]:
     """Return the lines that show a rollout on a screen of this size. Pure."""
     good = f"; last good: v{found.last_good}" if found.last_good else ""
-    head = [Line(headline(found) + good, "bold")]
+    soak = "" if found.soak_s is None else f"; soak: {found.soak_s:g} s"
+    head = [Line(headline(found) + soak + good, "bold")]
+    if awaited := awaited_server(found):
+        head.append(Line(awaited, "yellow"))
     if not found.hosts:
         return head
     hosts = sorted(found.hosts, key=lambda one: (ORDER.index(state_of(one)), one.host, one.peer))
@@ -365,6 +380,8 @@ def frame(found: Rollout, columns: int, rows: int) -> list[Line]:
     table = [{"host": name, **_row(one, has_servers)} for name, one in zip(names, cut, strict=True)]
     is_known = any(one.runs or one.down or one.skipped for one in hosts)
     heads = [head for head in table[0] if head != "runs" or is_known]
+    if not any(one.programs or one.left for one in hosts):
+        heads.remove("programs")
     lines, _ = aligned(heads, ([row[head] for head in heads] for row in table), columns)
     styles = ["dim", *(STYLES.get(one.state, "") for one in cut)]
     more = [Line(f"and {len(hosts) - room} more", "dim")] if len(hosts) > room else []
@@ -407,6 +424,8 @@ def _row(one: RolloutHost, has_servers: bool) -> dict[str, str]:
         one.message,
         "retries by itself" if one.retries else "",
         "the release waits for it" if standing_of(one) is Standing.RESTARTING else "",
+        PRESENCES.get(one.presence, "") if one.state is not RolloutState.GONE else "",
+        "its agent keeps restarting" if one.keeps_restarting else "",
         "no server has loaded it here" if has_servers and _only_stores(one) else "",
     ]
     return {
@@ -414,12 +433,13 @@ def _row(one: RolloutHost, has_servers: bool) -> dict[str, str]:
         "done": f"{one.percent} %",
         "rate": rate,
         "runs": _runs(one) + (", skipped" if one.skipped else ""),
+        "programs": ", ".join([*one.programs, *(f"{name} (left)" for name in one.left)]) or "-",
         "why": "; ".join(filter(None, notes)) or "-",
     }
 
 
 def _only_stores(one: RolloutHost) -> bool:
-    return one.state is RolloutState.HAS and not one.server
+    return one.state is RolloutState.HAS and not (one.server or one.presence)
 
 
 def _runs(one: RolloutHost) -> str:

@@ -26,7 +26,8 @@ The other modules judge replies and arguments for those methods and for commands
   :mod:`.staying` says why versions stay on a host.
 * :mod:`.verdict` gives the state of a rollout, and its cure.
 * :mod:`.features` says whether the trackers are new enough for a call.
-* :mod:`.stragglers` names the hosts that hold up a wait.
+* :mod:`.stragglers` names the hosts that hold up a wait, and :mod:`.absences` absent servers.
+* :mod:`.crash_loops` finds agents that keep restarting, and :mod:`.drain_loops` does so in a drain.
 * :mod:`.history` says what the releases of a name mean for one version.
 * :mod:`.shortfalls` finds versions that have too few copies.
 * :mod:`.colon_names` recognises ``NAME:TAG`` where ``NAME@TAG`` is meant.

@@ -6,23 +6,29 @@ Rules
   the history decides. The wait succeeds if the release had completed, and fails otherwise.
 * Until then it ends when the :mod:`~tracker_raft.client.verdict` is complete or has an obstacle.
 * A failed fetch that predates the wait ends nothing until that host has tried again.
+* An agent in a :mod:`crash loop <tracker_raft.client.crash_loops>` is an obstacle.
 """
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
+from dataclasses import replace
 from enum import StrEnum
 
+from tracker_raft.client.crash_loops import CrashLoops
 from tracker_raft.client.old_failures import ADMITTED_S, OldFailures
-from tracker_raft.client.results import Release, Rollout
+from tracker_raft.client.results import Release, Rollout, RolloutHost
 from tracker_raft.client.verdict import Status, Tally, judge
 from tracker_raft.client.verdict.rules import unfinished
+from tracker_raft.client.verdict.tally import ON_THE_WAY, standing_of
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.placed_repos import repo_url
 from tracker_raft.protocol.placements import RolloutState
+from tracker_raft.protocol.presence import Presence
 from tracker_raft.protocol.releases import ReleaseState
+from tracker_raft.protocol.turns import SwitchState
 from tracker_raft.support.output.escape import shown
 from tracker_raft.support.output.hints import quoted_command
 
@@ -71,6 +77,7 @@ class Wait:
     ) -> None:
         self._is_strict = is_strict
         self._old = OldFailures(found.hosts if is_strict else (), now_s, ADMITTED_S)
+        self._loops = CrashLoops(_works)
         self.version = version
         self.file: FileRecord | None = None
         """The record of the awaited version. It is None until the wait has seen the reference name
@@ -80,6 +87,9 @@ class Wait:
         self.update(found, now_s)
 
     def update(self, found: Rollout, now_s: float) -> None:
+        if looping := {one.peer for one in self._loops.among(found.awaited)}:
+            hosts = (replace(one, keeps_restarting=one.peer in looping) for one in found.hosts)
+            found = replace(found, hosts=tuple(hosts))
         self.found = found
         if self.file is None and found.file and self.version in (None, found.file.version):
             self.file, self.version = found.file, found.file.version  # late, at an origin
@@ -140,14 +150,27 @@ class Wait:
             reason = WaitFailure.TIMEOUT
             why = f"{late}{hosts}. The rollout goes on; to wait again, run {again}"
         error = RolloutFailed(shown(f"{name}: {why}"), self.found, reason)
-        if reason is WaitFailure.FAILED:
+        is_stopped = reason is WaitFailure.BLOCKED and self.verdict.status is Status.BLOCKED
+        if reason is WaitFailure.FAILED or (
+            is_stopped and self.verdict.cure and self.found.awaited
+        ):
             error.lines = f"{name}: {self.verdict.finding}", self._where(), self.verdict.cure
         return error
 
     def _where(self) -> str:
         """Say what the hosts run."""
         hosts = (one for one in self.found.hosts if one.state is not RolloutState.GONE)
-        runs = Counter(
-            "down" if o.down else f"on v{o.runs}" if o.runs else "without a version" for o in hosts
-        )
+        runs = Counter(map(_runs, hosts))
         return "Hosts: " + ", ".join(f"{count} {what}" for what, count in sorted(runs.items()))
+
+
+def _runs(host: RolloutHost) -> str:
+    if host.down:
+        return "down"
+    if host.presence == Presence.ABSENT:
+        return "without a server"
+    return f"on v{host.runs}" if host.runs else "without a version"
+
+
+def _works(host: RolloutHost) -> bool:
+    return standing_of(host) in ON_THE_WAY and host.switch is not SwitchState.QUEUED

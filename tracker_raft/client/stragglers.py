@@ -6,8 +6,10 @@ waits for. A switch shows no progress, and is compared with those that have ende
 
 from __future__ import annotations
 
+import math
 from typing import Final
 
+from tracker_raft.client.absences import awaited_server
 from tracker_raft.client.results import Rollout, RolloutHost
 from tracker_raft.protocol.placed_repos import repo_url
 from tracker_raft.protocol.placements import RolloutState
@@ -18,6 +20,8 @@ from tracker_raft.support.output.hints import quoted_command
 NAMED_MAX: Final = 3
 STILL_S: Final = PATIENCE_S + 2 * BEAT_S
 """The hosts of a placement report more seldom than those of a push."""
+SOAK_S: Final = 5.0
+"""The longest default soak of Python workers."""
 
 
 class Stragglers:
@@ -28,9 +32,21 @@ class Stragglers:
         self._turns_s: dict[str, float] = {}
         self._longest_s = 0.0
         self._named: set[str] = set()
+        self._awaited, self._awaited_s = "", math.inf
 
     def news(self, found: Rollout, now_s: float) -> list[str]:
-        """Return a line for each host that has just become late."""
+        """Return a line for each host that has just become late, or whose server is missed."""
+        return self._missed(found, now_s) + self._late(found, now_s)
+
+    def _missed(self, found: Rollout, now_s: float) -> list[str]:
+        if (awaited := awaited_server(found)) != self._awaited:
+            self._awaited, self._awaited_s = awaited, now_s
+        if not awaited or now_s < self._awaited_s + PATIENCE_S:
+            return []
+        self._awaited_s = math.inf
+        return [f"{repo_url(found.name)}: {awaited}"]
+
+    def _late(self, found: Rollout, now_s: float) -> list[str]:
         waited = [one for one in found.awaited if one.state is not RolloutState.HAS]
         busy = [one for one in waited if one.switch is not SwitchState.QUEUED]
         self._since_s = {key: self._since_s.get(key, now_s) for key in map(_progress, busy)}
@@ -39,13 +55,17 @@ class Stragglers:
         self._longest_s, self._turns_s = max([self._longest_s, *ended_s]), turns_s
         if len(busy) > NAMED_MAX or len(busy) == len(found.awaited):
             return []
-        late = [one for one in busy if one.peer not in self._named and self._is_late(one, now_s)]
+        late = [
+            one for one in busy if one.peer not in self._named and self._is_late(found, one, now_s)
+        ]
         late = late[: NAMED_MAX - len(self._named)]
         self._named.update(one.peer for one in late)
         return [_line(found, one, now_s - self._since_s[_progress(one)]) for one in late]
 
-    def _is_late(self, host: RolloutHost, now_s: float) -> bool:
+    def _is_late(self, found: Rollout, host: RolloutHost, now_s: float) -> bool:
         still_s = now_s - self._since_s[_progress(host)]
+        if host.switch is SwitchState.SWITCHING:
+            still_s -= SOAK_S * bool(host.presence) if found.soak_s is None else found.soak_s
         return still_s >= STILL_S and (host.switch is None or is_slow(still_s, self._longest_s))
 
 
@@ -57,6 +77,8 @@ def _line(found: Rollout, host: RolloutHost, still_s: float) -> str:
     name = repo_url(found.name)
     what = f"has been {host.switch}" if host.switch else f"has stayed at {host.percent} %"
     cure = "If that lasts, see its agent's log"
-    if found.at_once:
+    if host.switch in (SwitchState.SWITCHING, SwitchState.RETURNING):
+        cure = "A load may take until its agent's --switch-timeout"
+    elif found.at_once:
         cure += f", or go past it with {quoted_command('rollout', name, '--skip', host.host)}"
     return f"{name}: waiting for {host.host}, which {what} for {still_s:.0f} s. {cure}"

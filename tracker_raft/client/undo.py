@@ -92,10 +92,7 @@ def described(done: Undone, last_good: int | None = None) -> str:
     if done.release is not None and done.release.by:
         former += f" (released by {done.release.by})"
     if done.was_good:
-        return (
-            f"{done.name} {former}, which is already the last good version. It goes ONE RELEASE "
-            f"FURTHER BACK, to {goal}"
-        )
+        return f"{done.name} {former}. It goes back to the previous good version, {goal}"
     former = f"{former}, whose rollout did not complete" if done.before else "named no version"
     where = "the last good version" if last_good in (None, done.restored) else "the version before"
     return f"{done.name} {former}. It goes back to {where}, {goal}"

@@ -8,8 +8,8 @@ from tracker_raft.support.structs import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Diagnosis:
-    """The finding of one check of ``doctor``. One that is not ok says what was expected, and what
-    to do."""
+    """The finding of one check of ``doctor``. One that is not ok says what to do, and what was
+    expected unless that is plain."""
 
     check: str
     severity: Severity

@@ -68,7 +68,7 @@ def diagnose_rollouts(rollouts: Sequence[Rollout]) -> Iterator[Diagnosis]:
         if verdict.severity is not Severity.OK:
             is_well = False
             found = f"{_title(one)} ({verdict.status}): {verdict.finding}"
-            yield Diagnosis("rollouts", verdict.severity, found, "it on all hosts", verdict.cure)
+            yield Diagnosis("rollouts", verdict.severity, found, advice=verdict.cure)
         elif verdict.status is Status.RUNNING:
             running.append(f"{_title(one)} ({_progress(hosts)})")
     if running:

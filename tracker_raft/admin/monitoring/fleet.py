@@ -81,6 +81,9 @@ def failure_text(placement: Row, host: Row) -> str:
 def _failures(placements: Sequence[Row]) -> Iterator[ClusterWarning]:
     for one in placements:
         if (failure := one["failure"]) is None:
+            if one["severity"] == Severity.PROBLEM:  # nothing else is one without a failure
+                text = f"Servers of {title(one)} are in a crash loop. {_cure(one)}"
+                yield ClusterWarning(one["severity"], "", text)
             continue
         blocks = f"{failure['host']} is down and blocks {title(one)}: {failure['message']}"
         text = blocks if is_held_up(one) else failure_text(one, failure)

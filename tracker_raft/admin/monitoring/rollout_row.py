@@ -176,7 +176,7 @@ class RolloutRow:
         counts["stored"] += has_files(host.state, host.switch, host.percent)
         counts["percent"] += host.percent
         counts["rate_bytes_s"] += host.rate_bytes_s
-        if host.runs and not host.down and host.state is not RolloutState.GONE:
+        if host.runs and not host.down and host.state not in (RolloutState.GONE, RolloutState.HAS):
             self._runs[host.runs] += 1
             self._behind[host.runs] = max(host.behind, self._behind.get(host.runs, 0))
 
@@ -216,6 +216,8 @@ def _terms(placed: Sequence[Row], whole: Row) -> Row:
     }
     if whole.get("at_once"):
         terms["at_once"] = whole["at_once"]
+    if "soak_ms" in whole:
+        terms["soak_ms"] = whole["soak_ms"]
     if all(one.get("fetch_only") for one in placed):
         terms["fetch_only"] = True
     return terms

@@ -11,6 +11,7 @@ from tracker_raft.protocol.failure_codes import FailureCode
 from tracker_raft.protocol.fields import split_reference
 from tracker_raft.protocol.placed_repos import repo_url
 from tracker_raft.support.output.hints import quoted_command
+from tracker_raft.support.output.units import first_few
 
 Culprit: TypeAlias = RolloutHost | SwitchFailure
 
@@ -23,18 +24,52 @@ MORE_HOSTS: Final = (
 )
 
 
-def after_failure(found: Rollout, failures: Sequence[Culprit]) -> str:
-    """Advise on failed switches that no host tries again."""
-    steps = [_way_back(found, failures), f"To try again, run {_retry(found)}"]
+def named(hosts: Sequence[Culprit]) -> str:
+    return first_few(sorted({one.host for one in hosts}), NAMED_MAX)
+
+
+def after_failure(found: Rollout, failures: Sequence[Culprit]) -> list[str]:
+    """Advise on failed switches that no host tries again. The best step comes first."""
+    back, retry = _way_back(found, failures), f"To try again, run {_retry(found)}"
+    steps = [back, retry]
+    if _is_rollback(found):  # the version has worked before
+        steps = [f"Repair {named(failures)}, then run {_retry(found)}", back]
     if found.halted and _can_skip(found, failures):
-        steps.append(f"If the host is at fault and not the version, run {_skip(found, failures)}")
-    return ". ".join(steps)
+        skip = f"If the host is at fault and not the version, run {_skip(found, failures)}"
+        hosts = [one for one in failures if isinstance(one, RolloutHost)]
+        is_disk = hosts and all(one.code == FailureCode.DISK_HANGS for one in hosts)
+        steps.insert(0 if is_disk else len(steps), skip)
+    return steps
 
 
 def while_blocked(found: Rollout, host: SwitchFailure) -> str:
     """Advise on a host that is down and cannot try the version."""
-    cure = f"Repair it, or go past it with {_skip(found, [host])}"
-    return f"{cure}. To roll back, run {_undo(found)}" if _can_undo(found) else cure
+    return f"Repair it, or go past it with {_skip(found, [host])}"
+
+
+def to_give_up(found: Rollout) -> str:
+    return f"To roll back, run {_undo(found)}" if _can_undo(found) else ""
+
+
+def while_lost(found: Rollout, hosts: Sequence[Culprit]) -> str:
+    """Advise on absent servers that a release has taken out of service."""
+    retire = quoted_command("agent", "--retire", found.name)
+    return f"Start the server on {named(hosts)}; if it has left for good, run {retire} there"
+
+
+def while_servers_crash(found: Rollout, hosts: Sequence[RolloutHost]) -> str:
+    """Advise on servers that crash on the present version."""
+    if _is_rollback(found):
+        return f"This version has worked before, so see the server's log on {named(hosts)}"
+    return _way_back(found, hosts)
+
+
+def while_replaced(found: Rollout) -> str:
+    return f"Another version is on its way; wait for it with {_rollout(found, '--wait')}"
+
+
+def while_agents_crash(found: Rollout) -> str:
+    return f"See the agent's log there, and repair or stop it. Then run {_rollout(found, '--wait')}"
 
 
 def while_retrying(found: Rollout, hosts: Sequence[Culprit], *, are_all: bool) -> str:
@@ -63,10 +98,16 @@ def when_all_are_skipped(found: Rollout) -> str:
     return f"Repair a host, then run {_rollout(found, '--retry')}"
 
 
-def when_unproven(found: Rollout) -> str:
+def when_unproven(found: Rollout, *, has_absent: bool) -> str:
     start = "Start an agent with --on-switch for it, or restart the program that loads it"
-    cure = f"{start}, then run {_rollout(found, '--wait')}"
-    return f"{cure}. To roll back, run {_undo(found)}" if _can_undo(found) else cure
+    again = _rollout(found, "--wait")
+    if has_absent:
+        return f"Start a server, and the release goes on. Once it is up, {again} waits for the rest"
+    return f"{start}, then run {again}"
+
+
+def _is_rollback(found: Rollout) -> bool:
+    return found.release is not None and found.release.back
 
 
 def _way_back(found: Rollout, failures: Sequence[Culprit]) -> str:

@@ -6,12 +6,14 @@ The first of these that applies decides:
 2. A switch has failed, and its host does not try again. A halt outlives its host.
 3. No host counts, because none matches, or all are gone or skipped.
 4. A host that is down keeps the others from switching.
-5. Copies lack an agent.
+5. Copies lack an agent, or a wait has found an agent in a crash loop.
 6. Hosts have failed, and try again by themselves. That is an obstacle only once no other host is on
    its way, or if one refuses the signer. A host that has never loaded any version is only reported.
 7. No server is left that could prove the version.
 8. Hosts are on their way, or a server restarts.
 9. The rollout is complete. The trackers record that in the entry that makes it so.
+
+Servers in a crash loop make each of these a problem.
 """
 
 from __future__ import annotations
@@ -31,6 +33,7 @@ from tracker_raft.client.verdict.tally import (
     Standing,
     Tally,
 )
+from tracker_raft.protocol.presence import Presence
 from tracker_raft.protocol.releases import ReleaseState
 from tracker_raft.support.output.severity import Severity
 from tracker_raft.support.output.units import first_few
@@ -71,6 +74,8 @@ class Verdict(NamedTuple):
     is_failure: bool = False
     """Whether a switch has failed and is not tried again, so that the version itself may be
     broken."""
+    otherwise: str = ""
+    """What an operator can do if the cure does not fit. Errors leave it out."""
 
     @property
     def text(self) -> str:
@@ -87,15 +92,49 @@ def judge(found: Rollout, hosts: Tally | None = None) -> Verdict:
     if found.file is None and not found.is_bound:
         why = f"{found.name!r} is not published; hosts fetch it once it is pushed"
         return Verdict(Status.BLOCKED, Severity.OK, why, why)
-    return (
+    verdict = (
         _failed_switches(found, hosts)
         or _without_hosts(found, hosts)
         or _held_up(found, hosts)
         or _unassigned(found, hosts)
+        or _crashing_agents(found)
         or _retried(found, hosts)
-        or _unproven(found)
-        or _unhindered(hosts)
+        or _unproven(found, hosts)
+        or _unhindered(found, hosts)
     )
+    return _with_crashing_servers(verdict, found, hosts)
+
+
+def _is_recorded(found: Rollout) -> bool:
+    return found.release is not None and found.release.state is ReleaseState.COMPLETE
+
+
+def _with_crashing_servers(verdict: Verdict, found: Rollout, hosts: Tally) -> Verdict:
+    """Add a crash loop to a verdict. It ends no wait for an unfinished release: that is either the
+    fix, or about to fail by the agent's own report."""
+    if not hosts.crashing or found.file is None or verdict.is_failure:
+        return verdict
+    version, verdict = found.file.version, verdict._replace(severity=Severity.PROBLEM)
+    first = version if _is_recorded(found) else 0  # what a host without a version loads
+    if on_it := [one for one in hosts.crashing if (one.runs or first) == version]:
+        why = f"the server is in a crash loop with v{version} on {cures.named(on_it)}"
+        obstacle = verdict.obstacle
+        if _is_recorded(found) and verdict.status is not Status.COMPLETE:
+            obstacle = why if any(one.runs == version for one in on_it) else obstacle
+        cure = cures.while_servers_crash(found, on_it)
+        return verdict._replace(obstacle=obstacle, finding=why, cure=cure)
+    why = f"the server is in a crash loop on {cures.named(hosts.crashing)}"
+    if verdict.status is Status.RUNNING:
+        return verdict._replace(finding=why, cure=cures.while_replaced(found))
+    return verdict._replace(finding="; ".join(filter(None, (why, verdict.finding))))
+
+
+def _crashing_agents(found: Rollout) -> Verdict | None:
+    if not (looping := [one for one in found.hosts if one.keeps_restarting]):
+        return None
+    why = f"the agent on {cures.named(looping)} keeps restarting, and makes no progress"
+    cure = cures.while_agents_crash(found)
+    return Verdict(Status.BLOCKED, Severity.PROBLEM, why, why, cure, looping[0])
 
 
 def _failed_switches(found: Rollout, hosts: Tally) -> Verdict | None:
@@ -113,11 +152,19 @@ def _failed_switches(found: Rollout, hosts: Tally) -> Verdict | None:
         if all(one.peer != halt.peer for one in stuck):
             failures.insert(0, halt)
             count += count == len(stuck)  # else the halt's host may be among those not kept
-    where = _explained(failures, count)
-    finding = f"the switch to v{found.file.version} failed on {where}{halted}"
+    finding = f"the switch to v{found.file.version} failed on {_where(failures, count, halted)}"
     finding += _failed(hosts, *RETRIED)
-    cure = cures.after_failure(found, [first, *failures])
-    return Verdict(status, Severity.PROBLEM, obstacle, finding, cure, first, is_failure=True)
+    cure, *others = cures.after_failure(found, [first, *failures])
+    return Verdict(
+        status,
+        Severity.PROBLEM,
+        obstacle,
+        finding,
+        cure,
+        first,
+        is_failure=True,
+        otherwise=". ".join(others),
+    )
 
 
 def _without_hosts(found: Rollout, hosts: Tally) -> Verdict | None:
@@ -133,10 +180,17 @@ def _without_hosts(found: Rollout, hosts: Tally) -> Verdict | None:
 def _held_up(found: Rollout, hosts: Tally) -> Verdict | None:
     if (host := found.blocked) is None or not hosts.count(*ON_THE_WAY, *FAILED):
         return None
-    why = f"the rollout is blocked: {host.host} is down ({host.message})"
-    finding = f"{why}, and no other host may switch before it"
-    cure = cures.while_blocked(found, host)
-    return Verdict(Status.BLOCKED, Severity.PROBLEM, why, finding, cure, host)
+    lost = [one for one in hosts.absent if one.down]
+    if any(one.peer == host.peer for one in lost):
+        why = f"the rollout is blocked: the server on {cures.named(lost)} has not come back"
+        finding = f"{why} since a release took it out of service"
+        cure = cures.while_lost(found, lost)
+    else:
+        why = f"the rollout is blocked: {host.host} is down ({host.message})"
+        finding = f"{why}, and no other host may switch before it"
+        cure = cures.while_blocked(found, host)
+    back = cures.to_give_up(found)
+    return Verdict(Status.BLOCKED, Severity.PROBLEM, why, finding, cure, host, otherwise=back)
 
 
 def _unassigned(found: Rollout, hosts: Tally) -> Verdict | None:
@@ -152,8 +206,7 @@ def _unassigned(found: Rollout, hosts: Tally) -> Verdict | None:
 def _retried(found: Rollout, hosts: Tally) -> Verdict | None:
     if not (failed := hosts.first(*RETRIED)):
         return None
-    is_recorded = found.release is not None and found.release.state is ReleaseState.COMPLETE
-    if is_recorded and all(one.down and not one.runs for one in failed):
+    if _is_recorded(found) and all(one.down and not one.runs for one in failed):
         return None
     refusing, retrying = hosts.first(Standing.REFUSING), hosts.first(Standing.RETRYING)
     first, is_final = (refusing or retrying or failed)[0], not hosts.count(*ON_THE_WAY)
@@ -165,26 +218,33 @@ def _retried(found: Rollout, hosts: Tally) -> Verdict | None:
     elif is_final and found.file and hosts.count(*RETRIED) == hosts.count(Standing.RETRYING):
         version, ready = found.file.version, hosts.count(Standing.READY)
         runs = f"v{version} runs on {ready} of {len(hosts)} hosts, but"
-        where = _explained(retrying, hosts.count(Standing.RETRYING))
+        where = _where(retrying, hosts.count(Standing.RETRYING))
         finding = f"{runs if ready else f'no host runs v{version}:'} the switch failed on {where}"
         cure = cures.while_retrying(found, retrying, are_all=not ready)
     obstacle = obstacle if is_final else ""
     return Verdict(Status.FAILED, Severity.WARNING, obstacle, finding, cure, first)
 
 
-def _unproven(found: Rollout) -> Verdict | None:
+def _unproven(found: Rollout, hosts: Tally) -> Verdict | None:
     if not found.unproven or found.file is None:
         return None
     why = f"no host with a switch command is left to prove v{found.file.version}"
-    return Verdict(Status.BLOCKED, Severity.WARNING, why, why, cures.when_unproven(found))
+    if hosts.absent:
+        why = f"v{found.file.version} is untested: no server runs on {cures.named(hosts.absent)}"
+    elif gone := [one for one in hosts.first(Standing.GONE) if one.server]:
+        why += f" (gone: {cures.named(gone)})"
+    cure, back = cures.when_unproven(found, has_absent=bool(hosts.absent)), cures.to_give_up(found)
+    return Verdict(Status.BLOCKED, Severity.WARNING, why, why, cure, otherwise=back)
 
 
-def _unhindered(hosts: Tally) -> Verdict:
+def _unhindered(found: Rollout, hosts: Tally) -> Verdict:
     status = Status.RUNNING if hosts.count(*ON_THE_WAY) else Status.COMPLETE
     if not hosts.down:
         return Verdict(status)
     finding = f"the server is down on {_explained(hosts.down, len(hosts.down))}"
-    return Verdict(status, Severity.WARNING, "", finding, cures.WHILE_DOWN)
+    are_lost = all(one.presence == Presence.ABSENT for one in hosts.down)
+    cure = cures.while_lost(found, hosts.down) if are_lost else cures.WHILE_DOWN
+    return Verdict(status, Severity.WARNING, "", finding, cure)
 
 
 def unfinished(hosts: Tally) -> str:
@@ -204,6 +264,14 @@ def _failed_to_switch(one: Culprit) -> str:
 def _failed(hosts: Tally, *standings: Standing) -> str:
     count = hosts.count(*standings)
     return f" (failed: {_explained(hosts.first(*standings), count)})" if count else ""
+
+
+def _where(first: Sequence[Culprit], count: int, effect: str = "") -> str:
+    """Name the hosts and the ``effect`` of their failure. A message that all share comes last."""
+    message, *others = {one.message for one in first}
+    if others or count > len(first) or not message:
+        return _explained(first, count) + effect
+    return f"{cures.named(first)}{effect}: {message}"
 
 
 def _explained(first: Sequence[Culprit], count: int) -> str:

@@ -9,6 +9,7 @@ from typing import Final
 
 from tracker_raft.client.results import RolloutHost
 from tracker_raft.protocol.placements import RolloutState
+from tracker_raft.protocol.presence import Presence
 from tracker_raft.protocol.turns import SwitchState
 
 KEPT: Final = 200
@@ -69,6 +70,10 @@ class Tally:
         self._first = defaultdict[Standing, list[RolloutHost]](list)
         self.down: list[RolloutHost] = []
         """The first hosts that are out of service and not skipped."""
+        self.absent: list[RolloutHost] = []
+        """The first live hosts whose servers have left."""
+        self.crashing: list[RolloutHost] = []
+        """The first live hosts whose servers are in a crash loop."""
         for host in hosts:
             self.add(host)
 
@@ -79,6 +84,10 @@ class Tally:
             self._first[standing].append(host)
         if host.down and not host.skipped and len(self.down) < KEPT:
             self.down.append(host)
+        if host.presence in (Presence.ABSENT, Presence.CRASHING):
+            kept = self.absent if host.presence == Presence.ABSENT else self.crashing
+            if host.state is not RolloutState.GONE and not host.skipped and len(kept) < KEPT:
+                kept.append(host)
 
     def add_ready(self, count: int) -> None:
         """Count hosts that have the version. No verdict names them."""

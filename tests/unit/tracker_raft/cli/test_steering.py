@@ -34,7 +34,7 @@ def test_undo_of_a_good_version_goes_one_further_and_says_so(start):
     assert "no earlier good version" in run("rollout", "m@stable", "--undo").stderr
     fleet.roll_out("2")
     done = run("rollout", "m@stable", "--undo", "--timeout", "0.001s")
-    assert "already the last good version. It goes ONE RELEASE FURTHER BACK, to v1" in done.stderr
+    assert "was at v2. It goes back to the previous good version, v1" in done.stderr
     assert (done.exit_code, fleet.lookup("m@stable").version) == (1, 1)
 
 
@@ -83,7 +83,7 @@ def test_skip_lets_the_others_go_on_and_the_wait_mentions_the_host(start):
     assert "nothing to skip" in run("rollout", "m@stable", "--skip", "a").stderr
     fleet.release("2")
     fleet.switch("a", "m@stable", "bad")
-    assert "--skip a --wait" in run("rollout", "m@stable", "--wait").stderr
+    assert "--skip a --wait" in run("rollout", "m@stable").stderr
     assert "These have failed: a" in run("rollout", "m@stable", "--skip", "x").stderr
     assert json.loads(run("rollout", "m@stable", "--skip", "a", "--json").stdout)["skipped"] == [
         "a"

@@ -267,8 +267,10 @@ def test_the_advised_command_completes_the_rollout(
         assert fleet.wait_for_rollout(NAME, deadline_s=2).file.version == version
         assert "problem" not in [one.severity for one in troubles(fleet)]
 
-    tried(lambda fleet: troubles(fleet)[0].advice)
-    tried(lambda _: typed("rollout", NAME, "--wait", status=1))
+    tried(lambda _: typed("rollout", NAME))
+    if cure not in judge(after(*steps, at_once=at_once).rollout(NAME)).otherwise:
+        tried(lambda fleet: troubles(fleet)[0].advice)
+        tried(lambda _: typed("rollout", NAME, "--wait", status=1))
     if alert:
         tried(lambda _: runbook(alert))
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -70,9 +71,8 @@ def test_a_halt_before_the_wait_ends_it_at_once_with_the_next_steps():
     error = failure(client)
     assert (client.now_s, error.rollout) == (0, found)
     assert str(error) == (
-        "m@stable: the switch to v7 failed on c (bad\\x1b[2J), so the rollout has halted. To roll "
-        "back, run 'p2p-cluster tag m@v5 stable'. To try again, run 'p2p-cluster rollout m@stable "
-        "--retry --wait'"
+        "m@stable: the switch to v7 failed on c, so the rollout has halted: bad\\x1b[2J. To roll "
+        "back, run 'p2p-cluster tag m@v5 stable'"
     )
 
 
@@ -87,7 +87,7 @@ def test_a_halt_before_the_wait_ends_it_at_once_with_the_next_steps():
 )
 def test_any_failed_switch_ends_it_at_once(found):
     client = Scripted(found)
-    assert "failed on c (bad" in str(failure(client))
+    assert re.search("failed on c.*: bad", str(failure(client)))
     assert client.now_s == 0
 
 
@@ -106,12 +106,10 @@ def test_the_way_back_fits_the_placement(name, previous, advice):
     assert advice in str(failure(client, name))
 
 
-def test_a_halt_names_all_three_ways_on():
+def test_a_halt_names_one_way_on():
     found = rollout(HAS, BROKEN, halted=HALT, at_once=1, last_good=5, undo=5)
-    assert str(failure(Scripted(found))).partition("halted. ")[2] == (
-        "To roll back, run 'p2p-cluster rollout m@stable --undo --version 7'. To try again, run "
-        "'p2p-cluster rollout m@stable --retry --wait'. If the host is at fault and not the "
-        "version, run 'p2p-cluster rollout m@stable --skip c --wait'"
+    assert str(failure(Scripted(found))).partition("2J. ")[2] == (
+        "To roll back, run 'p2p-cluster rollout m@stable --undo --version 7'"
     )
 
 
@@ -120,7 +118,7 @@ def test_a_host_that_retries_ends_the_wait_only_when_the_others_are_done():
     client = Scripted(rollout(HAS, SWITCHING, sick), rollout(HAS, done, sick))
     error = failure(client)
     assert error.rollout.hosts == (HAS, done, sick)
-    for part in "v7 runs on 2 of 3 hosts", "c (bad", "retries by itself", "--skip c":
+    for part in "v7 runs on 2 of 3 hosts", "c: bad", "retries by itself", "--skip c":
         assert part in str(error)
     assert str(failure(Scripted(rollout(sick)))).endswith("m@stable --retry --wait'")
 
@@ -251,3 +249,40 @@ def test_a_slow_rollout_does_not_hide_the_failure_of_another():
 def test_a_late_wait_blames_the_trackers_only_after_a_long_silence(deadline_s, is_blamed):
     error = failure(Scripted(rollout(SWITCHING), NoTracker("late")), deadline_s=deadline_s)
     assert ("the trackers do not answer" in str(error)) is is_blamed
+
+
+FETCHING = RolloutHost("s", "sick", RolloutState.FETCHING)
+QUEUED = replace(SWITCHING, state=RolloutState.WAITING, switch=SwitchState.QUEUED)
+LIVES = {
+    "dies in each fetch": [{"state": RolloutState.WAITING}, {"percent": 3, "rate_bytes_s": 9}],
+    "dies at once": [{"state": RolloutState.WAITING}],
+    "outlasts its lease": [{}, {"state": RolloutState.GONE, "restarting": True, "start_id": 0}],
+    "heads the queue": [{}, {"switch": SwitchState.QUEUED, "percent": 100}],
+    "keeps its turn": [{"switch": SwitchState.SWITCHING, "percent": 100}],
+}
+
+
+def restarts(count, life=({},)):
+    return [replace(FETCHING, **{"start_id": n + 1, **at}) for n in range(count + 1) for at in life]
+
+
+@pytest.mark.parametrize("other", [HAS, QUEUED])
+@pytest.mark.parametrize("life", LIVES)
+def test_an_agent_in_a_crash_loop_ends_the_wait_with_its_name(life, other):
+    client = Scripted(*(rollout(other, one) for one in restarts(3, LIVES[life])))
+    error = failure(client, deadline_s=60)
+    assert error.reason == "blocked" and "on sick keeps restarting" in error.rollout.obstacle
+
+
+@pytest.mark.parametrize(
+    "answers",
+    [
+        [rollout(one) for one in restarts(2) for _ in range(500)],
+        [rollout(replace(one, percent=one.start_id)) for one in restarts(9)],
+        [*(rollout(SWITCHING, one) for one in restarts(9)), *[rollout(restarts(9)[-1])] * 9],
+        [rollout(*restarts(0)), NoLeader("none"), rollout(FETCHING)] * 9,
+    ],
+    ids=["two restarts", "progress", "another host loads", "outages"],
+)
+def test_restarts_that_hold_nothing_up_end_no_wait(answers):
+    assert Scripted(*answers, rollout(HAS)).wait_for_rollout("m@stable").is_complete

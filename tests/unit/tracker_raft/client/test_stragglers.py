@@ -36,3 +36,14 @@ def test_a_host_whose_rate_changes_is_not_named():
 def test_a_switch_is_late_only_beside_much_shorter_ones():
     found = lines(*switching("b", 4), *switching("c", 10), *switching("d", 60))
     assert [(second, "waiting for d" in line) for second, line in found] == [(14 + 37, True)]
+
+
+def test_a_long_load_gets_no_advice_to_skip_its_host():
+    ((_, line),) = lines(*switching("b", 60))
+    assert "--skip" not in line
+
+
+def test_a_soak_is_not_late():
+    watch = Stragglers()
+    for second, hosts in enumerate(switching("b", 30)):
+        assert not watch.news(Rollout("m", FILE, (DONE, *hosts), soak_s=30), second)

@@ -49,10 +49,11 @@ export function rollout(placement) {
 }
 
 /** The settings of a placement that `hosts` hosts match: "1 host switches at a time, ends in 2 h". */
-export function terms({ copies, unassigned, at_once: atOnce, at_once_percent: percent, ttl_ms: left }, hosts) {
+export function terms({ copies, unassigned, at_once: atOnce, at_once_percent: percent, soak_ms: soak, ttl_ms: left }, hosts) {
   return [
     atOnce && `${count(atOnce, "host switches", "hosts switch")} at a time`,
     percent && `${percent} % of the hosts switch at a time`,
+    soak !== undefined && `a soak of ${soak / 1000} s`,
     copies && `${count(copies, "copy", "copies")} wanted`,
     unassigned && count(hosts, "host matches", "hosts match"),
     left && `ends in ${duration(left / 1000)}`,
@@ -70,13 +71,16 @@ export function versions({ runs = [], down, skipped, last_good: good }) {
 }
 
 /** What a host runs: "(runs v2, 3 releases behind)", or "(down, ran v2, retries by itself)". */
-export function running({ state, runs, behind, down, skipped, retries }) {
+export function running({ state, runs, behind, down, skipped, retries, presence, programs = [], left = [] }) {
   const text = [
     down && "down",
-    runs && `${down || state === "gone" ? "ran" : "runs"} v${runs}`,
+    runs && `${presence === "absent" ? "has" : down || state === "gone" ? "ran" : "runs"} v${runs}`,
     behind && `${count(behind, "release")} behind`,
     skipped && "skipped",
     retries && "retries by itself",
+    presence && presence !== "serving" && `server ${presence}`,
+    programs.length && `programs: ${programs.join(", ")}`,
+    left.length && `left: ${left.join(", ")}`,
   ].filter(Boolean).join(", ");
   return text && `(${text})`;
 }
@@ -100,6 +104,10 @@ export function mark({ state, restarting }) {
 export function progress(host, { status, failure, fetch_only: onlyFetches }) {
   const { state, switch: step, percent, rate_bytes_s: rate, message, previous, switching_ms: time } = host;
   if (host.restarting) return "is restarting, and the release waits for it";
+  if (host.presence === "absent" && state === "waiting" && step === "queued") {
+    return "has fetched it, and takes it once a server has proved it";
+  }
+  if (host.presence === "crashing" && !step && state !== "gone" && state !== "failed") return "is in a crash loop";
   const why = message ? `: ${message}` : "";
   const isStopped = status === "halted" || (status === "blocked" && failure);
   return {

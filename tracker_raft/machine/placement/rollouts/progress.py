@@ -15,6 +15,7 @@ from tracker_raft.protocol.agents import parse_labels
 from tracker_raft.protocol.failure_codes import FailureCode
 from tracker_raft.protocol.placed_repos import image_failure
 from tracker_raft.protocol.placements import RolloutState
+from tracker_raft.protocol.presence import Presence
 from tracker_raft.protocol.turns import SwitchState
 
 
@@ -90,12 +91,15 @@ class AgentProgress:
 
     def divide(self, peers: Iterable[str], due: DueVersion) -> tuple[list[str], list[str]]:
         """Split ``peers`` into the agents on which the version is ready, and the others. Agents
-        that were forgotten meanwhile are left out."""
+        that were forgotten meanwhile are left out. A host that is down or crashes is among the
+        others, even if its link has moved."""
         has, lacks = list[str](), list[str]()
         for peer in peers:
             agent = self._agents.get(peer)
             if agent is not None:
-                (has if self._has(agent, due, due.hosts(peer)) else lacks).append(peer)
+                view = due.hosts(peer)
+                is_sick = view.more.get("down") or view.more.get("presence") == Presence.CRASHING
+                (has if self._has(agent, due, view) and not is_sick else lacks).append(peer)
         return has, lacks
 
     def row(self, peer: str, due: DueVersion) -> dict[str, Any]:

@@ -107,7 +107,7 @@ def test_only_a_lost_majority_outranks_a_halt(paced: Fleet) -> None:
     for silent in ((), ("n2",)):
         severity, text, advice, warning, *_ = paced.says(silent)
         assert (severity, text, warning) == ("problem", "Rollout of m v1 is halted", cause)
-        assert advice.endswith("'p2p-cluster rollout m --retry --wait'.")
+        assert advice.endswith("Push a version that works.")
     _, text, _, warning = paced.says(("n2", "n3"), leader=None)
     assert (text, warning) == ("The trackers have no leader", cause)
 

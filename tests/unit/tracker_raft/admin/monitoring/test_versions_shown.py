@@ -111,13 +111,12 @@ def test_top_shows_what_hosts_run_and_how_long_one_has_been_switching(fleet):
     assert "m@stable: last good v1; v1 on b, c; v2 on a" in lines
 
 
-def test_a_halt_names_the_host_that_is_down_and_the_cures(fleet):
+def test_a_halt_names_the_host_that_is_down_and_the_cure(fleet):
     fleet.release(2)
     fleet.fail("a")
     stats = fleet.stats()
     assert fleet.headline() == ("problem", "Rollout of m@stable v2 is halted")
     assert "'p2p-cluster rollout m@stable --undo --version 2'" in stats["verdict"]["advice"]
-    assert "--skip a --wait" in stats["verdict"]["advice"]
     assert "m@stable: last good v1; down: a; v1 on b, c" in fleet.top()
     assert stats["hosts"]["down"] == 1
 

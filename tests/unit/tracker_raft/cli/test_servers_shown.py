@@ -1,0 +1,91 @@
+"""What commands say about soaks, about servers that leave or crash, and about crashing agents."""
+
+import json
+from dataclasses import replace
+
+import pytest
+from played_fleet import run, start
+
+from peer.pushing.decisions import Step, Waiting
+from tracker_raft import BadRequest, Presence
+from tracker_raft.admin.doctor.rollouts import check_rollouts
+from tracker_raft.client.drain_loops import DrainLoops
+from tracker_raft.client.verdict import judge
+from tracker_raft.protocol.presence import ServerReport
+
+__all__ = ["start"]
+NAME = "m@stable"
+ABSENT = ServerReport(Presence.ABSENT.value, "", "app.py")
+
+
+@pytest.fixture
+def fleet(start):
+    fleet = start(10)
+    fleet.roll_out("1")
+    fleet.roll_out("2")
+    return fleet
+
+
+@pytest.mark.parametrize("seconds", [0, 30])
+def test_a_soak_is_shown(fleet, seconds):
+    assert f"soak of {seconds} s" in run("place", NAME, "--soak", str(seconds)).stdout
+    assert f" {seconds} s" in run("placements").stdout
+    assert json.loads(run("rollout", NAME, "--json").stdout)["soak_s"] == seconds
+    assert ("--soak 30s" in run("place", NAME).stderr) == bool(seconds)
+
+
+def test_a_soak_that_would_be_ignored_places_nothing(start):
+    fleet = start(9)
+    fleet.release("1")
+    assert "needs cluster version 10" in run("place", NAME, "--soak", "0").stderr
+    assert run("place", "hf://org/model", "--soak", "1s").exit_code == 2
+    with pytest.raises(BadRequest, match="without soak_s"):
+        fleet.place("hf://org/model", soak_s=0)
+    assert not [*fleet.placements()]
+
+
+def test_those_that_left_are_named_and_fail_nothing(fleet):
+    fleet.report_running("a", 1, NAME, 2, server=ABSENT)
+    fleet.report_running("b", 1, NAME, 2, server=ServerReport("serving", "web.py", "job.py"))
+    done = run("rollout", NAME, "--wait")
+    assert done.exit_code == 0 and "web.py, job.py (left)" in done.stdout
+    assert "no server runs on a (last: app.py)" in done.stderr and "job.py (on b)" in done.stderr
+    assert [one.severity for one in check_rollouts(fleet)] == ["ok"]
+
+
+def test_a_release_without_servers_says_whom_it_awaits(fleet):
+    for peer in "ab":
+        fleet.report_running(peer, 1, NAME, 2, server=ABSENT)
+    fleet.release("3")
+    assert "for a server to start on a, b" in run("rollout", NAME).stdout
+    verdict = judge(replace(fleet.rollout(NAME), unproven=True))
+    assert "no server runs on a, b" in verdict.obstacle and not verdict.is_failure
+
+
+@pytest.mark.parametrize("down", [False, True])
+@pytest.mark.parametrize("at_once", [None, 1])
+def test_a_crash_loop_fails_doctor_but_not_the_wait_for_its_fix(fleet, at_once, down):
+    fleet.place(NAME, at_once=at_once)
+    fleet.report_running("a", 1, NAME, 2, down=down, server=ServerReport("crashing"))
+    (found,) = check_rollouts(fleet)
+    assert found.severity == "problem" and "--undo --version 2" in found.advice
+    fleet.release("3")
+    assert check_rollouts(fleet)[0].severity == "problem" and not fleet.rollout(NAME).obstacle
+
+
+def test_a_drain_gives_up_on_an_agent_that_keeps_restarting(fleet):
+    loops, seen = DrainLoops(fleet), []
+    for number in range(2, 6):
+        fleet.report_agent("a", host="a", run=number)
+        seen.append(loops.hosts(fleet.drain("a")))
+    assert seen == [[], [], [], ["a"]]
+
+
+def test_a_push_gives_up_on_an_agent_that_keeps_restarting(fleet):
+    fleet.release("3")
+    fleet.keep("m@v3", 2)
+    waiting, steps = Waiting(fleet.copies("m@v3"), 0), []
+    for number in range(2, 6):
+        fleet.report_agent("a", host="a", run=number)
+        steps.append(waiting.next(fleet.copies("m@v3"), 0).step)
+    assert steps == [Step.WAIT] * 3 + [Step.ABORT]

@@ -1,0 +1,45 @@
+"""Says which servers and programs have left a rollout, and when it waits for one. Pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+
+from tracker_raft.client.results import Rollout
+from tracker_raft.protocol.presence import Presence
+from tracker_raft.protocol.releases import ReleaseState
+from tracker_raft.support.output.units import first_few
+
+
+def departures(found: Rollout) -> Iterator[str]:
+    """Name the absent servers, and the programs that have left other hosts, unescaped."""
+    absent, left = list[str](), defaultdict[str, list[str]](list)
+    for one in sorted(found.awaited, key=lambda one: one.host):
+        if one.presence == Presence.ABSENT:
+            absent.append(f"{one.host} (last: {', '.join(one.left)})" if one.left else one.host)
+        else:
+            for program in one.left:
+                left[program].append(one.host)
+    if absent:
+        yield f"no server runs on {first_few(absent)}"
+    if left:
+        ended = [f"{program} (on {first_few(hosts)})" for program, hosts in left.items()]
+        yield f"no longer running: {first_few(ended)}"
+
+
+def awaited_server(found: Rollout) -> str:
+    """Say where a server must start for the release to go on, or return empty text."""
+    release = found.release
+    if release is None or release.back or release.state is not ReleaseState.IN_PROGRESS:
+        return ""
+    servers = [one for one in found.awaited if one.server]
+    absent = [one for one in servers if one.presence == Presence.ABSENT]
+    if len(absent) < len(servers):
+        absent = [one for one in absent if one.down]
+        has_room = not found.at_once or len(absent) < found.at_once
+        if has_room or any(one.switching_s is not None for one in servers):
+            return ""
+    if not absent or found.unproven or found.blocked:
+        return ""
+    hosts = first_few(sorted(one.host for one in absent))
+    return f"waiting up to a minute for a server to start on {hosts}"
