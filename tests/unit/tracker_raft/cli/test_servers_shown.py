@@ -7,7 +7,7 @@ import pytest
 from played_fleet import run, start
 
 from peer.pushing.decisions import Step, Waiting
-from tracker_raft import BadRequest, Presence
+from tracker_raft import BadRequest, Presence, RolloutState
 from tracker_raft.admin.doctor.rollouts import check_rollouts
 from tracker_raft.client.drain_loops import DrainLoops
 from tracker_raft.client.verdict import judge
@@ -89,3 +89,14 @@ def test_a_push_gives_up_on_an_agent_that_keeps_restarting(fleet):
         fleet.report_agent("a", host="a", run=number)
         steps.append(waiting.next(fleet.copies("m@v3"), 0).step)
     assert steps == [Step.WAIT] * 3 + [Step.ABORT]
+
+
+@pytest.mark.parametrize(
+    "sick",
+    [{"state": RolloutState.FAILED}, {"state": RolloutState.WAITING, "keeps_restarting": True}],
+)
+def test_a_sick_host_without_a_server_fails_no_complete_release(fleet, sick):
+    found = fleet.rollout(NAME)
+    a, b = found.hosts
+    verdict = judge(replace(found, hosts=(a, replace(b, presence="absent", **sick))))
+    assert verdict[:3] == ("complete", "warning", "") and "reached b" in verdict.finding

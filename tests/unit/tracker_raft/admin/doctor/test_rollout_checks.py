@@ -22,9 +22,9 @@ FILE = FileRecord("a b;c", 3, bytes(32), 10, 100, 1 << 20)
 
 def test_the_finding_names_the_host_and_its_advice_can_be_pasted_into_a_shell() -> None:
     host = RolloutHost("p", "gpu1", RolloutState.FAILED, 100, 0, "mismatch", SwitchState.FAILED)
-    (found,) = diagnose_rollouts([Rollout("a b;c", FILE, (host,))])
+    (found,) = diagnose_rollouts([Rollout("a b;c", FILE, (host,), at_once=1, last_good=2, undo=2)])
     assert found.found == "a b;c v3 (failed): the switch to v3 failed on gpu1: mismatch"
-    assert "p2p-cluster rollout 'a b;c' --retry" in found.advice
+    assert "p2p-cluster rollout 'a b;c' --undo" in found.advice
 
 
 def test_a_large_fleet_does_not_displace_a_failure() -> None:
