@@ -54,6 +54,12 @@ class CrashLoops:
     def joined(self, worker: Worker) -> None:
         if worker.serves:
             self._bereft.pop(worker.parent, None)
+        if not (worker.is_bare or worker.parent):  # it has outlasted an agent
+            self._served.add(worker.program)
+
+    def has_served(self, worker: Worker, now_s: float) -> bool:
+        """Whether a worker's program is more than a passing script."""
+        return worker.program in self._served or _has_lasted(worker, now_s)
 
     def note_service(self) -> None:
         """Count the present programs as servers, because they have taken a turn."""
@@ -91,7 +97,7 @@ class CrashLoops:
         if series.times < CRASHES or any(_has_lasted(one, now_s) for one in own):
             return False
         others = (one for one in self._workers if one.program != kind[0])
-        is_beside = any(one.program in self._served or _has_lasted(one, now_s) for one in others)
+        is_beside = any(self.has_served(one, now_s) for one in others)
         if is_beside and kind[0] not in self._served:
             return False
         return min((one.joined_s for one in own), default=now_s) < series.last_s + AWAY_S

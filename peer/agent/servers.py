@@ -63,6 +63,8 @@ class Server:
         self._absent_s = now_s + AWAY_S * self._is_expected
         self._hurt_s = now_s if mark is Mark.LOST else None
         self._orders, self._switched_s = 0, now_s
+        self._bare_s = now_s
+        """When the server has begun, or last lost a worker that had a version."""
         self._start, self._held_s = Start.AT_ONCE, now_s
         self._spared: dict[str, Worker] = {}
         """The parents that wait for a child to try the version of the switch, by id."""
@@ -72,7 +74,8 @@ class Server:
     def admit(self, worker: Worker, now_s: float, start: Start = Start.AT_ONCE) -> None:
         """Give a worker its first order, and another one once the host has a version for it."""
         if is_new := worker.id not in self.workers:
-            self._has_served &= not self._is_absent(now_s)
+            if self._is_absent(now_s):
+                self._has_served, self._bare_s = False, now_s
             if not self.workers:
                 self._hold(start, now_s)
             self.workers[worker.id], worker.joined_s = worker, now_s
@@ -139,6 +142,7 @@ class Server:
         if self.workers.pop(worker.id, None) is None:
             return
         self._spared.pop(worker.id, None)
+        self._bare_s = now_s if worker.loaded else self._bare_s
         self._absent_s, others = now_s + GAP_S, self.workers.values()
         if all(one.program != worker.program for one in others):
             self.left[worker.program] = now_s
@@ -171,8 +175,12 @@ class Server:
         elif workers:
             self.left = {name: at_s for name, at_s in self.left.items() if at_s > self._switched_s}
             self._switched_s = now_s
-        self._trial = Trial(record, self.running, terms, workers, self._limit_s, now_s)
-        self._trial.has_hurt = is_return and self._is_expected  # the whole host died in its turn
+        are_known = (self._crashes.has_served(one, now_s) for one in workers)
+        has_served = any(are_known) or (self._is_expected and not self._is_absent(now_s))
+        self._trial = Trial(
+            record, self.running, terms, workers, self._limit_s, now_s, has_served=has_served
+        )
+        self._trial.has_hurt = is_return and has_served and not workers  # the whole host has died
         self._held_s = now_s
         parents = {one.parent for one in workers if one.serves and not terms.is_back}
         for worker in workers:
@@ -219,7 +227,8 @@ class Server:
         """Forget the harm of a switch once a worker has served for a moment."""
         if self._hurt_s is None or self._trial or self._crashes.on(self.running, now_s):
             return
-        since_s = [max(one.loaded_s, self._hurt_s) for one in self.workers.values() if one.loaded]
+        known = (one for one in self.workers.values() if self._crashes.has_served(one, now_s))
+        since_s = [max(one.loaded_s, self._hurt_s) for one in known if one.loaded]
         if any(now_s >= one + SOAK_S for one in since_s):
             self._hurt_s = None
 
@@ -240,6 +249,7 @@ class Server:
         is_absent = presence is Presence.ABSENT
         left = [name for name, at_s in self.left.items() if is_absent or now_s >= at_s + GAP_S]
         programs = {one.program for one in workers}.union(self.left).difference(left)
+        are_loading = all(one.loads and one.loaded is None for one in workers)
         return Sight(
             None if self._trial else self._evidence(good, presence, now_s),
             ServerReport(
@@ -247,6 +257,7 @@ class Server:
             ),
             is_lost=self._hurt_s is not None and not any(one.loaded for one in workers),
             is_unknown=not (workers or is_absent),
+            is_loading=bool(workers) and are_loading and now_s < self._bare_s + self._limit_s,
         )
 
     def _presence(self, good: FileRecord | None, now_s: float) -> Presence:

@@ -93,3 +93,6 @@ class Sight(NamedTuple):
     """Whether a switch has taken the server out of service."""
     is_unknown: bool = False
     """Whether there is no worker, but one may be about to connect."""
+    is_loading: bool = False
+    """Whether all workers are in their first load, so that their deaths say nothing of another
+    version."""

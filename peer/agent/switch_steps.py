@@ -54,6 +54,7 @@ from tracker_raft.errors import (
     Refused,
 )
 from tracker_raft.protocol.agents import MESSAGE_BYTES_MAX
+from tracker_raft.protocol.presence import Presence
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.turns import SwitchState, TurnStep
 
@@ -121,7 +122,8 @@ class SwitchSteps:
             case Step.RETRACT:
                 linked = entry.good or self._paths.record(reference)
                 self._note(reference, retracted(entry._replace(good=linked)))
-                why = "the rollout has halted" if name.turn.halted else "a server has started"
+                has_started = name.workers.report.presence == Presence.WAITING
+                why = "a server has started" if has_started else "the rollout has halted"
                 self._on_event(f"{reference}: {why}, so this host goes back to a proved version")
             case Step.NOTE:
                 assert name.workers.evidence is not None

@@ -237,9 +237,18 @@ def _must_recover(name: Name, entry: Entry) -> bool:
 
 def _must_retract(name: Name, entry: Entry) -> bool:
     """Return whether this host has no server, and has linked a version whose rollout has since
-    halted. Or its first workers wait for a proved version."""
-    if name.workers.report.presence == Presence.WAITING and entry.phase is Phase.IDLE:
-        return bool(name.running.version or entry.good) and not entry.failure
+    halted. Or its first workers wait for a proved version, or their crash loop has caused the
+    halt."""
+    presence, is_calm = (
+        name.workers.report.presence,
+        entry.phase is Phase.IDLE and not entry.failure,
+    )
+    if presence == Presence.WAITING:
+        return is_calm and bool(name.running.version or entry.good)
+    if presence == Presence.CRASHING and name.turn.undone:
+        return (
+            is_calm and is_same(entry.good, name.wanted) and name.turn.runs == name.running.version
+        )
     is_untried = entry.no_server and entry.phase is Phase.IDLE and is_same(entry.good, name.wanted)
     return is_untried and name.turn.halted
 
@@ -298,7 +307,9 @@ def is_superseded(step: Step, began: Name, name: Name) -> bool:
     if step is Step.RECOVER:  # the server is down already, and the new version may mend it
         return name.is_prepared and not is_same(entry.good, wanted)
     loads_other = entry.target is not None and entry.target.content != wanted.content
-    return entry.phase is Phase.SWITCHING and loads_other and goes_back(name)
+    may_soak = bool(name.turn.soak_s or name.workers.report.presence)
+    is_back = goes_back(name) or (may_soak and wanted.version == name.turn.proved)
+    return entry.phase is Phase.SWITCHING and loads_other and is_back
 
 
 def _is_obsolete(name: Name) -> bool:
@@ -346,8 +357,10 @@ def _are_workers_ready(name: Name, entry: Entry) -> bool:
     presence, terms = name.workers.report.presence, terms_of(name)
     if presence == Presence.WAITING and name.turn.proved:
         return terms.is_proved
-    has_verdict = presence == Presence.CRASHING and is_same(entry.good, name.wanted)
-    return not name.workers.is_unknown or terms.is_back or has_verdict
+    if presence == Presence.CRASHING:
+        return not name.workers.is_unknown or terms.is_back or is_same(entry.good, name.wanted)
+    is_other = name.wanted is not None and name.linked != name.wanted.content
+    return terms.is_back or not (name.workers.is_unknown or (name.workers.is_loading and is_other))
 
 
 def _release(name: Name) -> list[Step]:

@@ -31,7 +31,7 @@ that came meanwhile."""
 
 class Trial:
     """A switch from ``running`` to ``record``. ``workers`` is a view of the live workers, which
-    have ``limit_s`` for a load."""
+    have ``limit_s`` for a load. ``has_served`` is false if the host has at most a script."""
 
     def __init__(
         self,
@@ -41,6 +41,8 @@ class Trial:
         workers: Collection[Worker],
         limit_s: float,
         now_s: float,
+        *,
+        has_served: bool,
     ) -> None:
         self.record, self.terms, self.began_s = record, terms, now_s
         self.is_repeat = is_same(record, running)
@@ -50,9 +52,7 @@ class Trial:
         self.programs = set[str]()
         """The programs that have loaded the version."""
         self._workers, self._limit_s, self._soak_s = workers, limit_s, _soak_of(terms)
-        self._needs_worker = not (terms.is_proved or terms.is_back) and (
-            bool(workers) or not terms.may_be_empty
-        )
+        self._has_served, self._first = has_served, {one.program for one in workers}
         self._left_s = self._soaked_s = self._unserved_s = now_s
         self._latest_s = now_s + LOADS_MAX * limit_s + self._soak_s
 
@@ -65,10 +65,14 @@ class Trial:
             is_alone = all(one.program == worker.program for one in self._workers)
             self.failure = self.failure or (failure if is_alone else f"{worker.name}: {failure}")
             return
+        is_first = worker.program not in self.programs
         if worker.joined_s <= self.began_s or not self.programs:
             self._soaked_s = now_s + self._soak_s
         elif not self._is_served() and now_s < self._latest_s:
             self._soaked_s += now_s - self._unserved_s
+        if is_first:  # a passing script must not begin a long soak anew
+            own_s = self._soak_s if worker.program in self._first else min(self._soak_s, SOAK_S)
+            self._soaked_s = max(self._soaked_s, min(now_s + own_s, self._latest_s))
         self.programs.add(worker.program)
 
     def lost(self, worker: Worker, now_s: float, *, has_died: bool) -> None:
@@ -76,7 +80,9 @@ class Trial:
         if is_same(worker.loaded, self.record):
             self._unserved_s = now_s
         terms = self.terms
-        if not has_died or (terms.is_proved and (self.is_repeat or worker.loaded is None)):
+        if not has_died or (
+            terms.is_proved and (terms.is_back or self.is_repeat or not worker.loaded)
+        ):
             return
         self.has_hurt = True
         if not (self.failure or terms.is_back):
@@ -100,13 +106,14 @@ class Trial:
         return self._soaked_s if now_s < self._soaked_s else ""
 
     def _without_workers(self, now_s: float) -> str | float:
-        if not self._needs_worker:
+        terms = self.terms
+        if terms.is_proved or terms.is_back or (terms.may_be_empty and not self._has_served):
             return NO_SERVER
         away_s = min(AWAY_S, self._limit_s)
         if now_s < (until_s := self._left_s + away_s):
             return until_s
-        self.has_hurt = True
-        return f"its server has left in its turn, and no worker came back within {away_s:g} s"
+        self.has_hurt |= self._has_served
+        return f"its server was away for {away_s:g} s of its turn"
 
 
 def _soak_of(terms: Terms) -> float:

@@ -7,8 +7,8 @@ Rules
 * A reference that has had a worker has a server, also after a restart of the agent, until the
   operator retires it. A file in the store marks that (:class:`~peer.agent.servers.Mark`).
 * Workers prove nothing just after the agent has started, because further ones may connect.
-* The owner's shell command, if there is one, runs after the workers have succeeded. Its host is
-  not absent without workers, and the soak then follows the command.
+* The owner's shell command, if there is one, runs after the workers have succeeded. Unless it has
+  found no server, its host is not absent without workers, and the soak then follows the command.
 """
 
 from __future__ import annotations
@@ -67,6 +67,8 @@ class Workers:
         self._marked: dict[str, bytes] = {}
         """What each file in ``marks`` says."""
         self._names: Mapping[str, Name] | None = None
+        self._hooks = set[str]()
+        """The references whose shell command has last found no server of its own."""
         self._unmarked = Trouble(_log, "cannot record a server")
         self._is_closed = False
 
@@ -108,12 +110,17 @@ class Workers:
     def _shell_command(self, name: str) -> str | None:
         return None if self._shell is None else self._shell.command_for(name)
 
+    def _has_shell_server(self, name: str) -> bool:
+        return name not in self._hooks and self._shell_command(name) is not None
+
     def run(self, switch: Switch, cancel: Cancel) -> str | None:
         outcome = self._load(switch, cancel)
         shell = self._shell
         if outcome not in (None, NO_SERVER) or not (shell and shell.command_for(switch.name)):
             return outcome
-        if (last := shell.run(switch, cancel)) is None and outcome == NO_SERVER:
+        last = shell.run(switch, cancel)
+        (self._hooks.add if last == NO_SERVER else self._hooks.discard)(switch.name)
+        if last is None and outcome == NO_SERVER:
             self._soak(switch, cancel)
         return outcome if last == NO_SERVER else last
 
@@ -133,7 +140,7 @@ class Workers:
             assert switch.record is not None
             self._refresh(switch.name, server)
             terms = switch.terms
-            if self._shell_command(switch.name) and not self.sight(switch.name).is_unknown:
+            if self._has_shell_server(switch.name):
                 terms = terms._replace(may_be_empty=True)
             server.begin(switch.record, self._now_s(), terms, is_return=switch.is_return)
             outcome = "the switch was stopped"
@@ -173,9 +180,12 @@ class Workers:
             evidence = None
         if presence == Presence.SERVING and (entry is None or entry.no_server):
             presence = Presence.STARTING.value
-        if self._shell_command(reference):  # workers cannot show that its own server is up
+        if self._has_shell_server(reference):  # workers cannot show that its own server is up
             evidence = evidence if evidence is Evidence.DOWN else None
             presence = presence if seen.is_lost or presence == Presence.CRASHING else ""
+        name = (self._names or {}).get(reference)
+        if presence == Presence.ABSENT and name and name.turn.runs and name.turn.proved is None:
+            seen = seen._replace(is_lost=True)  # below cluster version 10, it can only be down
         return seen._replace(evidence=evidence, report=seen.report._replace(presence=presence))
 
     def follow(self, names: Mapping[str, Name]) -> None:
@@ -255,7 +265,7 @@ class Workers:
 
     def _start_of(self, worker: Worker, server: Server) -> Start:
         name = (self._names or {}).get(reference := worker.reference)
-        if name is None or self._shell_command(reference):
+        if name is None or self._has_shell_server(reference):
             return Start.AT_ONCE
         name = name._replace(entry=self._journal.get(reference))
         return start_for(name, server.running, is_bare=worker.is_bare)

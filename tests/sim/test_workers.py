@@ -7,6 +7,7 @@ import pytest
 
 from peer.agent import trial
 from peer.agent.crash_loops import YOUNG_S
+from peer.agent.switch_commands import NO_SERVER
 from peer.agent.worker import AWAY_S
 from tests.sim.fleet.turns import wait_until
 from tests.sim.losses.churn import run_month
@@ -41,8 +42,8 @@ def test_releases_go_on_while_servers_come_and_go(number):
 
 @pytest.fixture
 def fleet(tmp_path):
-    def make(hosts=1, at_once=1):
-        world = ends.enter_context(ServerWorld(tmp_path, hosts, at_once))
+    def make(hosts=1, at_once=1, **more):
+        world = ends.enter_context(ServerWorld(tmp_path, hosts, at_once, **more))
         return world, world.hosts["h0"]
 
     with ExitStack() as ends:
@@ -250,6 +251,8 @@ def test_a_crash_loop_after_its_turn_halts_a_rollout_that_still_runs(fleet):
     world.release("crashing")
     assert world.run(60, lambda: (host.processes or Process(host)) and world.rollout().halted)
     assert (world.row(host).presence, world.rollout().last_good) == ("crashing", 1)
+    assert world.run(30, lambda: (host.processes or Process(host)) and world.row(host).runs == 1)
+    assert world.run(10, lambda: not world.row(host).down) and world.rollout().halted
 
 
 def test_a_server_that_dies_in_a_rollback_does_not_reverse_it(fleet):
@@ -366,3 +369,63 @@ def test_a_worker_that_hangs_is_waited_for_once(fleet):
     assert world.run(6, lambda: world.row(host).down and world.row(host).retries)
     assert world.run(HANG_S, lambda: not world.row(host).down)
     assert host.processes[0].model.version == world.row(host).runs == 1
+
+
+def shell(outcome):
+    return SimpleNamespace(command_for=lambda _: "reload", run=lambda *_: outcome)
+
+
+def test_a_hook_that_exits_with_119_does_not_stand_for_absent_workers(fleet):
+    world, host = fleet()
+    host.workers._shell = shell(NO_SERVER)
+    stop_server(host)
+    world.run(5)
+    world.release("refused")
+    assert not world.run(AWAY_S + 5, lambda: world.rollout().is_complete)
+    assert world.rollout().unproven
+    new = Process(host)
+    assert world.run(20, lambda: world.rollout().halted) and new.tried == [1, 2]
+
+
+def test_a_script_that_closes_in_the_turn_of_a_shell_command_fails_nothing(fleet):
+    world, host = fleet()
+    host.workers._shell = shell(None)
+    stop_server(host)
+    script = Process(host, program="script")
+    world.release("good")
+    assert world.run(10, lambda: 2 in script.tried)
+    script.end(closes=True)
+    assert world.run(5, lambda: world.rollout().is_complete)
+
+
+def test_below_cluster_version_10_an_absent_server_is_down_and_halts_nothing(fleet):
+    world, host = fleet(3, 2, version=9)
+    stop_server(host)
+    assert world.run(10, lambda: world.row(host).down)
+    world.release("good")
+    assert world.run(40, lambda: world.rollout().last_good == 2)
+
+
+def test_new_code_that_dies_on_the_old_version_gets_the_new_one(fleet):
+    def is_complete():
+        process = host.processes[0] if host.processes else Process(host)
+        if process.tried == [1] and world.now_s() > process.loading[1] - 1:
+            process.end(closes=False)
+        return world.rollout().is_complete
+
+    world, host = fleet()
+    stop_server(host)
+    world.release("good")
+    world.run(5)
+    assert world.run(40, is_complete) and host.processes[0].tried == [2]
+
+
+@pytest.mark.parametrize("at_once", [1, 0])
+def test_a_rollback_ends_a_running_soak(fleet, at_once):
+    world, host = fleet(1, at_once)
+    world.operator.call(AddPlacement(REFERENCE, at_once=at_once, soak_ms=120_000))
+    world.release("good")
+    world.run(10)
+    world.operator.undo_rollout(REFERENCE)
+    assert world.run(6, lambda: world.rollout().is_complete)
+    assert host.processes[0].tried == [1, 2, 1]

@@ -173,8 +173,8 @@ class Process:
 class ServerWorld(World):
     """Each host has a server with one worker, which has loaded v1."""
 
-    def __init__(self, directory, hosts, at_once):
-        super().__init__(directory, [], NEWEST)
+    def __init__(self, directory, hosts, at_once, version=NEWEST):
+        super().__init__(directory, [], version)
         self.hosts = {f"h{at}": ServerHost(self, f"h{at}") for at in range(hosts)}
         self.at_once, self._numbers, self._reached = at_once, count(), defaultdict(set)
 

@@ -22,3 +22,21 @@ def test_a_soak_adds_up_the_times_in_which_any_worker_has_the_version(gap_s):
         outcomes.append(server.outcome(now_s + 1))
         server.lose(worker, now_s + 1, has_closed=True)
     assert outcomes.index("") == 3
+
+
+@pytest.mark.parametrize(("program", "ends_s"), [("a", 61), ("b", 119), ("script", 64)])
+def test_no_program_soaks_for_another(program, ends_s):
+    def started(program, now_s):
+        server.admit(
+            new := Worker(f"{program}{now_s}", "m", "1", lambda: None, program=program), now_s
+        )
+        return new
+
+    server = Server(600.0, 0.0)
+    a, b = started("a", 0), started("b", 0)
+    server.begin(SimpleNamespace(version=1, content=b"1"), 0, Terms(soak_s=60), is_return=False)
+    server.report(a, a.order.number, "", 1)
+    server.lose(b, 1, has_closed=True)
+    late = started(program, 58)
+    server.report(late, late.order.number, "", 59)
+    assert server.outcome(59) == ends_s

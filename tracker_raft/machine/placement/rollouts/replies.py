@@ -112,7 +112,7 @@ class RolloutReplies:
         if row is None:
             return hint
         own = latest_of(rollout.history, row.runs)
-        is_undone = own is not None and own.is_given_up and own is not rollout.release
+        is_undone = own and own.is_given_up and (own is not rollout.release or row.verdict)
         more = {"presence": row.presence, "programs": row.programs, "left": row.left}
         if proved and is_undone and row.runs != proved:
             hint["undone"] = True
@@ -337,7 +337,7 @@ def _view(rollout: Rollout, row: HostRow, now_ms: int) -> HostView:
         content=row.content,
         failure=(row.message, row.previous) if row.has_failed else None,
         is_held_back=is_held_back(rollout, row),
-        keeps_turn=row.has_turn,
+        keeps_turn=row.has_turn and (rollout.is_target(row.target) or not rollout.is_rollback),
         more=more,
     )
 

@@ -71,7 +71,7 @@ class Review:
         agent = self._agents.get(row.peer)
         may_come_back = agent is not None and agent.gone
         if is_member or may_come_back:
-            is_known = row.runs or row.has_command or row.replaced_ms
+            is_known = row.runs or row.has_command or row.replaced_ms or row.programs or row.left
             return row if is_known or not row.is_plain else None
         counts = row.is_down and not row.is_skipped and rollout.is_limited
         return row if counts or row.verdict or row.is_leaving or row.state == PARKED else None
@@ -122,7 +122,7 @@ class Review:
         """Whether all members run the target, or are skipped or absent, and not all are skipped."""
         if rollout.target is None or rollout.is_halted or (rollout.good and rollout.good.awaits_ms):
             return False
-        if rollout.busy:  # also a host that has fallen silent, and is no member any more
+        if rollout.busy > rollout.left_behind:  # also a silent host, which is no member any more
             return False
         while rollout.lacking:
             peer = rollout.lacking[-1]
@@ -163,8 +163,8 @@ def is_held_back(rollout: Rollout, row: HostRow | None) -> bool:
     runs_another = (
         row.is_exact and rollout.target is not None and row.runs != rollout.target.version
     )
-    is_sick = row.is_down and not row.is_absent
-    return row.state != IDLE or is_sick or bool(row.verdict) or runs_another
+    lacks_proof = row.runs != rollout.proved if row.is_absent else row.is_down
+    return row.state != IDLE or lacks_proof or bool(row.verdict) or runs_another
 
 
 def _is_absent(row: HostRow | None) -> bool:

@@ -224,8 +224,8 @@ class Rollout:
     def _begins_with_good(self, row: HostRow) -> bool:
         """Whether a host without a version must run the last good one before it tries the
         target."""
-        is_empty = row.presence in (Presence.WAITING, Presence.ABSENT) and not row.runs
-        return is_empty and not row.is_down and self.good is not None and not self.goes_back
+        waits = row.is_absent or (row.presence == Presence.WAITING and not row.is_down)
+        return waits and not row.runs and self.good is not None and not self.goes_back
 
     def is_due(self, row: HostRow, version: Version) -> bool:
         """Return whether the host with this row may ask to switch to ``version``."""
@@ -289,20 +289,27 @@ class Rollout:
         """Whether any number of new hosts may load this version at once."""
         return self.features.serving_hosts and self.is_good(version)
 
+    @property
+    def left_behind(self) -> int:
+        """How many busy hosts fell silent on a version from which the release goes back."""
+        others = (n for version, n in self.silent.items() if not self.is_target(version))
+        return sum(others) if self.is_rollback else 0
+
     def room(self) -> int:
         """Return how many more healthy hosts may begin to switch to the target, in a rollout with a
         limit."""
         if self.is_halted:
             return 0
         busy = self.busy - sum(n for version, n in self.starting.items() if self._is_safe(version))
-        if self.is_rollback:
-            busy -= sum(n for version, n in self.silent.items() if not self.is_target(version))
+        busy -= self.left_behind
         if self.goes_back or self.is_rollback:
             return max(self.limit - busy, 0)
         if self.has_judges:
             return max(self.limit - busy - self.lost, 0)
-        room = self.limit - busy - len(self.down)
-        first = (peer for peer in self.down if not self.rows[peer].is_absent)
+        rows = [self.rows[peer] for peer in self.down]
+        first = [row.peer for row in rows if not row.is_absent]
+        empty = sum(row.is_absent and row.runs > 0 and not row.has_successor for row in rows)
+        room = self.limit - busy - len(first) - empty
         if room <= 0 or any(self._members.is_member(self.name, peer) for peer in first):
             return 0
         return room

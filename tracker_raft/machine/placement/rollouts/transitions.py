@@ -139,10 +139,9 @@ def restarted(rollout: Rollout, row: HostRow, run: int) -> HostRow:
         return row.in_state(IDLE) if row.state in (QUEUED, PARKED) else row
     if row.run in (0, run):
         return row
-    # A host rolls back without asking, so the new process may be interrupted at once.
-    row = row._replace(
-        interruptions=row.interruptions + 1, run=run if row.state == RETURNING else 0
-    )
+    # An agent in a crash loop may never come to ask, and a host rolls back without asking.
+    counts = rollout.features.server_presence or row.state == RETURNING
+    row = row._replace(interruptions=row.interruptions + 1, run=run if counts else 0)
     if rollout.is_limited and row.interruptions >= INTERRUPTIONS_MAX:
         return taken_away(rollout, row, INTERRUPTED)
     return row

@@ -8,7 +8,7 @@ from tracker_raft.protocol import commands as ops
 
 
 def says(hosts, peer, presence, **more):
-    runs = hosts.running[peer]
+    runs = hosts.running.get(peer, 0)
     hosts.ok(ops.ReportRunning(peer, hosts.runs[peer], NAME, runs, presence=presence, **more))
 
 
@@ -132,8 +132,26 @@ def test_a_host_that_vanished_in_its_turn_leaves_room_for_a_rollback():
     hosts.switch("a")
     assert hosts.asks("b")
     hosts.lose("b")
-    hosts.tag(1)
+    hosts.release(1)
+    assert (hosts.rollout()["release"]["state"], hosts.row("b")["state"]) == ("complete", "gone")
+
+
+def test_a_first_release_that_killed_a_server_leaves_room_for_its_fix():
+    hosts = Hosts("", version=10)
+    for peer in "ab":
+        hosts.register(peer)
+    loses(hosts, "a")
+    hosts.tag(2)
+    assert hosts.asks("b")
+
+
+def test_an_agent_that_keeps_dying_before_it_asks_again_loses_its_turn():
+    hosts = Hosts("ab", version=10)
+    hosts.tag(2)
     assert hosts.asks("a")
+    for _ in range(3):
+        hosts.restart("a")
+    assert hosts.halted_at() == "a"
 
 
 def test_a_soak_outlasts_its_placement_and_a_restore():
