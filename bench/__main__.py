@@ -19,6 +19,7 @@ from bench.data.repair import repair
 from bench.data.rollout import rollout
 from bench.data.s3 import s3
 from bench.data.small import one, small
+from bench.month.command import month
 from bench.report.command import report
 from bench.swarm_sim.calibration import swarm_costs
 from bench.swarm_sim.run import swarm
@@ -59,6 +60,7 @@ main.add_command(delta)
 main.add_command(download)
 main.add_command(growth)
 main.add_command(mirror)
+main.add_command(month)
 main.add_command(origin)
 main.add_command(overload)
 main.add_command(paths)

@@ -16,8 +16,9 @@ from typing import Final
 import click
 
 from bench.harness import measure as harness
+from bench.harness.homes import Stopped
 from bench.year.calendar import library
-from bench.year.fleet import Fleet, Footprint, Stopped
+from bench.year.fleet import Fleet, Footprint
 
 PARTS: Final = 6
 BROKEN_EVERY: Final = 10

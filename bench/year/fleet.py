@@ -15,22 +15,17 @@ from typing import Final, NamedTuple
 
 import psutil
 
+from bench.harness.homes import COMMAND, Homes, Stopped
 from bench.harness.waiting import wait_until
 from bench.year.calendar import Calendar
 from bench.year.programs import REFERENCE, VERSION_BYTES
 from peer.store import ContentStore
 
-COMMAND: Final = str(Path(sys.executable).with_name("p2p-cluster"))
 SWITCH: Final = 'grep good "$P2P_SWITCH_PATH/label" > "$HOME/new" && mv "$HOME/new" "$HOME/serves"'
 DISK_BYTES: Final = 20 * VERSION_BYTES
 LARGE_DISK_BYTES: Final = 1 << 30
 SETTLED_VERSIONS: Final = 4
 """A server keeps the three versions of the policy, and may keep the way back."""
-PATIENCE_S: Final = 300.0
-
-
-class Stopped(Exception):
-    """The year cannot go on without an operator."""
 
 
 class Footprint(NamedTuple):
@@ -48,6 +43,7 @@ class Fleet:
     def __init__(self, top: Path) -> None:
         self._top, self._trackers = top, ("--data-dir", str(top / "trackers"))
         self._calendar = Calendar(top / "calendar")
+        self._homes = Homes(top, self._calendar.environment)
         self._running: dict[str, subprocess.Popen[str]] = {}
         self._numbers = itertools.count(1)
         self._servers: list[str] = []
@@ -122,7 +118,7 @@ class Fleet:
         program = sys.executable, "-m", "bench.year.programs"
         self._spawn("owner", *program, "owner", str(versions))
         wait_until((self._top / "owner/serves").exists, "the other versions are published")
-        environment = self._environment(crowded)
+        environment = self._homes.environment(crowded)
         subprocess.run([*program, "reader", str(versions)], env=environment, check=True)
         self._kill("owner")
         store = self._store(crowded)
@@ -153,32 +149,17 @@ class Fleet:
 
     # -- processes --------------------------------------------------------------------------------
 
-    def _environment(self, host: str) -> dict[str, str]:
-        (run := self._top / host / "run").mkdir(0o700, parents=True, exist_ok=True)
-        own = {"HOME": str(run.parent), "XDG_RUNTIME_DIR": str(run), "P2P_HOST_NAME": host}
-        own |= {key: os.environ[key] for key in ("PATH", "P2P_PORTS") if key in os.environ}
-        own["P2P_AGENT"] = str(run / "agent.sock")
-        return own | self._calendar.environment
-
     def _run(self, host: str, *words: str) -> str:
-        done = subprocess.run(
-            [COMMAND, *words],
-            env=self._environment(host),
-            cwd=self._top,
-            capture_output=True,
-            text=True,
-            timeout=PATIENCE_S,
-            check=False,
-        )
-        if done.returncode:
-            raise Stopped(f"{words[0]} failed on day {self._calendar.day}: {done.stderr}")
-        return done.stdout.strip()
+        try:
+            return self._homes.run(host, *words)
+        except Stopped as error:
+            raise Stopped(f"on day {self._calendar.day}, {error}") from None
 
     def _spawn(self, host: str, *words: str) -> None:
         with (self._top / f"{host}.log").open("a") as log:
             self._running[host] = subprocess.Popen(
                 words,
-                env=self._environment(host),
+                env=self._homes.environment(host),
                 cwd=self._top / host,
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE if host == "job" else log,
@@ -203,7 +184,7 @@ class Fleet:
 
     def _join(self, host: str, role: str) -> None:
         self._mount(host, DISK_BYTES)
-        self._run(host, "join", "--name", host, self._run("operator", "invite", "--as", role))
+        self._homes.join(host, role)
 
     def _add_server(self) -> None:
         self._servers.append(host := f"server{next(self._numbers)}")

@@ -10,6 +10,7 @@ import os
 import random
 import shlex
 import shutil
+from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
@@ -29,6 +30,7 @@ needs_containerd = pytest.mark.skipif(bool(containers.missing()), reason="contai
 needs_faketime = pytest.mark.skipif(
     not library() or os.geteuid() > 0, reason="needs libfaketime and root"
 )
+needs_uvicorn = pytest.mark.skipif(not find_spec("uvicorn"), reason="uvicorn is not installed")
 needs_py_spy = pytest.mark.skipif(not py_spy(), reason="py-spy is not installed")
 
 
@@ -53,6 +55,7 @@ RUNS = [
     run("failover --no-secure --faults 1 --kind kill --rival none", "tracker-raft kill"),
     slow("growth --contents 2 --placements 1 --runs 1 --seconds 0.5", "placing"),
     slow("mirror --hosts 2 --mb 1 --warm-mb 1 --no-direct", "agent_mib", needs_namespaces),
+    slow("month --days 2", "good releases", needs_uvicorn),
     run("one --runs 1 --rival none", "peer"),
     slow("origin --peers 3 --mb 6 --rate 3", "together"),
     run("overload --runs 1 --seconds 0.5 --connections 6 --nodes 1 --under-way 60", "4 x"),
