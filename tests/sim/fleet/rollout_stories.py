@@ -115,10 +115,10 @@ def no_selector_or_label_gets_around_the_limit(fleet):
     fleet.relabel(canary, "spare")
     fleet.unplace("zone=x")
     fleet.run(NOTICE_S)
-    fleet.release(CRASHES)
-    fleet.settle()
-    require(fleet.rollout().blocked, Promise.LIMIT, "the operator does not see what holds it up")
     require(fleet.serving(good) == rest, Promise.LIMIT, "a second server has tried it")
+    fleet.release(CRASHES)  # the canary no longer counts, and its limit still does
+    fleet.settle()
+    require(len(fleet.serving(good)) == 1, Promise.LIMIT, "not exactly one server has tried it")
 
 
 @story

@@ -100,10 +100,10 @@ def when_all_are_skipped(found: Rollout) -> str:
 
 def when_unproven(found: Rollout, *, has_absent: bool) -> str:
     start = "Start an agent with --on-switch for it, or restart the program that loads it"
-    again = _rollout(found, "--wait")
     if has_absent:
-        return f"Start a server, and the release goes on. Once it is up, {again} waits for the rest"
-    return f"{start}, then run {again}"
+        retire = quoted_command("agent", "--retire", found.name)
+        return f"Start a server, and the release goes on; if none is wanted, run {retire} there"
+    return f"{start}, then run {_rollout(found, '--wait')}"
 
 
 def _is_rollback(found: Rollout) -> bool:

@@ -13,8 +13,7 @@ The first of these that applies decides:
 8. Hosts are on their way, or a server restarts.
 9. The rollout is complete. The trackers record that in the entry that makes it so.
 
-Servers in a crash loop make each of these a problem. A host whose server is absent is only reported
-if it cannot fetch a release that is complete.
+Servers in a crash loop make each of these a problem.
 """
 
 from __future__ import annotations
@@ -98,7 +97,6 @@ def judge(found: Rollout, hosts: Tally | None = None) -> Verdict:
         or _without_hosts(found, hosts)
         or _held_up(found, hosts)
         or _unassigned(found, hosts)
-        or _only_absent_lack_it(found, hosts)
         or _crashing_agents(found)
         or _retried(found, hosts)
         or _unproven(found, hosts)
@@ -129,15 +127,6 @@ def _with_crashing_servers(verdict: Verdict, found: Rollout, hosts: Tally) -> Ve
     if verdict.status is Status.RUNNING:
         return verdict._replace(finding=why, cure=cures.while_replaced(found))
     return verdict._replace(finding="; ".join(filter(None, (why, verdict.finding))))
-
-
-def _only_absent_lack_it(found: Rollout, hosts: Tally) -> Verdict | None:
-    unfetched = {one.peer for one in hosts.first(Standing.UNFETCHED)}
-    sick = [one for one in hosts.absent if one.keeps_restarting or one.peer in unfetched]
-    if not (sick and _is_recorded(found)) or len(sick) < hosts.count(*ON_THE_WAY, *FAILED):
-        return None
-    finding = f"it has not reached {_where(sick, len(sick), ', where no server runs')}"
-    return Verdict(Status.COMPLETE, Severity.WARNING, "", finding, "See the agent's log there")
 
 
 def _crashing_agents(found: Rollout) -> Verdict | None:

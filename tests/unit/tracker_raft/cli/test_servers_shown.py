@@ -95,8 +95,8 @@ def test_a_push_gives_up_on_an_agent_that_keeps_restarting(fleet):
     "sick",
     [{"state": RolloutState.FAILED}, {"state": RolloutState.WAITING, "keeps_restarting": True}],
 )
-def test_a_sick_host_without_a_server_fails_no_complete_release(fleet, sick):
+def test_a_sick_host_without_a_server_fails_the_wait_because_its_jobs_lack_it(fleet, sick):
     found = fleet.rollout(NAME)
     a, b = found.hosts
     verdict = judge(replace(found, hosts=(a, replace(b, presence="absent", **sick))))
-    assert verdict[:3] == ("complete", "warning", "") and "reached b" in verdict.finding
+    assert verdict.obstacle and verdict.culprit.host == "b"
