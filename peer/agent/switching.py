@@ -239,10 +239,8 @@ def _must_retract(name: Name, entry: Entry) -> bool:
     """Return whether this host has no server, and has linked a version whose rollout has since
     halted. Or its first workers wait for a proved version, or their crash loop has caused the
     halt."""
-    presence, is_calm = (
-        name.workers.report.presence,
-        entry.phase is Phase.IDLE and not entry.failure,
-    )
+    presence = name.workers.report.presence
+    is_calm = entry.phase is Phase.IDLE and not entry.failure
     if presence == Presence.WAITING:
         return is_calm and bool(name.running.version or entry.good)
     if presence == Presence.CRASHING and name.turn.undone:

@@ -86,9 +86,17 @@ class Trial:
             return
         self.has_hurt = True
         if not (self.failure or terms.is_back):
-            when = " in load()" if worker.verdict is None else " just after load()"
-            is_ordered = is_same(worker.order.record, self.record)
-            self.failure = f"{worker.name} has died{when if is_ordered else ''}"
+            self.failure = self._death_of(worker, now_s)
+
+    def _death_of(self, worker: Worker, now_s: float) -> str:
+        text = f"{worker.name} has died"
+        if is_same(worker.loaded, self.record):
+            text += f" {now_s - worker.loaded_s:.0f} s after load()"
+        elif is_same(worker.order.record, self.record):
+            text += " in load()"
+        if self._workers and all(one.program != worker.program for one in self._workers):
+            text += ". A program that is no server should follow with fresh=True"
+        return text
 
     def outcome(self, now_s: float) -> str | float:
         """Return the time until which the switch waits, or else how it has ended: with empty text,

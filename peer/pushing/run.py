@@ -63,6 +63,7 @@ from peer.transfer.delta import pushed_files
 from peer.transfer.download import time_limits
 from peer.transfer.download.downloader import Cancelled
 from tracker_raft.client import AgentRecord, Rollout, Undone
+from tracker_raft.client.absences import lost_servers
 from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.calls.waiting import OUTAGE_S, Waiter, is_unreachable, note_outage
 from tracker_raft.client.features import Feature, if_supported, supports
@@ -536,6 +537,7 @@ class Push:
                 else:
                     restored += 1
                     said.append(f"The hosts of {done.name} run v{done.file.version}")
+                    said += filter(None, map(lost_servers, waiter.rollouts))
                 way_back += waiter.rollouts
         except Cancelled as error:
             look = quoted_command("rollout", failed.name)

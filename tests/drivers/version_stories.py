@@ -681,6 +681,13 @@ def rollback_beside_a_gone_server(log):
     log.write(ops.Tag("m", "stable", 2))
 
 
+@story(9)
+def agent_keeps_restarting_in_its_turn(log):
+    log.serve("a")
+    log.say("a", 2, "ask")
+    log.write(*(ops.RegisterAgent("a", "a", run=run) for run in (2, 3, 4)))
+
+
 @story(5)
 def another_host_has_the_release(log):
     log.serve("a", copies=1)

@@ -66,7 +66,7 @@ def test_it_finds_the_faults_of_cluster_version_6_by_a_shortest_trace(name, prom
         ("asked", " and not is_halted", "", "lost-reply", "begins to load v2, which has halted"),
         (
             "restarted",
-            "run=run if row.state == RETURNING else 0",
+            "run=run if counts else 0",
             "run=0",
             "interrupted",
             "keeps its turn after three interruptions",

@@ -294,7 +294,7 @@ def test_a_version_that_kills_a_worker_just_after_its_load_halts_the_rollout(fle
     world, _ = fleet(2)
     world.release("fatal")
     assert world.run(20, lambda: world.rollout().halted)
-    assert "just after load()" in world.rollout().halted.message
+    assert " s after load()" in world.rollout().halted.message
     assert sum(len(one.processes) for one in world.hosts.values()) == 1
 
 

@@ -27,6 +27,12 @@ def departures(found: Rollout) -> Iterator[str]:
         yield f"no longer running: {first_few(ended)}"
 
 
+def lost_servers(found: Rollout) -> str:
+    """Name the servers that a release has taken out of service, or return empty text."""
+    lost = sorted(o.host for o in found.awaited if o.down and o.presence == Presence.ABSENT)
+    return f"The server on {first_few(lost)} is down until it is started again" if lost else ""
+
+
 def awaited_server(found: Rollout) -> str:
     """Say where a server must start for the release to go on, or return empty text."""
     release = found.release

@@ -7,6 +7,7 @@ Rules
 * Until then it ends when the :mod:`~tracker_raft.client.verdict` is complete or has an obstacle.
 * A failed fetch that predates the wait ends nothing until that host has tried again.
 * An agent in a :mod:`crash loop <tracker_raft.client.crash_loops>` is an obstacle.
+* An absent server is none at first, because the command before the wait may have started it.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from collections import Counter
 from collections.abc import Iterable
 from dataclasses import replace
 from enum import StrEnum
+from typing import Final
 
 from tracker_raft.client.crash_loops import CrashLoops
 from tracker_raft.client.old_failures import ADMITTED_S, OldFailures
@@ -31,6 +33,9 @@ from tracker_raft.protocol.releases import ReleaseState
 from tracker_raft.protocol.turns import SwitchState
 from tracker_raft.support.output.escape import shown
 from tracker_raft.support.output.hints import quoted_command
+
+START_S: Final = 20.0
+"""How long a server may take from its start until it follows."""
 
 
 class WaitFailure(StrEnum):
@@ -78,6 +83,7 @@ class Wait:
         self._is_strict = is_strict
         self._old = OldFailures(found.hosts if is_strict else (), now_s, ADMITTED_S)
         self._loops = CrashLoops(_works)
+        self._began_s = now_s
         self.version = version
         self.file: FileRecord | None = None
         """The record of the awaited version. It is None until the wait has seen the reference name
@@ -90,6 +96,9 @@ class Wait:
         if looping := {one.peer for one in self._loops.among(found.awaited)}:
             hosts = (replace(one, keeps_restarting=one.peer in looping) for one in found.hosts)
             found = replace(found, hosts=tuple(hosts))
+        is_early = self._is_strict and now_s < self._began_s + START_S
+        if is_early and any(one.presence == Presence.ABSENT for one in found.awaited):
+            found = replace(found, unproven=False, blocked=None)
         self.found = found
         if self.file is None and found.file and self.version in (None, found.file.version):
             self.file, self.version = found.file, found.file.version  # late, at an origin

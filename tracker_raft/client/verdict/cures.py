@@ -10,6 +10,7 @@ from tracker_raft.client.verdict.tally import NAMED_MAX
 from tracker_raft.protocol.failure_codes import FailureCode
 from tracker_raft.protocol.fields import split_reference
 from tracker_raft.protocol.placed_repos import repo_url
+from tracker_raft.protocol.presence import Presence
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.units import first_few
 
@@ -32,7 +33,8 @@ def after_failure(found: Rollout, failures: Sequence[Culprit]) -> list[str]:
     """Advise on failed switches that no host tries again. The best step comes first."""
     back, retry = _way_back(found, failures), f"To try again, run {_retry(found)}"
     steps = [back, retry]
-    if _is_rollback(found):  # the version has worked before
+    crashes = any(one.presence == Presence.CRASHING for one in found.hosts)
+    if _is_rollback(found) and not crashes:  # the version has worked before
         steps = [f"Repair {named(failures)}, then run {_retry(found)}", back]
     if found.halted and _can_skip(found, failures):
         skip = f"If the host is at fault and not the version, run {_skip(found, failures)}"
@@ -60,7 +62,8 @@ def while_lost(found: Rollout, hosts: Sequence[Culprit]) -> str:
 def while_servers_crash(found: Rollout, hosts: Sequence[RolloutHost]) -> str:
     """Advise on servers that crash on the present version."""
     if _is_rollback(found):
-        return f"This version has worked before, so see the server's log on {named(hosts)}"
+        back = _way_back(found, hosts)
+        return f"The server's log on {named(hosts)} shows whether the version is at fault. {back}"
     return _way_back(found, hosts)
 
 

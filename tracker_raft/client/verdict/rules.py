@@ -32,6 +32,7 @@ from tracker_raft.client.verdict.tally import (
     UNCOUNTED,
     Standing,
     Tally,
+    standing_of,
 )
 from tracker_raft.protocol.presence import Presence
 from tracker_raft.protocol.releases import ReleaseState
@@ -211,16 +212,19 @@ def _retried(found: Rollout, hosts: Tally) -> Verdict | None:
     refusing, retrying = hosts.first(Standing.REFUSING), hosts.first(Standing.RETRYING)
     first, is_final = (refusing or retrying or failed)[0], not hosts.count(*ON_THE_WAY)
     obstacle = _share_failed(hosts) + (f": {_failed_to_switch(retrying[0])}" if retrying else "")
-    finding = _share_failed(hosts) + _failed(hosts, *RETRIED)
+    finding = f"{_share_failed(hosts)}: {_where(failed, hosts.count(*RETRIED))}"
     cure = cures.SWITCH_RETRIED if retrying else cures.after_failed_fetch(first)
     if refusing:
         is_final, cure = True, cures.after_refusal(found)
     elif is_final and found.file and hosts.count(*RETRIED) == hosts.count(Standing.RETRYING):
         version, ready = found.file.version, hosts.count(Standing.READY)
+        ready -= sum(standing_of(one) is Standing.READY for one in hosts.absent)
         runs = f"v{version} runs on {ready} of {len(hosts)} hosts, but"
         where = _where(retrying, hosts.count(Standing.RETRYING))
         finding = f"{runs if ready else f'no host runs v{version}:'} the switch failed on {where}"
         cure = cures.while_retrying(found, retrying, are_all=not ready)
+        if not ready and all(one.programs for one in retrying):  # every server refuses it
+            cure = cures.to_give_up(found) or cure
     obstacle = obstacle if is_final else ""
     return Verdict(Status.FAILED, Severity.WARNING, obstacle, finding, cure, first)
 

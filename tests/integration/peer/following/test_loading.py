@@ -295,9 +295,10 @@ class TestUnderAnAgent:
             pushing = pool.submit(publisher.release, "poison")
             worker.wait()
             wait_until(lambda: publisher.host.client.rollout("m@stable").halted, "it halts")
-            with run() as again:  # the other program does not answer for it
+            with run() as again:
                 assert again.stdout.readline() == b"1\n"
-                assert f"process {worker.pid} has died in load" in str(pushing.exception())
+                said = str(pushing.exception())
+                assert f"process {worker.pid} (" in said and "has died in load" in said
                 assert pushing.exception().is_restored
         assert other.text == "one"
 

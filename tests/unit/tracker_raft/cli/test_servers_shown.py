@@ -9,7 +9,9 @@ from played_fleet import run, start
 from peer.pushing.decisions import Step, Waiting
 from tracker_raft import BadRequest, Presence, RolloutState
 from tracker_raft.admin.doctor.rollouts import check_rollouts
+from tracker_raft.client.absences import lost_servers
 from tracker_raft.client.drain_loops import DrainLoops
+from tracker_raft.client.rollout_wait import START_S, Wait
 from tracker_raft.client.verdict import judge
 from tracker_raft.protocol.presence import ServerReport
 
@@ -60,6 +62,16 @@ def test_a_release_without_servers_says_whom_it_awaits(fleet):
     assert "for a server to start on a, b" in run("rollout", NAME).stdout
     verdict = judge(replace(fleet.rollout(NAME), unproven=True))
     assert "no server runs on a, b" in verdict.obstacle and not verdict.is_failure
+    wait = Wait(found := replace(fleet.rollout(NAME), unproven=True), 0.0)
+    assert not wait.obstacle and not wait.is_complete, "a server may just have been started"
+    wait.update(found, START_S)
+    assert wait.obstacle == verdict.obstacle
+
+
+def test_only_a_server_that_a_release_has_killed_is_called_down(fleet):
+    for peer in "ab":
+        fleet.report_running(peer, 1, NAME, 2, down=peer == "b", server=ABSENT)
+    assert "server on b is down" in lost_servers(fleet.rollout(NAME))
 
 
 @pytest.mark.parametrize("down", [False, True])

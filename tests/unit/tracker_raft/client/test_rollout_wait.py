@@ -161,7 +161,7 @@ def test_the_error_quotes_the_message_of_each_failed_host():
     messages = {"a": "no room", "b": "no peer", "c": "no room"}
     hosts = [RolloutHost(one, one, RolloutState.FAILED, message=messages[one]) for one in messages]
     error = failure(Scripted(rollout(SWITCHING), rollout(*hosts)))
-    assert "3 of 3 hosts failed (failed: a, c (no room); b (no peer))" in str(error)
+    assert "3 of 3 hosts failed: a, c (no room); b (no peer)" in str(error)
 
 
 def test_a_missing_mirror_is_not_left_to_a_retry():
