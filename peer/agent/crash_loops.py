@@ -9,10 +9,12 @@ Rules
   connects, they die too fast for that.
 * A script that is run again and again is no loop. So beside a program that has served, only
   another such program counts.
+* A version is *suspect* once a program has died on it twice outside a turn, however late.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection
 from typing import Final, NamedTuple
 
@@ -23,22 +25,30 @@ from tracker_raft.protocol.commands import FileRecord
 YOUNG_S: Final = 30.0
 CRASHES: Final = 3
 """A loop begins with this many deaths in a row, each within ``YOUNG_S`` of a load."""
+SUSPECT_DEATHS: Final = 2
 
 
 class _Series(NamedTuple):
-    version: FileRecord | None = None
     times: int = 0
-    counted_s: float = 0.0
-    last_s: float = 0.0
+    """The early deaths in a row."""
+    ever: int = 0
+    """All deaths outside a turn."""
+    counted_s: float = -math.inf
+    last_s: float = -math.inf
 
-    def after(self, worker: Worker, now_s: float) -> _Series:
+    def after(self, worker: Worker, now_s: float, *, in_turn: bool) -> _Series:
+        is_further = worker.joined_s >= self.counted_s
+        ever = self.ever + (is_further and not in_turn)
         if _has_lasted(worker, now_s):
-            return _Series(worker.version, 0, now_s, now_s)
-        if not is_same(self.version, worker.version) or worker.joined_s >= self.last_s + AWAY_S:
-            return _Series(worker.version, 1, now_s, now_s)
-        if worker.joined_s < self.counted_s:
+            return _Series(0, ever, now_s, now_s)
+        if not is_further:
             return self._replace(last_s=now_s)
-        return _Series(self.version, self.times + 1, now_s, now_s)
+        times = self.times if worker.joined_s < self.last_s + AWAY_S else 0
+        return _Series(times + 1, ever, now_s, now_s)
+
+
+_Key = tuple[int, str, bool]
+"""The number of a version, a program, and whether its workers are serving children."""
 
 
 class CrashLoops:
@@ -46,7 +56,7 @@ class CrashLoops:
 
     def __init__(self, workers: Collection[Worker]) -> None:
         self._workers = workers
-        self._series: dict[tuple[str, bool], _Series] = {}
+        self._series: dict[_Key, _Series] = {}
         self._served = set[str]()
         self._bereft: dict[str, tuple[FileRecord | None, float]] = {}
         """For each parent whose last serving child has died, that child's version and the time."""
@@ -61,17 +71,30 @@ class CrashLoops:
         """Whether a worker's program is more than a passing script."""
         return worker.program in self._served or _has_lasted(worker, now_s)
 
-    def note_service(self) -> None:
-        """Count the present programs as servers, because they have taken a turn."""
-        self._served.update(one.program for one in self._workers)
+    def before_switch(self, now_s: float) -> None:
+        """Close the loops that have ended, because a load makes their last workers young again."""
+        for key, one in self._series.items():
+            if one.times >= CRASHES and not self._goes_on(key, now_s):
+                self._series[key] = one._replace(times=0)
 
-    def left(self, worker: Worker, now_s: float, *, has_died: bool) -> None:
+    def switched(self, record: FileRecord) -> None:
+        """Count the present programs as servers, and forget the deaths on other versions."""
+        self._served.update(one.program for one in self._workers)
+        self._series = {key: one for key, one in self._series.items() if key[0] == record.version}
+        self._bereft = {key: one for key, one in self._bereft.items() if is_same(one[0], record)}
+
+    def is_suspect(self, version: FileRecord | None, worker: Worker, now_s: float) -> bool:
+        series = self._series.get(_key(version, worker), _Series())
+        return series.ever >= SUSPECT_DEATHS or bool(self.on(version, now_s))
+
+    def left(self, worker: Worker, now_s: float, *, has_died: bool, in_turn: bool) -> None:
         self._bereft.pop(worker.process, None)
         if _has_lasted(worker, now_s):
             self._served.add(worker.program)
         if not has_died or worker.version is None:
             return
-        self._series[worker.kind] = self._series.get(worker.kind, _Series()).after(worker, now_s)
+        before = self._series.get(key := _key(worker.version, worker), _Series())
+        self._series[key] = before.after(worker, now_s, in_turn=in_turn)
         has_sibling = any(one.serves and one.parent == worker.parent for one in self._workers)
         has_parent = any(one.process == worker.parent for one in self._workers)
         if worker.serves and has_parent and not has_sibling:
@@ -81,8 +104,8 @@ class CrashLoops:
         """Describe the crash loop on ``version``, or return empty text."""
         if version is None:
             return ""
-        kinds = (kind for kind, one in self._series.items() if is_same(one.version, version))
-        programs = [kind[0] for kind in kinds if self._goes_on(kind, now_s)]
+        keys = (key for key in self._series if key[0] == version.version)
+        programs = [key[1] for key in keys if self._goes_on(key, now_s)]
         for parent in self._workers:
             lost, since_s = self._bereft.get(parent.process, (None, now_s))
             if is_same(lost, version) and now_s >= since_s + AWAY_S:
@@ -91,16 +114,20 @@ class CrashLoops:
             return ""
         return f"the workers of {programs[0] or 'its server'} keep dying on v{version.version}"
 
-    def _goes_on(self, kind: tuple[str, bool], now_s: float) -> bool:
-        series = self._series[kind]
-        own = [o for o in self._workers if o.kind == kind and is_same(o.version, series.version)]
+    def _goes_on(self, key: _Key, now_s: float) -> bool:
+        series, program = self._series[key], key[1]
+        own = [one for one in self._workers if _key(one.version, one) == key]
         if series.times < CRASHES or any(_has_lasted(one, now_s) for one in own):
             return False
-        others = (one for one in self._workers if one.program != kind[0])
+        others = (one for one in self._workers if one.program != program)
         is_beside = any(self.has_served(one, now_s) for one in others)
-        if is_beside and kind[0] not in self._served:
+        if is_beside and program not in self._served:
             return False
         return min((one.joined_s for one in own), default=now_s) < series.last_s + AWAY_S
+
+
+def _key(version: FileRecord | None, worker: Worker) -> _Key:
+    return 0 if version is None else version.version, worker.program, worker.serves
 
 
 def _has_lasted(worker: Worker, now_s: float) -> bool:

@@ -108,8 +108,9 @@ class Server:
         trial = self._trial
         self._orders, record = self._orders + 1, self.running if trial is None else trial.record
         is_back = trial is not None and trial.terms.is_back
-        is_usable = is_awaited and not is_back and not self._crashes.on(self.running, now_s)
-        first = self.running if is_usable else record
+        is_unfit = is_back or self._crashes.is_suspect(self.running, worker, now_s)
+        first = self.running if is_awaited and not is_unfit else record
+        worker.first = worker.first or first or record
         worker.order = Order(worker.id, self._orders, record, trial is not None, first)
         worker.verdict, worker.is_awaited = None, is_awaited
         if worker.loads is None and record is not None:
@@ -150,11 +151,10 @@ class Server:
             child.is_left_over = True
         is_helper = not worker.serves and any(one.process == worker.parent for one in others)
         has_died = not (has_closed or is_helper or worker.is_left_over)
-        self._crashes.left(worker, now_s, has_died=has_died)
+        self._crashes.left(worker, now_s, has_died=has_died, in_turn=self._trial is not None)
         if (trial := self._trial) is not None:
-            had_old = is_same(worker.loaded, self.running) or worker.joined_s <= trial.began_s
-            is_old_fault = had_old and worker.loads and self._crashes.on(self.running, now_s)
-            trial.lost(worker, now_s, has_died=has_died and not is_old_fault)
+            is_suspect = self._crashes.is_suspect(worker.version, worker, now_s)
+            trial.lost(worker, now_s, has_died=has_died, had_suspect=is_suspect)
             siblings = (one for one in others if one.serves and one.parent == worker.parent)
             if all(one.joined_s > trial.began_s for one in siblings):
                 self._order_parent(worker, now_s)
@@ -170,6 +170,7 @@ class Server:
     def begin(self, record: FileRecord, now_s: float, terms: Terms, *, is_return: bool) -> None:
         workers = self.workers.values()
         self._recover(now_s)
+        self._crashes.before_switch(now_s)
         if is_return:
             self.running, terms = record, terms._replace(is_back=True)
         elif workers:
@@ -205,11 +206,11 @@ class Server:
         trial, self._trial = self._trial, None
         assert trial is not None
         self._spared.clear()
-        if trial.has_hurt:
+        if trial.has_hurt and (trial.terms.is_back or not has_succeeded):
             self._hurt_s = now_s
         if has_succeeded:
             self.running = trial.record
-            self._crashes.note_service()
+            self._crashes.switched(trial.record)
 
     def _hanging(self, now_s: float) -> str:
         for one in self.workers.values():

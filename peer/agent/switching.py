@@ -274,7 +274,9 @@ def terms_of(name: Name) -> Terms:
         is_proved = is_back = goes_back(name)
     else:
         is_proved = version == turn.proved
-        is_back = is_proved and (turn.undone or version < name.running.version)
+        has_its_files = name.wanted is not None and name.linked == name.wanted.content
+        is_republished = has_its_files and 0 < name.running.version < version
+        is_back = is_proved and (turn.undone or is_republished or version < name.running.version)
     is_absent = turn.server.presence == Presence.ABSENT
     return Terms(turn.paced, turn.soak_s, is_proved, is_back, may_be_empty=is_absent)
 

@@ -6,6 +6,7 @@ Rules
 * A recycled worker does not restart the soak. The soak only pauses while no worker has the version.
 * It fails as soon as a worker raises an error or dies, or when the host has been without a worker
   for a while. A worker that closes has no say.
+* The death of a worker that still had a suspect version counts only if no other takes its place.
 * A version that servers have proved needs no worker, and no soak.
 * No death fails a way back, because the version that the host leaves may have caused it.
 """
@@ -54,6 +55,9 @@ class Trial:
         self._workers, self._limit_s, self._soak_s = workers, limit_s, _soak_of(terms)
         self._has_served, self._first = has_served, {one.program for one in workers}
         self._left_s = self._soaked_s = self._unserved_s = now_s
+        self._owed: dict[str, tuple[float, str]] = {}
+        """For each program, when a worker has died with a suspect version, and the failure if none
+        takes its place."""
         self._latest_s = now_s + LOADS_MAX * limit_s + self._soak_s
 
     def _is_served(self) -> bool:
@@ -74,18 +78,23 @@ class Trial:
             own_s = self._soak_s if worker.program in self._first else min(self._soak_s, SOAK_S)
             self._soaked_s = max(self._soaked_s, min(now_s + own_s, self._latest_s))
         self.programs.add(worker.program)
+        if worker.joined_s > self.began_s:
+            self._owed.pop(worker.program, None)
 
-    def lost(self, worker: Worker, now_s: float, *, has_died: bool) -> None:
+    def lost(self, worker: Worker, now_s: float, *, has_died: bool, had_suspect: bool) -> None:
         self._left_s = now_s
         if is_same(worker.loaded, self.record):
             self._unserved_s = now_s
         terms = self.terms
-        if not has_died or (
-            terms.is_proved and (terms.is_back or self.is_repeat or not worker.loaded)
-        ):
+        is_harmless = terms.is_proved and (terms.is_back or self.is_repeat or not worker.loaded)
+        if not has_died or is_harmless:
             return
         self.has_hurt = True
-        if not (self.failure or terms.is_back):
+        if self.failure or terms.is_back:
+            return
+        if had_suspect and not is_same(worker.version, self.record):
+            self._owed.setdefault(worker.program, (now_s, self._death_of(worker, now_s)))
+        else:
             self.failure = self._death_of(worker, now_s)
 
     def _death_of(self, worker: Worker, now_s: float) -> str:
@@ -105,12 +114,15 @@ class Trial:
             return self.failure
         if not self._workers:
             return self._without_workers(now_s)
-        is_served = self._is_served()
+        is_served = self._is_served() and not self._owed
         due_s = [o.loads[1] for o in self._workers if o.loads and (o.is_awaited or not is_served)]
         if due_s and now_s >= self._latest_s:
             return f"new workers were still loading after {LOADS_MAX * self._limit_s:g} s"
         if due_s:
             return min(*due_s, self._latest_s)
+        if self._owed:
+            died_s, failure = min(self._owed.values())
+            return died_s + AWAY_S if now_s < died_s + AWAY_S else failure
         return self._soaked_s if now_s < self._soaked_s else ""
 
     def _without_workers(self, now_s: float) -> str | float:

@@ -34,6 +34,8 @@ class Worker:
     verdict: str | None = None
     """Why its order has failed. Empty text is a success, and None means no answer yet."""
     loaded: FileRecord | None = None
+    first: FileRecord | None = None
+    """The version with which it was told to begin."""
     joined_s: float = 0.0
     loaded_s: float = 0.0
     loads: tuple[int, float] | None = None
@@ -42,14 +44,10 @@ class Worker:
     """Whether a server has forked it as its worker, so that it closes when it ends on purpose."""
 
     @property
-    def kind(self) -> tuple[str, bool]:
-        return self.program, self.serves
-
-    @property
     def name(self) -> str:
         return f"process {self.process}" + (f" ({self.program})" if self.program else "")
 
     @property
     def version(self) -> FileRecord | None:
         """The version that it has, or else the first one that it loads."""
-        return self.loaded or self.order.running or self.order.record
+        return self.loaded or self.first

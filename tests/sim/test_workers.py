@@ -15,6 +15,7 @@ from tests.sim.losses.seeded import search
 from tests.sim.losses.workers import (
     HANG_S,
     LIMIT_S,
+    LIVES_S,
     REFERENCE,
     SLOW_S,
     Process,
@@ -429,3 +430,38 @@ def test_a_rollback_ends_a_running_soak(fleet, at_once):
     world.operator.undo_rollout(REFERENCE)
     assert world.run(6, lambda: world.rollout().is_complete)
     assert host.processes[0].tried == [1, 2, 1]
+
+
+def supervise(world, seconds, until):
+    hosts = world.hosts.values()
+    return world.run(seconds, lambda: all(o.processes or Process(o) for o in hosts) and until())
+
+
+def test_all_crashing_hosts_return_after_a_halt_and_a_retry_starts_afresh(fleet, monkeypatch):
+    world, _ = fleet(6)
+    world.release("crashing")
+    assert supervise(world, 60, lambda: world.rollout().halted)
+    assert supervise(
+        world, 60, lambda: {(o.runs, o.down) for o in world.rollout().hosts} == {(1, False)}
+    )
+    monkeypatch.delitem(LIVES_S, "crashing")
+    world.operator.retry_rollout(REFERENCE)
+    assert supervise(world, 70, lambda: world.rollout().is_complete)
+
+
+@pytest.mark.parametrize("is_replaced", [True, False])
+def test_a_fix_is_not_blamed_for_a_death_that_the_old_version_causes(fleet, is_replaced):
+    world, host = fleet()
+    worker, _ = host.processes[0], Process(host, program="other")
+    for _ in range(2):
+        worker.end(closes=False)
+        worker = Process(host)
+        world.run(YOUNG_S + 5)
+    world.release("good")
+    assert world.run(10, lambda: worker.loading)
+    worker.end(closes=False)
+    world.run(10)
+    if is_replaced:
+        Process(host)
+    assert world.run(AWAY_S, lambda: world.rollout().is_complete or world.rollout().halted)
+    assert world.rollout().is_complete == is_replaced

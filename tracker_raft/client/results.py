@@ -164,7 +164,7 @@ class Turn(AsJson):
     """The last version that servers have proved and nobody has undone, or 0 for none. None means
     that the trackers know of no server, or that the cluster is below version 10."""
     undone: bool = False
-    """Whether the reference has given up the version :attr:`runs`, or this host has halted it."""
+    """Whether the version :attr:`runs` was given up, or has halted and fails on this host."""
     soak_s: float | None = None
     """The soak of the placement, or None if it was given none."""
     server: ServerReport = NO_WORKERS

@@ -29,6 +29,7 @@ from tracker_raft.machine.placement.rollouts.soaks import Soaks
 from tracker_raft.machine.placement.rollouts.table import RolloutTable
 from tracker_raft.protocol.failure_codes import FailureCode
 from tracker_raft.protocol.fields import split_reference
+from tracker_raft.protocol.presence import Presence
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.releases import ReadReleases
 from tracker_raft.protocol.rollouts import ReportSwitch
@@ -112,7 +113,8 @@ class RolloutReplies:
         if row is None:
             return hint
         own = latest_of(rollout.history, row.runs)
-        is_undone = own and own.is_given_up and (own is not rollout.release or row.verdict)
+        fails_here = row.verdict or row.presence == Presence.CRASHING
+        is_undone = own and own.is_given_up and (own is not rollout.release or fails_here)
         more = {"presence": row.presence, "programs": row.programs, "left": row.left}
         if proved and is_undone and row.runs != proved:
             hint["undone"] = True
