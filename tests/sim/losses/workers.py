@@ -180,9 +180,8 @@ class ServerWorld(World):
 
     def __enter__(self):
         super().__enter__()
-        self.operator.place(
-            REFERENCE, ahead=True, **{"at_once": self.at_once} if self.at_once else {}
-        )
+        pace = {"at_once": self.at_once} if self.at_once else {"soak_s": 5}  # the same soak
+        self.operator.place(REFERENCE, ahead=True, **pace)
         for host in self.hosts.values():
             Process(host)
         self.release("good")

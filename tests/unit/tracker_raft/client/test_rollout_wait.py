@@ -152,7 +152,7 @@ def test_a_blocked_rollout_ends_it_once_the_host_has_had_its_attempt(state, ends
 def test_a_refused_signer_ends_it_while_others_move_unless_it_was_just_admitted():
     refusing = RolloutHost("r", "c", RolloutState.FAILED, message="Untrusted signer: admit it")
     client = Scripted(rollout(SWITCHING, refusing))
-    assert "c (Untrusted signer: admit it)" in str(failure(client, deadline_s=900))
+    assert "c: Untrusted signer: admit it" in str(failure(client, deadline_s=900))
     assert client.now_s == pytest.approx(ADMITTED_S, abs=0.5)
     assert Scripted(rollout(refusing), rollout(HAS)).wait_for_rollout("m@stable").is_complete
 

@@ -284,7 +284,7 @@ def test_tables_that_are_written_are_remembered_no_more() -> None:
     left += "+copies+kept+chosen+choice_marks+repair+review+away+failures+failure_codes+pressed"
     left += "+checks+checks_passed+checks_of_others+checkers+inherited+awaited+late+times_late"
     left += "+races+race_times+late_racers+copy_rate+spares+paces+turns"
-    left += "+preheats+last_good+rollout_hosts+releases+origins+origin_parts+listings"
+    left += "+preheats+last_good+rollout_hosts+releases+soaks+origins+origin_parts+listings"
     left += "+publishers+backed_up"
     assert repr(cursor) == f"<SnapshotCursor applied=5 left={left} kept=0>"
 
