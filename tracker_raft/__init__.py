@@ -159,6 +159,7 @@ if TYPE_CHECKING:
     from tracker_raft.protocol.meta import Meta as Meta
     from tracker_raft.protocol.operation import Operation as Operation
     from tracker_raft.protocol.presence import Presence as Presence
+    from tracker_raft.protocol.presence import ServerReport as ServerReport
     from tracker_raft.protocol.publishers import PublisherList as PublisherList
     from tracker_raft.protocol.releases import ReleaseState as ReleaseState
     from tracker_raft.settings import Settings as Settings
@@ -182,7 +183,7 @@ else:
             "UnknownOperation Unsupported",
             "protocol.changes": "Change",
             "protocol.failure_codes": "FailureCode",
-            "protocol.presence": "Presence",
+            "protocol.presence": "Presence ServerReport",
             "protocol.commands": "AccessRole AgentReport AgentState ContentId FetchState "
             "FileRecord Level NamespaceRole NewFile PeerRecord RequestState RolloutState "
             "RotateMode SwitchState TurnStep",

@@ -28,6 +28,7 @@ from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.names.history import unpack
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.entries import pack_entry, pack_operation
+from tracker_raft.server.read_extras import EXTENDED, with_extras
 from tracker_raft.support.system.cancel import interrupting
 from tracker_raft.versions import NEWEST
 
@@ -104,7 +105,10 @@ class Trackers:
             changes = [unpack(one).to_wire() for one in found]
             return {"changes": changes, "next": after or (self.index + 1, 0)}
         if not isinstance(operation, commands.WRITES):
-            return self.machine.query(operation, None, self._now_ms())
+            body = self.machine.query(operation, None, self._now_ms())
+            return (
+                with_extras(operation, body, self.machine) if type(operation) in EXTENDED else body
+            )
         driver.seq += 1
         numbers = driver.session, driver.seq, driver.seq
         (reply,) = self._apply([pack_operation(*numbers, operation.to_wire())], operation)
