@@ -12,7 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from peer.fetching.cancelling import cancellable
-from peer.following import under_uvicorn, under_uwsgi
+from peer.following import under_gunicorn, under_uvicorn, under_uwsgi
 from peer.following.family import RUNNING, Family, close_all
 from peer.progress import Fetched
 from peer.support.collector import close_outside_collector
@@ -196,6 +196,7 @@ class Following(AsyncClosing, Generator[Fetched, None, None]):
                 under_uwsgi.check(self._name)
             under_uwsgi.at_exit(close_all)
             under_uvicorn.at_exit(close_all)
+            under_gunicorn.watch()
         # An eager follower's thread refers to this object, so the program need not keep it.
         handover.start((lambda own: self._run(own)) if self._is_eager else self._run)
         if self._is_eager:
