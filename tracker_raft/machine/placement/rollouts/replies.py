@@ -194,6 +194,8 @@ class RolloutReplies:
             return {}
         until_ms = self._table.review.machines.restarts_until_ms(rollout, row)
         is_awaited = until_ms > now_ms or 0 < release.awaits_ms == until_ms
+        if row.is_absent and row.has_command and release.awaits_ms and not release.is_proven:
+            is_awaited = self._agents.live(row.peer) is None
         found = {
             "server": row.has_command,
             "restarting": is_awaited and release.state != COMPLETE,
@@ -339,7 +341,7 @@ def _view(rollout: Rollout, row: HostRow, now_ms: int) -> HostView:
         content=row.content,
         failure=(row.message, row.previous) if row.has_failed else None,
         is_held_back=is_held_back(rollout, row),
-        keeps_turn=row.has_turn and (rollout.is_target(row.target) or not rollout.is_rollback),
+        keeps_turn=row.has_turn and not rollout.is_rollback,
         more=more,
     )
 

@@ -12,6 +12,7 @@ Rules, from cluster version 10 on
 from __future__ import annotations
 
 from tracker_raft.machine.placement.rollouts.members import Members
+from tracker_raft.machine.placement.rollouts.releases import latest_of
 from tracker_raft.machine.placement.rollouts.rollout import Rollout
 from tracker_raft.machine.placement.rollouts.rows import HostRow
 from tracker_raft.protocol.presence import Presence
@@ -25,6 +26,8 @@ def with_service(rollout: Rollout, before: HostRow, row: HostRow, now_ms: int) -
     if row.is_down and not before.is_down:
         is_good = rollout.good is not None and row.runs == rollout.good.version
         is_sick = row.presence in (Presence.SERVING, Presence.CRASHING) and not before.has_turn
+        if before.has_turn and (own := latest_of(rollout.history, before.version)):
+            number = own.number  # the loss of a silent host shows late
         return row._replace(began_in=0, ceased_in=number, fell_alone=is_good and is_sick)
     if before.serves and not row.serves:
         return row._replace(began_in=0, ceased_in=number)
