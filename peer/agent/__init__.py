@@ -52,6 +52,8 @@ A host asks for its turn, and switches:
 * :mod:`workers` lets programs that follow a name act as its switch command. :mod:`worker` describes
   one, :mod:`servers` gives them orders, :mod:`trial` judges a switch, and :mod:`crash_loops` their
   deaths. These four are pure.
+* :mod:`shell_servers` knows which shell commands stand for a server. :mod:`marks` keeps that, and
+  what is known of workers, across restarts.
 * :mod:`running` determines which version the host runs, and whether its server is down.
 
 A host reports:

@@ -4,18 +4,19 @@ Rules
 -----
 * A death is early if it comes in the first load or soon after a load. Workers that lived side by
   side count once.
-* A loop ends when a worker of its program lasts, or when none has started for a while.
+* A loop ends when a worker of its program lasts, or when none has started for a while. That time
+  grows with the pauses between its workers, because a supervisor may back off.
 * A parent does not stand for the children that serve for it. If they have died and no other
   connects, they die too fast for that.
-* A script that is run again and again is no loop. So beside a program that has served, only
-  another such program counts.
+* A script that is run again and again is no loop. So beside a program that has served, or
+  the server of a shell command, only another such program counts.
 * A version is *suspect* once a program has died on it twice outside a turn, however late.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from typing import Final, NamedTuple
 
 from peer.agent.switching import is_same
@@ -26,6 +27,9 @@ YOUNG_S: Final = 30.0
 CRASHES: Final = 3
 """A loop begins with this many deaths in a row, each within ``YOUNG_S`` of a load."""
 SUSPECT_DEATHS: Final = 2
+BACK_OFF_S: Final = 300.0
+"""The longest pause of a supervisor. Kubernetes doubles its pause up to this."""
+START_S: Final = 20.0
 
 
 class _Series(NamedTuple):
@@ -35,6 +39,13 @@ class _Series(NamedTuple):
     """All deaths outside a turn."""
     counted_s: float = -math.inf
     last_s: float = -math.inf
+    pause_s: float = 0.0
+    """The time for which the last worker was awaited."""
+
+    @property
+    def ends_s(self) -> float:
+        """The time by which the next worker must start to continue the series."""
+        return self.last_s + max(AWAY_S, min(2 * self.pause_s + START_S, BACK_OFF_S + AWAY_S))
 
     def after(self, worker: Worker, now_s: float, *, in_turn: bool) -> _Series:
         is_further = worker.joined_s >= self.counted_s
@@ -43,8 +54,9 @@ class _Series(NamedTuple):
             return _Series(0, ever, now_s, now_s)
         if not is_further:
             return self._replace(last_s=now_s)
-        times = self.times if worker.joined_s < self.last_s + AWAY_S else 0
-        return _Series(times + 1, ever, now_s, now_s)
+        if worker.joined_s >= self.ends_s:
+            return _Series(1, ever, now_s, now_s)
+        return _Series(self.times + 1, ever, now_s, now_s, worker.joined_s - self.last_s)
 
 
 _Key = tuple[int, str, bool]
@@ -54,8 +66,8 @@ _Key = tuple[int, str, bool]
 class CrashLoops:
     """The deaths of one server. ``workers`` is a view of its live workers."""
 
-    def __init__(self, workers: Collection[Worker]) -> None:
-        self._workers = workers
+    def __init__(self, workers: Collection[Worker], has_shell: Callable[[], bool]) -> None:
+        self._workers, self._has_shell = workers, has_shell
         self._series: dict[_Key, _Series] = {}
         self._served = set[str]()
         self._bereft: dict[str, tuple[FileRecord | None, float]] = {}
@@ -120,10 +132,10 @@ class CrashLoops:
         if series.times < CRASHES or any(_has_lasted(one, now_s) for one in own):
             return False
         others = (one for one in self._workers if one.program != program)
-        is_beside = any(self.has_served(one, now_s) for one in others)
+        is_beside = self._has_shell() or any(self.has_served(one, now_s) for one in others)
         if is_beside and program not in self._served:
             return False
-        return min((one.joined_s for one in own), default=now_s) < series.last_s + AWAY_S
+        return min((one.joined_s for one in own), default=now_s) < series.ends_s
 
 
 def _key(version: FileRecord | None, worker: Worker) -> _Key:

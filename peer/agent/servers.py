@@ -21,6 +21,7 @@ Rules
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from enum import Enum
 from typing import Final
 
@@ -49,16 +50,23 @@ class Mark(Enum):
 
 
 class Server:
-    """The workers of one reference, which have ``limit_s`` for a load. Times are monotonic."""
+    """The workers of one reference, which have ``limit_s`` for a load. Times are monotonic.
+    ``has_shell`` says whether a shell command stands for another server beside them."""
 
-    def __init__(self, limit_s: float, now_s: float, mark: Mark = Mark.ABSENT) -> None:
-        self._limit_s, self.is_retired = limit_s, mark is Mark.RETIRED
+    def __init__(
+        self,
+        limit_s: float,
+        now_s: float,
+        mark: Mark = Mark.ABSENT,
+        has_shell: Callable[[], bool] = lambda: False,
+    ) -> None:
+        self._limit_s, self.is_retired, self.has_shell = limit_s, mark is Mark.RETIRED, has_shell
         self.workers: dict[str, Worker] = {}
         self.running: FileRecord | None = None
         self.left: dict[str, float] = {}
         """When each program has left. It is named until the second switch after that."""
         self._trial: Trial | None = None
-        self._crashes = CrashLoops(self.workers.values())
+        self._crashes = CrashLoops(self.workers.values(), has_shell)
         self._is_expected = self._has_served = mark is Mark.PRESENT
         self._absent_s = now_s + AWAY_S * self._is_expected
         self._hurt_s = now_s if mark is Mark.LOST else None
@@ -128,8 +136,9 @@ class Server:
         if self._trial is not None and worker.id not in self._spared:
             self._trial.answered(worker, failure, now_s)
         worker.verdict, worker.loads = failure, None
+        self._has_served |= not failure
         if not failure and not is_same(worker.loaded, worker.order.record):
-            worker.loaded, worker.loaded_s, self._has_served = worker.order.record, now_s, True
+            worker.loaded, worker.loaded_s = worker.order.record, now_s
         self._order_parent(worker, now_s)
 
     def _order_parent(self, child: Worker, now_s: float) -> None:
@@ -163,7 +172,11 @@ class Server:
         """Stop counting on the programs that have left."""
         self._hurt_s, self._is_expected, self.left = None, False, {}
         if not self.workers:
-            self._crashes = CrashLoops(self.workers.values())
+            self._crashes = CrashLoops(self.workers.values(), self.has_shell)
+
+    def serves_again(self) -> None:
+        """Forget the harm of a switch, because the host's shell command has succeeded."""
+        self._hurt_s = None
 
     # -- a switch ---------------------------------------------------------------------------------
 
@@ -171,6 +184,7 @@ class Server:
         workers = self.workers.values()
         self._recover(now_s)
         self._crashes.before_switch(now_s)
+        terms = terms._replace(has_shell=self.has_shell())
         if is_return:
             self.running, terms = record, terms._replace(is_back=True)
         elif workers:
@@ -181,7 +195,8 @@ class Server:
         self._trial = Trial(
             record, self.running, terms, workers, self._limit_s, now_s, has_served=has_served
         )
-        self._trial.has_hurt = is_return and has_served and not workers  # the whole host has died
+        is_interrupted = is_return and not terms.is_proved
+        self._trial.has_hurt = is_interrupted and has_served and not workers  # the host has died
         self._held_s = now_s
         parents = {one.parent for one in workers if one.serves and not terms.is_back}
         for worker in workers:

@@ -11,6 +11,8 @@ Rules
 * A lagging host keeps its place in the queue when it turns to a newer version that is here.
 * Under a limit, a host whose return has failed repeats it, and a rollback ends a running command.
 * A host without a server does not keep a version that has halted, because a server may arrive.
+* If a shell command finds that its server is absent, the host goes back until others have proved
+  the version. Meanwhile it runs the command for its own version now and then, to find the server.
 * If the first workers find a version that is unproved or undone, their host goes back to the last
   proved one, and then takes a turn. While its workers are unknown, it asks only for a rollback.
 * Between switches, the journal follows what the workers show. A server that goes down runs its
@@ -40,6 +42,8 @@ class Step(Enum):
     """Go back to the good version."""
     RECOVER = auto()
     """Run the command for the good version again, after a return has failed."""
+    PROBE = auto()
+    """Run the command for the good version, to learn whether an absent server has come back."""
     RETRACT = auto()
     """Count as running nothing, so that the trackers assign the last good version."""
     NOTE = auto()
@@ -58,7 +62,7 @@ class Step(Enum):
     @property
     def switches(self) -> bool:
         """Whether this step may move the link and run the switch command."""
-        return self in (Step.TAKE, Step.RESUME, Step.RETURN, Step.RECOVER)
+        return self in (Step.TAKE, Step.RESUME, Step.RETURN, Step.RECOVER, Step.PROBE)
 
 
 class Running(NamedTuple):
@@ -160,6 +164,14 @@ def can_return(entry: Entry) -> bool:
     return entry.good is not None and not is_same(entry.good, entry.target)
 
 
+def is_untried(name: Name) -> bool:
+    """Whether the host has gone back from the wanted version, and has found no server."""
+    entry = name.entry
+    if entry is None or not (name.turn.proved and is_same(entry.target, name.wanted)):
+        return False
+    return entry.no_server and entry.phase is Phase.IDLE and can_return(entry)
+
+
 def steps_for(name: Name) -> list[Step]:
     """Return the steps that are left for ``name``, the most urgent first. If one must pause, the
     next one may run."""
@@ -187,6 +199,8 @@ def steps_for(name: Name) -> list[Step]:
         steps.append(Step.RETURN)
     elif _must_recover(name, entry):
         steps.append(Step.RECOVER)
+    elif name.workers.needs_probe and name.turn.proved != (name.wanted and name.wanted.version):
+        steps.append(Step.PROBE)
     return steps if name.is_saved else [*steps, Step.SAVE]
 
 
@@ -247,8 +261,8 @@ def _must_retract(name: Name, entry: Entry) -> bool:
         return (
             is_calm and is_same(entry.good, name.wanted) and name.turn.runs == name.running.version
         )
-    is_untried = entry.no_server and entry.phase is Phase.IDLE and is_same(entry.good, name.wanted)
-    return is_untried and name.turn.halted
+    is_linked = entry.no_server and entry.phase is Phase.IDLE and is_same(entry.good, name.wanted)
+    return is_linked and name.turn.halted
 
 
 def start_for(name: Name, running: FileRecord | None, *, is_bare: bool) -> Start:
@@ -261,9 +275,9 @@ def start_for(name: Name, running: FileRecord | None, *, is_bare: bool) -> Start
     if running is None or (entry is not None and entry.good is None):
         is_unfit = bool(proved)
     else:
-        is_untried = bool(proved) if entry is None else entry.no_server
+        only_links = bool(proved) if entry is None else entry.no_server
         is_undone = is_bare and turn.undone and turn.runs in (None, running.version)
-        is_unfit = is_undone or (is_untried and running.version > proved)
+        is_unfit = is_undone or (only_links and running.version > proved)
     return start | Start.WITH_PROVED if is_unfit else start
 
 
@@ -278,7 +292,8 @@ def terms_of(name: Name) -> Terms:
         is_republished = has_its_files and 0 < name.running.version < version
         is_back = is_proved and (turn.undone or is_republished or version < name.running.version)
     is_absent = turn.server.presence == Presence.ABSENT
-    return Terms(turn.paced, turn.soak_s, is_proved, is_back, may_be_empty=is_absent)
+    needs_trial = bool(turn.proved) and not (is_proved or is_absent)
+    return Terms(turn.paced, turn.soak_s, is_proved, is_back, is_absent, needs_trial)
 
 
 def retracted(entry: Entry) -> Entry:

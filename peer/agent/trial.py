@@ -7,7 +7,8 @@ Rules
 * It fails as soon as a worker raises an error or dies, or when the host has been without a worker
   for a while. A worker that closes has no say.
 * The death of a worker that still had a suspect version counts only if no other takes its place.
-* A version that servers have proved needs no worker, and no soak.
+* A version that servers have proved needs no worker, and no soak. Nor does a host need a worker
+  whose shell command stands for a server.
 * No death fails a way back, because the version that the host leaves may have caused it.
 """
 
@@ -127,7 +128,8 @@ class Trial:
 
     def _without_workers(self, now_s: float) -> str | float:
         terms = self.terms
-        if terms.is_proved or terms.is_back or (terms.may_be_empty and not self._has_served):
+        needs_none = terms.is_proved or terms.is_back or terms.has_shell
+        if needs_none or (terms.may_be_empty and not self._has_served):
             return NO_SERVER
         away_s = min(AWAY_S, self._limit_s)
         if now_s < (until_s := self._left_s + away_s):

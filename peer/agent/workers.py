@@ -7,33 +7,34 @@ Rules
 * A reference that has had a worker has a server, also after a restart of the agent, until the
   operator retires it. A file in the store marks that (:class:`~peer.agent.servers.Mark`).
 * Workers prove nothing just after the agent has started, because further ones may connect.
-* The owner's shell command, if there is one, runs after the workers have succeeded. Unless it has
-  found no server, its host is not absent without workers, and the soak then follows the command.
+* The owner's shell command, if there is one, runs after the workers have succeeded. If it
+  :mod:`stands for a server <peer.agent.shell_servers>`, only it can show that its host is absent
+  or serves again, and without workers the soak follows it.
+* Below cluster version 10 the trackers know no absence, so an absent server is down.
 """
 
 from __future__ import annotations
 
-import hashlib
-import logging
 import threading
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from functools import lru_cache
+from functools import partial
 from pathlib import Path
 from typing import Final
 
+from peer.agent.marks import Marks
 from peer.agent.paths import PlacedPaths
 from peer.agent.reports import cut_message
 from peer.agent.servers import Mark, Server
-from peer.agent.switch_commands import NO_SERVER, Evidence, Sight, Switch, SwitchCommands
-from peer.agent.switching import Name, Start, is_same, start_for
+from peer.agent.shell_servers import ShellServers
+from peer.agent.switch_commands import NO_SERVER, UNTRIED, Evidence, Sight, Switch, SwitchCommands
+from peer.agent.switching import Name, Start, is_same, is_untried, start_for
 from peer.agent.worker import Worker
 from peer.store.disk import DISK, Disk
-from peer.store.local.journal import Journal, Phase
+from peer.store.local.journal import Entry, Journal, Phase
 from peer.support.agent_socket.events import Order
 from peer.tasks import Cancel
 from peer.tasks.scope import Closing
-from tracker_raft.client.transport.outages import Trouble
 from tracker_raft.errors import Conflict, LocalError, NotFound
 from tracker_raft.protocol.presence import Presence
 from tracker_raft.support.system import real_time as time
@@ -41,8 +42,6 @@ from tracker_raft.support.system import real_time as time
 GATHER_S: Final = 5.0
 """How long workers may take to connect after the agent has started."""
 LOOK_S: Final = 2.0
-
-_log = logging.getLogger(__name__)
 
 
 class Workers:
@@ -59,25 +58,19 @@ class Workers:
         disk: Disk = DISK,
         now_s: Callable[[], float] = time.monotonic,
     ) -> None:
-        self._paths, self._marks, self._shell, self._limit_s = paths, marks, shell, limit_s
-        self._disk, self._now_s = disk, now_s
+        self._paths, self._limit_s, self._now_s = paths, limit_s, now_s
+        self._marks = Marks(marks, disk)
+        self._shell = ShellServers(shell, self._marks)
         self._changed = threading.Condition()
         self._workers: dict[str, Worker] = {}
         self._servers: dict[str, Server] = {}
-        self._marked: dict[str, bytes] = {}
-        """What each file in ``marks`` says."""
         self._names: Mapping[str, Name] | None = None
-        self._hooks = set[str]()
-        """The references whose shell command has last found no server of its own."""
-        self._unmarked = Trouble(_log, "cannot record a server")
         self._is_closed = False
 
     def start(self, journal: Journal, on_changed: Callable[[], object]) -> None:
         """Resume from ``journal``. ``on_changed`` is called when the evidence may have changed."""
         self._journal, self._on_changed, self._started_s = journal, on_changed, self._now_s()
-        with suppress(FileNotFoundError):
-            names = self._disk.names(self._marks)
-            self._marked = {one: self._disk.read(self._marks / one) or b"" for one in names}
+        self._marks.load()
 
     def close(self) -> None:
         """Stop judging, because the agent is about to end all connections."""
@@ -85,44 +78,41 @@ class Workers:
             self._is_closed = True
 
     def _server(self, reference: str) -> Server | None:
-        is_unknown = reference not in self._servers and self._marked
-        if is_unknown and (mark := self._marked.get(_key(reference))) is not None:
-            known = (one for one in Mark if one.value == mark)  # release 0.8.0 lists programs
-            self._add(reference, self._started_s, next(known, Mark.PRESENT))
-        return self._servers.get(reference)
+        server = self._servers.get(reference)
+        if server is None and (mark := self._marks.get(_load_command(reference))) is not None:
+            known = (one for one in Mark if one.value == mark)
+            server = self._add(reference, self._started_s, next(known, Mark.PRESENT))
+            missing = mark.decode(errors="replace").split("\n")[:-1]  # release 0.8.0 lists them
+            server.left.update(dict.fromkeys(missing, self._started_s))
+        return server
 
     def _add(self, reference: str, since_s: float, mark: Mark = Mark.ABSENT) -> Server:
-        return self._servers.setdefault(reference, Server(self._limit_s(reference), since_s, mark))
-
-    def _mark(self, reference: str, text: bytes) -> None:
-        """Raises :class:`OSError`."""
-        if self._marked.get(key := _key(reference)) != text:
-            self._disk.make_directories(self._marks, 0o700, sync=True)
-            self._disk.replace(self._marks / key, text, sync=True, mode=0o600)
-            self._marked[key] = text
-            self._unmarked.ended("that works again")
+        has_shell = partial(self._shell.has_server, reference)
+        server = Server(self._limit_s(reference), since_s, mark, has_shell)
+        return self._servers.setdefault(reference, server)
 
     # -- for the agent ----------------------------------------------------------------------------
 
     def command_for(self, name: str) -> str | None:
-        return self._shell_command(name) or (f"load {name}" if self._server(name) else None)
-
-    def _shell_command(self, name: str) -> str | None:
-        return None if self._shell is None else self._shell.command_for(name)
-
-    def _has_shell_server(self, name: str) -> bool:
-        return name not in self._hooks and self._shell_command(name) is not None
+        return self._shell.command_for(name) or (
+            _load_command(name) if self._server(name) else None
+        )
 
     def run(self, switch: Switch, cancel: Cancel) -> str | None:
-        outcome = self._load(switch, cancel)
-        shell = self._shell
-        if outcome not in (None, NO_SERVER) or not (shell and shell.command_for(switch.name)):
-            return outcome
-        last = shell.run(switch, cancel)
-        (self._hooks.add if last == NO_SERVER else self._hooks.discard)(switch.name)
-        if last is None and outcome == NO_SERVER:
+        loaded, shell = self._load(switch, cancel), self._shell
+        if loaded not in (None, NO_SERVER) or not shell.command_for(switch.name):
+            return loaded
+        assert shell.commands is not None  # it has a command
+        outcome = shell.commands.run(switch, cancel)
+        with self._changed:
+            shell.ran(switch.name, outcome, has_workers=loaded is None)
+            if outcome is None and (server := self._server(switch.name)) is not None:
+                server.serves_again()
+        if outcome is None and loaded == NO_SERVER:
             self._soak(switch, cancel)
-        return outcome if last == NO_SERVER else last
+        if outcome != NO_SERVER:
+            return outcome
+        return UNTRIED if switch.terms.needs_trial and shell.has_served(switch.name) else loaded
 
     def _soak(self, switch: Switch, cancel: Cancel) -> None:
         if switch.terms.soak_s and not (switch.is_return or switch.terms.is_proved):
@@ -139,17 +129,22 @@ class Workers:
                 return NO_SERVER
             assert switch.record is not None
             self._refresh(switch.name, server)
-            terms = switch.terms
-            if self._has_shell_server(switch.name):
-                terms = terms._replace(may_be_empty=True)
-            server.begin(switch.record, self._now_s(), terms, is_return=switch.is_return)
+            is_repeat = is_same(server.running, switch.record)
+            server.begin(switch.record, self._now_s(), switch.terms, is_return=switch.is_return)
             outcome = "the switch was stopped"
             try:
                 outcome = self._outcome(server, cancel)
             finally:
                 server.end(self._now_s(), has_succeeded=outcome in ("", NO_SERVER))
                 self._record(switch.name)
+            if outcome == NO_SERVER and is_repeat and self._is_down_if_absent(switch.name, server):
+                return "its server is away"  # only a failure ends a wait for this host
             return cut_message(outcome) or None
+
+    def _is_down_if_absent(self, reference: str, server: Server) -> bool:
+        name = (self._names or {}).get(reference)
+        is_old = name is not None and bool(name.turn.runs) and name.turn.proved is None
+        return is_old and not (server.is_retired or server.has_shell())
 
     def _outcome(self, server: Server, cancel: Cancel) -> str:
         while not cancel.is_set():
@@ -172,20 +167,28 @@ class Workers:
     def sight(self, reference: str) -> Sight:
         entry = self._journal.get(reference)
         with self._changed:
-            if (server := self._server(reference)) is None:
-                return Sight()
-            seen = server.sight(entry.good if entry else None, now_s := self._now_s())
+            server = self._server(reference)
+            seen = Sight() if server is None else self._sight_of_workers(reference, server, entry)
+            has_workers = server is not None and bool(server.workers)
+        name = (self._names or {}).get(reference)
+        has_gone_back = name is not None and is_untried(name._replace(entry=entry))
+        if has_workers or not (has_gone_back and self._shell.has_served(reference)):
+            return seen
+        report = seen.report._replace(presence=Presence.ABSENT.value)
+        return seen._replace(report=report, needs_probe=True)
+
+    def _sight_of_workers(self, reference: str, server: Server, entry: Entry | None) -> Sight:
+        seen = server.sight(entry.good if entry else None, now_s := self._now_s())
         evidence, presence = seen.evidence, seen.report.presence
+        if presence == Presence.ABSENT and self._is_down_if_absent(reference, server):
+            evidence, seen = evidence and Evidence.DOWN, seen._replace(is_lost=True)
         if self._is_closed or (evidence is Evidence.SERVES and now_s < self._started_s + GATHER_S):
             evidence = None
         if presence == Presence.SERVING and (entry is None or entry.no_server):
             presence = Presence.STARTING.value
-        if self._has_shell_server(reference):  # workers cannot show that its own server is up
+        if server.has_shell():  # workers cannot show that its own server is up
             evidence = evidence if evidence is Evidence.DOWN else None
             presence = presence if seen.is_lost or presence == Presence.CRASHING else ""
-        name = (self._names or {}).get(reference)
-        if presence == Presence.ABSENT and name and name.turn.runs and name.turn.proved is None:
-            seen = seen._replace(is_lost=True)  # below cluster version 10, it can only be down
         return seen._replace(evidence=evidence, report=seen.report._replace(presence=presence))
 
     def follow(self, names: Mapping[str, Name]) -> None:
@@ -217,17 +220,22 @@ class Workers:
         other workers, only the programs that have left are forgotten. Raises :class:`NotFound`,
         :class:`Conflict` and :class:`OSError`."""
         with self._changed:
-            if (server := self._server(reference)) is None:
+            server, has_shell = self._server(reference), self._shell.has_served(reference)
+            if server is None and not has_shell:
                 known = ", ".join(sorted(self._servers)) or "none"
                 raise NotFound(f"no program of this host has loaded {reference}; it has: {known}")
-            if server.workers and not server.left:
+            if server is not None and server.workers and not server.left:
                 process = next(iter(server.workers.values())).process
                 raise Conflict(
                     f"process {process} still follows {reference}; stop its server first"
                 )
-            self._mark(reference, (Mark.PRESENT if server.workers else Mark.RETIRED).value)
-            server.write_off()
-            server.is_retired = not server.workers
+            if server is None or not server.workers:
+                self._shell.retire(reference)
+            if server is not None:
+                mark = Mark.PRESENT if server.workers else Mark.RETIRED
+                self._marks.put(_load_command(reference), mark.value)
+                server.write_off()
+                server.is_retired = not server.workers
             self._changed.notify_all()
         self._on_changed()
 
@@ -265,7 +273,7 @@ class Workers:
 
     def _start_of(self, worker: Worker, server: Server) -> Start:
         name = (self._names or {}).get(reference := worker.reference)
-        if name is None or self._has_shell_server(reference):
+        if name is None or server.has_shell():
             return Start.AT_ONCE
         name = name._replace(entry=self._journal.get(reference))
         return start_for(name, server.running, is_bare=worker.is_bare)
@@ -273,11 +281,7 @@ class Workers:
     def _record(self, reference: str) -> None:
         """Mark a server. After a failure, the next look tries again."""
         if (server := self._server(reference)) is not None:
-            try:
-                self._mark(reference, server.mark(self._now_s()).value)
-            except OSError as error:
-                text = f"a restart would forget that of {reference}: {error}"
-                self._unmarked.began(text, error.errno)
+            self._marks.note(_load_command(reference), server.mark(self._now_s()).value, reference)
 
     def _refresh(self, reference: str, server: Server) -> None:
         """Take the version that the host runs from the journal, or else from the link."""
@@ -313,6 +317,5 @@ class Workers:
                 self._on_changed()
 
 
-@lru_cache(maxsize=1024)
-def _key(reference: str) -> str:
-    return hashlib.sha256(f"load {reference}".encode()).hexdigest()
+def _load_command(reference: str) -> str:
+    return f"load {reference}"

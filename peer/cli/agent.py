@@ -104,7 +104,7 @@ def _retire(reference: str) -> None:
         LocalAgent(place).retire(reference)
     except AgentFailed as error:
         raise LocalError(f"{error}; nothing was retired") from None
-    echo(f"this host no longer waits for the programs that followed {reference} and have ended")
+    echo(f"this host no longer waits for the servers of {reference} that have ended")
     echo(f"if its rollout has halted here, run {quoted_command('rollout', reference, '--retry')}")
 
 
@@ -162,7 +162,7 @@ def _share_or_size(text: str) -> Reserve | int:
 @click.option(
     "--retire",
     metavar="NAME@TAG",
-    help="Tell the running agent that a name's Python server has left this host for good.",
+    help="Tell the running agent that a name's server has left this host for good.",
 )
 @click.option("--ready-fd", type=click.IntRange(min=3), hidden=True)
 @store_option("'store' in the user's cache directory")

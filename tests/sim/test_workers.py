@@ -1,13 +1,11 @@
 """What ``rollout`` says is what the workers serve: a short search, and stories under its oracle."""
 
 from contextlib import ExitStack
-from types import SimpleNamespace
 
 import pytest
 
 from peer.agent import trial
-from peer.agent.crash_loops import YOUNG_S
-from peer.agent.switch_commands import NO_SERVER
+from peer.agent.crash_loops import BACK_OFF_S, YOUNG_S
 from peer.agent.worker import AWAY_S
 from tests.sim.fleet.turns import wait_until
 from tests.sim.losses.churn import run_month
@@ -24,7 +22,7 @@ from tests.sim.losses.workers import (
     ServerWorld,
     Untrue,
 )
-from tracker_raft.client.verdict import judge
+from tracker_raft.client.verdict import Status, judge
 from tracker_raft.errors import Conflict
 from tracker_raft.protocol.placements import AddPlacement
 
@@ -114,7 +112,7 @@ def test_a_worker_that_starts_during_the_shell_command_loads_the_new_version(fle
         until_s = world.now_s() + 3
         wait_until(lambda: world.now_s() >= until_s)
 
-    host.workers._shell = SimpleNamespace(command_for=lambda _: "reload", run=run)
+    host.shell.is_set, host.shell.run = True, run
     world.release("good")
     assert world.run(20, lambda: world.rollout().last_good == 2)
     world.run(5)
@@ -200,7 +198,7 @@ def test_a_soak_may_exceed_the_time_limit_and_a_rollback_has_none(fleet, is_shel
     world, host = fleet()
     if is_shell:
         stop_server(host)
-        host.workers._shell = SimpleNamespace(command_for=lambda _: "reload", run=lambda *_: None)
+        host.shell.is_set = True
     world.operator.call(AddPlacement(REFERENCE, at_once=1, soak_ms=int(4000 * LIMIT_S)))
     world.release("good")
     assert not world.run(4 * LIMIT_S - 2, lambda: world.rollout().is_complete)
@@ -372,13 +370,9 @@ def test_a_worker_that_hangs_is_waited_for_once(fleet):
     assert host.processes[0].model.version == world.row(host).runs == 1
 
 
-def shell(outcome):
-    return SimpleNamespace(command_for=lambda _: "reload", run=lambda *_: outcome)
-
-
 def test_a_hook_that_exits_with_119_does_not_stand_for_absent_workers(fleet):
     world, host = fleet()
-    host.workers._shell = shell(NO_SERVER)
+    host.shell.is_set, host.shell.has_server = True, False
     stop_server(host)
     world.run(5)
     world.release("refused")
@@ -390,7 +384,7 @@ def test_a_hook_that_exits_with_119_does_not_stand_for_absent_workers(fleet):
 
 def test_a_script_that_closes_in_the_turn_of_a_shell_command_fails_nothing(fleet):
     world, host = fleet()
-    host.workers._shell = shell(None)
+    host.shell.is_set = True
     stop_server(host)
     script = Process(host, program="script")
     world.release("good")
@@ -465,3 +459,114 @@ def test_a_fix_is_not_blamed_for_a_death_that_the_old_version_causes(fleet, is_r
         Process(host)
     assert world.run(AWAY_S, lambda: world.rollout().is_complete or world.rollout().halted)
     assert world.rollout().is_complete == is_replaced
+
+
+def add_host(world, name):
+    world.hosts[name] = ServerHost(world, name)
+    return world.hosts[name]
+
+
+def test_a_wait_fails_if_the_only_server_has_just_left_with_its_host(fleet):
+    world, host = fleet()
+    add_host(world, "spare")
+    world.run(20)
+    stop_server(host)
+    world.run(5)
+    world.hosts.pop("h0").stop()
+    world.release("refused")
+    assert world.wait().status is Status.BLOCKED
+
+
+def test_running_servers_prove_a_reference_that_is_placed_anew(fleet):
+    world, _ = fleet(2)
+    world.operator.unplace(REFERENCE)
+    world.run(20)
+    world.place()
+    assert world.wait().status is Status.COMPLETE
+    assert world.run(10, lambda: {one.presence for one in world.rollout().hosts} == {"serving"})
+    world.release("refused")
+    assert world.wait().is_failure and world.rollout().undo == 1
+
+
+def test_a_replacement_counts_although_the_next_release_came_before_the_loss_showed(fleet):
+    world, _ = fleet(2)
+    world.release("good")
+    assert world.run(10, lambda: any(o.processes[0].loading for o in world.hosts.values()))
+    lost = next(one for one in world.hosts.values() if one.processes[0].loading)
+    world.hosts.pop(lost.peer).crash(None)
+    Process(add_host(world, "new"))
+    world.run(40)
+    world.release("good")
+    assert world.wait().status is Status.COMPLETE
+
+
+def test_a_rollback_goes_past_a_host_that_leaves_in_its_turn(fleet):
+    world, _ = fleet(3)
+    world.release("good")
+    world.wait()
+    world.operator.undo_rollout(REFERENCE)
+    assert world.run(10, lambda: any(o.processes[0].loading for o in world.hosts.values()))
+    lost = next(one for one in world.hosts.values() if one.processes[0].loading)
+    world.hosts.pop(lost.peer).stop()
+    assert world.run(10, lambda: judge(world.rollout()).status is Status.COMPLETE)
+
+
+def test_a_server_that_release_0_8_0_has_called_down_for_its_absence_is_not_lost(fleet):
+    world, host = fleet(3)
+    stop_server(host)
+    world.run(5)
+    host.core.journal.put(REFERENCE, host.core.journal.get(REFERENCE)._replace(runs_good=False))
+    host.workers._marks.put(f"load {REFERENCE}", b"")
+    host.crash(None, 10)
+    for _ in range(2):
+        world.release("good")
+        assert world.wait().status is Status.COMPLETE
+
+
+@pytest.mark.parametrize("undoes", [False, True])
+@pytest.mark.parametrize("at_once", [1, 2])
+def test_below_cluster_version_10_a_wait_beside_an_absent_server_ends(fleet, undoes, at_once):
+    world, host = fleet(3, at_once, version=9)
+    world.release("good")
+    world.wait()
+    stop_server(host)
+    world.run(10)
+    if undoes:
+        world.operator.undo_rollout(REFERENCE)
+    world.wait()
+    assert world.run(10, lambda: {one.runs for one in world.rollout().hosts} == {2 - undoes})
+
+
+class Kubelet:
+    """Restarts a server as Kubernetes does: after 10 s, and then twice as late, up to 300 s."""
+
+    def __init__(self, host):
+        self.host, self.pause_s, self.due_s = host, 10, None
+
+    def __call__(self):
+        now_s = self.host.fleet.now_s()
+        if not self.host.processes and self.due_s is None:
+            self.due_s, self.pause_s = now_s + self.pause_s, min(2 * self.pause_s, 300)
+        if self.due_s is not None and now_s >= self.due_s:
+            self.due_s = None
+            Process(self.host)
+
+
+def test_a_crash_loop_outlasts_the_back_off_of_its_supervisor_and_gets_the_fix(fleet):
+    world, host = fleet()
+    world.release("crashing")
+    world.wait(restart := Kubelet(host))
+    assert world.run(100, lambda: restart() or world.row(host).presence == "crashing")
+    assert not world.run(700, lambda: restart() or world.row(host).presence != "crashing")
+    world.release("slow")
+    assert world.wait(restart).status is Status.COMPLETE
+    assert host.processes[0].tried == [3]
+
+
+def test_a_crash_loop_ends_once_its_supervisor_has_given_up(fleet):
+    world, host = fleet()
+    world.release("crashing")
+    world.run(300, Kubelet(host))
+    assert world.row(host).presence == "crashing"
+    stop_server(host)
+    assert world.run(BACK_OFF_S + AWAY_S, lambda: world.row(host).presence == "absent")

@@ -2,7 +2,8 @@
 
 What must never happen: a version that fails within the soak becomes good, or reaches more hosts
 than the limit; a rollback is reversed. What must succeed: every good release and every rollback,
-without an operator. A supervisor restarts the servers that a version has killed.
+without an operator. A supervisor restarts the servers that a version has killed. Some hosts have
+a shell command in place of workers, which exits with 119 while their server is away.
 """
 
 import random
@@ -12,8 +13,10 @@ from pathlib import Path
 
 from in_memory import MEMORY
 
+from peer.agent.crash_loops import YOUNG_S
+from peer.agent.worker import AWAY_S
 from tests.sim.losses.workers import BAD, REFERENCE, Process, ServerHost, ServerWorld, require
-from tracker_raft.client.verdict import Status, judge
+from tracker_raft.client.verdict import Status
 
 HOSTS_MAX = 5
 
@@ -38,7 +41,7 @@ class Month:
 
     def day(self):
         events = [self.scale_down, self.scale_up, self.deploy, self.script, self.restart_agent]
-        events += [self.vanish, self.add_host, self.reboot, self.scale_to_zero]
+        events += [self.vanish, self.add_host, self.reboot, self.scale_to_zero, self.place_anew]
         for event in self.draw.sample(events, self.draw.randrange(4)):
             host = self.draw.choice([one for one in self.world.hosts.values() if one.is_up])
             pause_s = self.draw.choice([0, 1, 8, 70])
@@ -57,6 +60,7 @@ class Month:
 
     def scale_down(self, host):
         self._supervised.discard(host.peer)
+        host.shell.has_server, host.shell.model = False, None
         self._end(host.processes)
 
     def scale_to_zero(self, _):
@@ -65,8 +69,19 @@ class Month:
 
     def scale_up(self, host, program="app"):
         self._supervised.add(host.peer)
+        if host.shell.is_set:
+            return self._start_shell_server(host)
         host.kept = None
         return Process(host, program=program)
+
+    def _start_shell_server(self, host):
+        """It reads the link, and its agent learns nothing of its start."""
+        shell = host.shell
+        if not shell.has_server:
+            shell.has_server = True
+            shell.model = host.paths.record(REFERENCE) if host.is_up else None
+            shell.tried = [shell.model.version] if shell.model else []
+        return shell
 
     def deploy(self, host):
         old = [*host.processes]
@@ -75,10 +90,14 @@ class Month:
         self._end(old)
 
     def script(self, host):
-        for _ in range(self.draw.choice([1, 4])):
+        """One that keeps dying is a crash loop, unless a server that has lasted runs beside it."""
+        runs = self.draw.choice([1, 4])
+        self.world.run(YOUNG_S * (runs > 1))
+        for _ in range(runs):
             script = Process(host, program="script")
             self.world.run(self.draw.choice([1, 4]))
             self._end([script])
+        self.world.run(AWAY_S * (runs > 1 and not host.processes))
 
     def restart_agent(self, host):
         host.crash(None)
@@ -98,39 +117,46 @@ class Month:
     def add_host(self, _):
         if len(hosts := self.world.hosts) < HOSTS_MAX:
             name = f"h{next(self._names)}"
-            hosts[name] = ServerHost(self.world, name)
-            if self.draw.random() < 0.6:
-                self.scale_up(hosts[name])
-            self.world.run(self.draw.choice([2, 30]))
+            hosts[name] = host = ServerHost(self.world, name)
+            host.shell.is_set, host.shell.has_server = self.draw.random() < 0.3, False
+            if host.shell.is_set or self.draw.random() < 0.6:
+                self.scale_up(host)
+            self.world.run(30 if host.shell.is_set else self.draw.choice([2, 30]))
+
+    def place_anew(self, _):
+        """The trackers forget the releases, and the running servers prove the version again."""
+        if any(one.processes for one in self.world.hosts.values()):
+            self.world.operator.unplace(REFERENCE)
+            self.world.run(self.draw.choice([1, 20]))
+            self.world.place()
+            require(self._wait().status is Status.COMPLETE, "a new placement failed")
 
     # -- releases ---------------------------------------------------------------------------------
 
-    def _processes(self):
-        return [one for host in self.world.hosts.values() for one in host.processes]
+    def _servers(self):
+        hosts = self.world.hosts.values()
+        shells = [one.shell for one in hosts if one.shell.is_set and one.shell.has_server]
+        return shells + [one for host in hosts for one in host.processes]
+
+    def _missed(self):
+        hosts = (one for one in self.world.hosts.values() if one.peer in self._supervised)
+        return [one for one in hosts if not (one.processes or one.shell.is_set)]
+
+    def _supervise(self):
+        for host in self._missed() if self.world.now_s() % 5 < 0.5 else ():
+            Process(host)
 
     def _run_until(self, condition, promise):
-        def has_ended():
-            for host in self.world.hosts.values():
-                is_missed = host.peer in self._supervised and not host.processes
-                if is_missed and self.world.now_s() % 5 < 0.5:
-                    Process(host)
-            return condition()
-
-        require(self.world.run(400, has_ended), promise, self.world.rollout().hosts)
+        has_come = self.world.run(400, lambda: self._supervise() or condition())
+        require(has_come, promise, self.world.rollout().hosts)
 
     def _wait(self):
-        def has_ended():
-            verdict = judge(self.world.rollout())
-            return verdict.obstacle or verdict.status is Status.COMPLETE
-
-        self._run_until(has_ended, "a wait does not end")
-        return judge(self.world.rollout())
+        return self.world.wait(self._supervise)
 
     def _all_serve_the_good_version(self):
         def do():
-            models = {one.model and one.model.version for one in self._processes()}
-            have_come = all(self.world.hosts[one].processes for one in self._supervised)
-            return have_come and models <= {self.good}
+            models = {one.model and one.model.version for one in self._servers()}
+            return not self._missed() and models <= {self.good}
 
         self._run_until(do, "a server lacks the good version")
         self.world.run(7)
@@ -143,11 +169,13 @@ class Month:
             require(world.rollout().unproven, "a release without servers is not pending", verdict)
             new = self.scale_up(self.draw.choice([*world.hosts.values()]))
             self._run_until(lambda: version in new.tried, "a new server takes no turn")
-            require(new.tried == [self.good, version], "a server began untested", new.tried)
+            tried = [*dict.fromkeys(new.tried)]  # a shell command may run again
+            require(tried == [self.good, version], "a server began untested", new.tried)
             verdict = self._wait()
         if kind in BAD:
             require(verdict.is_failure, "a broken release did not fail", verdict)
             self.undo()
+            world.run(YOUNG_S)  # so that a restarted server is more than a passing script
         else:
             require(verdict.status is Status.COMPLETE, "a good release failed", verdict)
             self.good = version
@@ -158,10 +186,10 @@ class Month:
             return
         self.world.operator.undo_rollout(REFERENCE)
         self.world.run(1)
-        for process in self._processes():
-            process.tried.clear()
+        for server in self._servers():
+            server.tried.clear()
         self.good, verdict = goal, self._wait()
         require(verdict.status is Status.COMPLETE, "a rollback failed", verdict)
         self._all_serve_the_good_version()
-        for tried in (one.tried for one in self._processes() if goal in one.tried):
+        for tried in (one.tried for one in self._servers() if goal in one.tried):
             require({*tried[tried.index(goal) :]} == {goal}, "a rollback was reversed", tried)

@@ -16,6 +16,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
 from in_memory import MEMORY
 
+from peer.agent.switch_commands import NO_SERVER
 from peer.agent.worker import AWAY_S, Worker
 from peer.agent.workers import Workers
 from peer.following.loading import FIRST_ORDER_S
@@ -24,12 +25,15 @@ from tests.sim.fleet.host import Host
 from tests.sim.fleet.turns import wait_until
 from tests.sim.losses.commands import ANY, of, pick
 from tests.sim.losses.world import Server, World
+from tracker_raft.client.rollout_wait import Wait
 from tracker_raft.errors import Conflict, NotFound
 from tracker_raft.protocol.placements import RolloutState
+from tracker_raft.protocol.releases import ReleaseState
 from tracker_raft.versions import NEWEST
 
 REFERENCE = "m@stable"
 LIMIT_S, LOAD_S, SLOW_S, HANG_S = 20.0, 2.0, 14.0, 50.0
+WAIT_S = 700.0
 BAD = "refused", "deadly", "fatal", "late"
 LIVES_S = {"fatal": 0.5, "late": 3.5, "crashing": 8.0}
 """How long a worker lives once it has confirmed a version of this kind."""
@@ -48,13 +52,39 @@ def require(holds, promise, *details):
 class WorkersInTurns(Workers):
     """It waits on the clock of the fleet."""
 
+    notices = 0
+
+    def _notify(self):
+        self.notices += 1
+
     def _wait(self, seconds):
-        until_s = self._now_s() + min(seconds, 0.1)
+        until_s, notices = self._now_s() + min(seconds, 0.1), self.notices
         self._changed.release()
         try:
-            wait_until(lambda: self._now_s() >= until_s)
+            wait_until(lambda: self._now_s() >= until_s or self.notices != notices)
         finally:
             self._changed.acquire()
+
+
+class Shell:
+    """A host's shell command, once ``is_set``. Its server loads in no time, and never dies."""
+
+    def __init__(self, host):
+        self.host, self.is_set, self.has_server = host, False, True
+        self.model, self.tried = None, []
+
+    def command_for(self, _):
+        return "reload" if self.is_set else None
+
+    def run(self, switch, _):
+        if not self.has_server:
+            return NO_SERVER
+        self.tried.append(switch.version)
+        if self.host.fleet.kind_of(switch.record) in BAD:
+            self.host.fleet.reached(switch.record, self.host)
+            return "exit status 1"
+        self.model = switch.record
+        return None
 
 
 class ServerHost(Host):
@@ -63,10 +93,13 @@ class ServerHost(Host):
     def __init__(self, fleet, peer):
         super().__init__(fleet, peer, zone=peer)
         self.processes, self.kept, self.is_retired = [], None, False
+        self.shell = Shell(self)
 
     def switch_commands(self):
         marks, clock = self.directory / "marks", self.fleet.now_s
-        self.workers = WorkersInTurns(self.paths, marks, None, lambda _: LIMIT_S, self.disk, clock)
+        self.workers = WorkersInTurns(
+            self.paths, marks, self.shell, lambda _: LIMIT_S, self.disk, clock
+        )
         return {"commands": self.workers, "witnesses": self.workers}
 
     def before_start(self, core):
@@ -180,13 +213,16 @@ class ServerWorld(World):
 
     def __enter__(self):
         super().__enter__()
-        pace = {"at_once": self.at_once} if self.at_once else {"soak_s": 5}  # the same soak
-        self.operator.place(REFERENCE, ahead=True, **pace)
+        self.place()
         for host in self.hosts.values():
             Process(host)
         self.release("good")
         assert self.run(60, lambda: self.rollout().last_good and self.rollout().is_complete)
         return self
+
+    def place(self):
+        pace = {"at_once": self.at_once} if self.at_once else {"soak_s": 5}  # the same soak
+        self.operator.place(REFERENCE, ahead=True, **pace)
 
     def release(self, kind):
         files = {"kind": kind.encode(), "number": b"%d" % next(self._numbers)}
@@ -215,6 +251,20 @@ class ServerWorld(World):
                 return False
             self.step(0.5)
         return True
+
+    def wait(self, meanwhile=lambda: None):
+        """Do what ``rollout --wait`` does, and return its verdict."""
+
+        def has_ended():
+            meanwhile()
+            wait.update(self.rollout(), self.now_s())
+            return wait.obstacle or wait.is_complete
+
+        wait = Wait(self.rollout(), self.now_s())
+        require(self.run(WAIT_S, has_ended), "a wait does not end", wait.found.hosts)
+        is_good = wait.found.release.state is ReleaseState.COMPLETE
+        require(is_good or wait.obstacle, "a wait succeeds before its release", wait.found.hosts)
+        return wait.verdict
 
     # -- the oracle -------------------------------------------------------------------------------
 
