@@ -20,11 +20,16 @@ class Program(NamedTuple):
     """The name of its ``load`` function. Up to release 0.7.0, that alone named its record."""
     files: tuple[str, ...] = ()
     """Its main script, and the file that has called ``follow``."""
+    command: str = ""
+    """The script that was run, if this process has no main script. So it is with the workers that
+    ``python -m uvicorn`` spawns."""
 
     @property
     def label(self) -> str:
         """Its name for the agent and the operator, which a new deployment keeps."""
-        return " in ".join([self.function, *file_names(self.files[:1])])
+        return " in ".join(
+            [self.function, *file_names([self.command] if self.command else self.files[:1])]
+        )
 
 
 def file_names(files: Sequence[str]) -> list[str]:
@@ -43,4 +48,6 @@ def program_of(load: Callable[..., object]) -> Program:
         frame = frame.f_back
     main = getattr(sys.modules.get("__main__"), "__file__", None)
     files = main, frame and frame.f_globals.get("__file__")
-    return Program(function, tuple(os.path.abspath(o) for o in files if isinstance(o, str)))  # noqa: PTH100
+    paths = tuple(os.path.abspath(one) for one in files if isinstance(one, str))  # noqa: PTH100
+    command = "" if main else next((one for one in sys.argv[:1] if one.endswith("__main__.py")), "")
+    return Program(function, paths, command)
