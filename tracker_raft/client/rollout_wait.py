@@ -176,6 +176,8 @@ class Wait:
 def _runs(host: RolloutHost) -> str:
     if host.down:
         return "down"
+    if host.switch in (SwitchState.SWITCHING, SwitchState.RETURNING):
+        return host.switch.value
     if host.presence == Presence.ABSENT:
         return "without a server"
     return f"on v{host.runs}" if host.runs else "without a version"

@@ -79,6 +79,7 @@ def _line(found: Rollout, host: RolloutHost, still_s: float) -> str:
     cure = "If that lasts, see its agent's log"
     if host.switch in (SwitchState.SWITCHING, SwitchState.RETURNING):
         cure = "A load may take until its agent's --switch-timeout"
+        cure += ", and a server that has stopped is awaited for a minute" if host.presence else ""
     elif found.at_once:
         cure += f", or go past it with {quoted_command('rollout', name, '--skip', host.host)}"
     return f"{name}: waiting for {host.host}, which {what} for {still_s:.0f} s. {cure}"

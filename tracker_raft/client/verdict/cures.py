@@ -10,6 +10,7 @@ from tracker_raft.client.verdict.tally import NAMED_MAX
 from tracker_raft.protocol.failure_codes import FailureCode
 from tracker_raft.protocol.fields import split_reference
 from tracker_raft.protocol.placed_repos import repo_url
+from tracker_raft.protocol.placements import RolloutState
 from tracker_raft.protocol.presence import Presence
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.units import first_few
@@ -18,7 +19,6 @@ Culprit: TypeAlias = RolloutHost | SwitchFailure
 
 FETCH_RETRIED: Final = "Hosts retry a failed fetch by themselves"
 SWITCH_RETRIED: Final = "Nothing is halted, and the hosts retry by themselves. See their logs"
-WHILE_DOWN: Final = "A host serves again once a switch succeeds on it. See the log of its agent"
 MORE_HOSTS: Final = (
     f"{quoted_command('agents')} lists the hosts with their labels, and "
     f"{quoted_command('placements')} the labels that are wanted"
@@ -57,6 +57,16 @@ def while_lost(found: Rollout, hosts: Sequence[Culprit]) -> str:
     """Advise on absent servers that a release has taken out of service."""
     retire = quoted_command("agent", "--retire", found.name)
     return f"Start the server on {named(hosts)}; if it has left for good, run {retire} there"
+
+
+def while_down(found: Rollout, hosts: Sequence[RolloutHost]) -> str:
+    """Advise on hosts that are out of service, and hold up no release yet."""
+    if all(one.state is RolloutState.GONE for one in hosts):
+        drain = quoted_command("drain", hosts[0].host)
+        return f"Start the agent on {hosts[0].host}; if that host has left for good, run {drain}"
+    if all(one.presence == Presence.ABSENT for one in hosts):
+        return while_lost(found, hosts)
+    return "A host serves again once a switch succeeds on it. See the log of its agent"
 
 
 def while_servers_crash(found: Rollout, hosts: Sequence[RolloutHost]) -> str:

@@ -34,7 +34,6 @@ from tracker_raft.client.verdict.tally import (
     Tally,
     standing_of,
 )
-from tracker_raft.protocol.presence import Presence
 from tracker_raft.protocol.releases import ReleaseState
 from tracker_raft.support.output.severity import Severity
 from tracker_raft.support.output.units import first_few
@@ -246,9 +245,7 @@ def _unhindered(found: Rollout, hosts: Tally) -> Verdict:
     if not hosts.down:
         return Verdict(status)
     finding = f"the server is down on {_explained(hosts.down, len(hosts.down))}"
-    are_lost = all(one.presence == Presence.ABSENT for one in hosts.down)
-    cure = cures.while_lost(found, hosts.down) if are_lost else cures.WHILE_DOWN
-    return Verdict(status, Severity.WARNING, "", finding, cure)
+    return Verdict(status, Severity.WARNING, "", finding, cures.while_down(found, hosts.down))
 
 
 def unfinished(hosts: Tally) -> str:

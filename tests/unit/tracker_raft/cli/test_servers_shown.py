@@ -112,3 +112,10 @@ def test_a_sick_host_without_a_server_fails_the_wait_because_its_jobs_lack_it(fl
     a, b = found.hosts
     verdict = judge(replace(found, hosts=(a, replace(b, presence="absent", **sick))))
     assert verdict.obstacle and verdict.culprit.host == "b"
+
+
+def test_a_host_that_is_down_and_gone_gets_the_advice_to_drain_it(fleet):
+    found = fleet.rollout(NAME)
+    gone = replace(found.hosts[0], state=RolloutState.GONE, down=True)
+    cure = judge(replace(found, hosts=(gone, *found.hosts[1:]))).cure
+    assert cure.endswith(f"if that host has left for good, run 'p2p-cluster drain {gone.host}'")
