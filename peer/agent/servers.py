@@ -205,6 +205,13 @@ class Server:
             else:
                 self._order(worker, now_s)
 
+    def want(self, is_wanted: bool) -> bool:
+        """Note whether the host is still assigned a version. Return whether a switch must know."""
+        if self._trial is None or self._trial.is_wanted == is_wanted:
+            return False
+        self._trial.is_wanted = is_wanted
+        return True
+
     def outcome(self, now_s: float) -> str | float:
         """See :meth:`Trial.outcome`."""
         trial = self._trial

@@ -134,7 +134,7 @@ class SwitchSteps:
                 self._note(reference, retracted(entry._replace(good=linked)))
                 has_started = name.workers.report.presence == Presence.WAITING
                 why = "a server has started" if has_started else "the rollout has halted"
-                self._on_event(f"{reference}: {why}, so this host goes back to a proved version")
+                self._on_event(f"{reference}: {why}, so this host takes the last proved version")
             case Step.NOTE:
                 assert name.workers.evidence is not None
                 self._note(reference, with_evidence(entry, name.workers.evidence))

@@ -13,7 +13,7 @@ Rules
 * A host without a server does not keep a version that has halted, because a server may arrive.
 * If a shell command finds that its server is absent, the host goes back until others have proved
   the version. Meanwhile it runs the command for its own version now and then, to find the server.
-* If the first workers find a version that is unproved or undone, their host goes back to the last
+* If the first workers find a version that is unproved, undone or stale, their host goes to the last
   proved one, and then takes a turn. While its workers are unknown, it asks only for a rollback.
 * Between switches, the journal follows what the workers show. A server that goes down runs its
   command again, so that the trackers learn why.
@@ -277,7 +277,8 @@ def start_for(name: Name, running: FileRecord | None, *, is_bare: bool) -> Start
     else:
         only_links = bool(proved) if entry is None else entry.no_server
         is_undone = is_bare and turn.undone and turn.runs in (None, running.version)
-        is_unfit = is_undone or (only_links and running.version > proved)
+        is_stale = is_bare and running.version < proved  # the host has missed a release
+        is_unfit = is_undone or is_stale or (only_links and running.version > proved)
     return start | Start.WITH_PROVED if is_unfit else start
 
 

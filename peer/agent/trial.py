@@ -5,7 +5,7 @@ Rules
 * It succeeds when all workers have loaded the version, and the *soak* has passed since.
 * A recycled worker does not restart the soak. The soak only pauses while no worker has the version.
 * It fails as soon as a worker raises an error or dies, or when the host has been without a worker
-  for a while. A worker that closes has no say.
+  for a while. A worker that closes has no say, and the switch has not cost the host that worker.
 * The death of a worker that still had a suspect version counts only if no other takes its place.
 * A version that servers have proved needs no worker, and no soak. Nor does a host need a worker
   whose shell command stands for a server.
@@ -51,10 +51,13 @@ class Trial:
         self.failure = ""
         self.has_hurt = False
         """Whether it has cost the host a worker."""
+        self.is_wanted = True
+        """It is false once the host has left the placement, so that its server may leave too."""
         self.programs = set[str]()
         """The programs that have loaded the version."""
         self._workers, self._limit_s, self._soak_s = workers, limit_s, _soak_of(terms)
         self._has_served, self._first = has_served, {one.program for one in workers}
+        self._has_seen_an_end = False
         self._left_s = self._soaked_s = self._unserved_s = now_s
         self._owed: dict[str, tuple[float, str]] = {}
         """For each program, when a worker has died with a suspect version, and the failure if none
@@ -83,7 +86,7 @@ class Trial:
             self._owed.pop(worker.program, None)
 
     def lost(self, worker: Worker, now_s: float, *, has_died: bool, had_suspect: bool) -> None:
-        self._left_s = now_s
+        self._left_s, self._has_seen_an_end = now_s, True
         if is_same(worker.loaded, self.record):
             self._unserved_s = now_s
         terms = self.terms
@@ -128,13 +131,13 @@ class Trial:
 
     def _without_workers(self, now_s: float) -> str | float:
         terms = self.terms
-        needs_none = terms.is_proved or terms.is_back or terms.has_shell
+        needs_none = terms.is_proved or terms.is_back or terms.has_shell or not self.is_wanted
         if needs_none or (terms.may_be_empty and not self._has_served):
             return NO_SERVER
         away_s = min(AWAY_S, self._limit_s)
         if now_s < (until_s := self._left_s + away_s):
             return until_s
-        self.has_hurt |= self._has_served
+        self.has_hurt |= self._has_served and not self._has_seen_an_end  # lost() judges the others
         return f"its server was away for {away_s:g} s of its turn"
 
 

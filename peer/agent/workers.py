@@ -195,9 +195,12 @@ class Workers:
         with self._changed:
             self._names = names
             for reference, server in self._servers.copy().items():
+                name = names.get(reference)
+                if server.want(name is not None and name.wanted is not None):
+                    self._changed.notify_all()
                 if self._paths.is_placed(reference) is False:
                     server.write_off()
-                elif reference in names and names[reference].is_coming:
+                elif name is not None and name.is_coming:
                     server.hold_on(self._now_s())
 
     def look(self, now_s: float) -> float:

@@ -490,10 +490,7 @@ def test_running_servers_prove_a_reference_that_is_placed_anew(fleet):
 
 def test_a_replacement_counts_although_the_next_release_came_before_the_loss_showed(fleet):
     world, _ = fleet(2)
-    world.release("good")
-    assert world.run(10, lambda: any(o.processes[0].loading for o in world.hosts.values()))
-    lost = next(one for one in world.hosts.values() if one.processes[0].loading)
-    world.hosts.pop(lost.peer).crash(None)
+    world.hosts.pop(host_in_its_turn(world).peer).crash(None)
     Process(add_host(world, "new"))
     world.run(40)
     world.release("good")
@@ -570,3 +567,54 @@ def test_a_crash_loop_ends_once_its_supervisor_has_given_up(fleet):
     assert world.row(host).presence == "crashing"
     stop_server(host)
     assert world.run(BACK_OFF_S + AWAY_S, lambda: world.row(host).presence == "absent")
+
+
+def host_in_its_turn(world):
+    world.release("good")
+    assert world.run(10, lambda: any(o.processes[0].loading for o in world.hosts.values()))
+    return next(one for one in world.hosts.values() if one.processes[0].loading)
+
+
+def test_a_server_that_stops_in_its_turn_halts_that_release_and_blocks_no_other(fleet):
+    world, _ = fleet(3)
+    stop_server(host := host_in_its_turn(world))
+    assert "its server was away" in world.wait().obstacle
+    world.release("good")
+    assert world.wait().status is Status.COMPLETE and not world.row(host).down
+
+
+def test_a_server_that_a_reboot_ends_in_its_turn_stays_counted(fleet):
+    world, _ = fleet(3)
+    (host := host_in_its_turn(world)).crash(None, 5)
+    stop_server(host)
+    assert world.wait().is_failure
+    world.release("good")
+    assert "has not come back" in world.wait().obstacle
+
+
+def test_a_host_that_is_unplaced_in_its_turn_may_stop_its_server(fleet):
+    world, _ = fleet(3)
+    world.operator.unplace(REFERENCE)
+    for name in world.hosts:
+        world.operator.place(REFERENCE, on=f"host={name}", at_once=1)
+    world.wait()
+    stop_server(host := host_in_its_turn(world))
+    world.run(1)
+    world.operator.unplace(REFERENCE, on=f"host={host.peer}")
+    assert world.wait().status is Status.COMPLETE
+
+
+@pytest.mark.parametrize("has_halted", [False, True])
+def test_a_server_on_a_host_that_has_missed_a_release_starts_with_the_last_good_one(
+    fleet, has_halted
+):
+    world, host = fleet(2)
+    host.crash(None, 300)
+    stop_server(host)
+    for kind in ["good"] + ["refused"] * has_halted:
+        world.release(kind)
+        world.wait()
+    assert world.run(300, lambda: host.is_up)
+    host.kept, new = None, Process(host)
+    assert world.run(30, lambda: new.model and world.row(host).runs == 2)
+    assert new.tried == [2]
