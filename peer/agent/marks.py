@@ -16,7 +16,7 @@ _log = logging.getLogger(__name__)
 
 
 class Marks:
-    """Maps the text of a command to its mark. One thread at a time may change it."""
+    """Maps a text that names a command to its mark. One thread at a time may change it."""
 
     def __init__(self, directory: Path, disk: Disk) -> None:
         self._directory, self._disk = directory, disk

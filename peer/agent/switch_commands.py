@@ -19,8 +19,6 @@ from tracker_raft.support.structs import dataclass
 NO_SERVER: Final = "no server runs on this host"
 """The outcome of a switch command that found no server on the host. The command has not failed, but
 it has not proved the version either."""
-UNTRIED: Final = "its server is absent, and no other has proved the version"
-"""The outcome instead of :data:`NO_SERVER` with :attr:`Terms.needs_trial`."""
 
 
 class Interrupted(LocalError):
@@ -38,8 +36,6 @@ class Terms(NamedTuple):
     is_back: bool = False
     may_be_empty: bool = False
     """Whether a host that has no worker when it begins may switch all the same."""
-    needs_trial: bool = False
-    """Whether the host keeps its version if its server turns out to be absent."""
     has_shell: bool = False
     """Whether a shell command stands for a server beside the workers."""
 
@@ -102,5 +98,3 @@ class Sight(NamedTuple):
     is_loading: bool = False
     """Whether all workers are in their first load, so that their deaths say nothing of another
     version."""
-    needs_probe: bool = False
-    """Whether the server of a shell command is absent, so that only the command can find it."""

@@ -25,15 +25,7 @@ from peer.agent.heartbeat import CALL_S, Heartbeat
 from peer.agent.paths import PlacedPaths
 from peer.agent.reports import cut_message
 from peer.agent.running import RunningVersions
-from peer.agent.switch_commands import (
-    NO_SERVER,
-    UNTRIED,
-    Interrupted,
-    Sight,
-    Switch,
-    SwitchCommands,
-    Terms,
-)
+from peer.agent.switch_commands import Interrupted, Sight, Switch, SwitchCommands, Terms
 from peer.agent.switching import (
     Name,
     Step,
@@ -127,14 +119,13 @@ class SwitchSteps:
                 self._return(entry)
             case Step.RECOVER:
                 self._recover(entry, superseded)
-            case Step.PROBE:
-                self._probe(entry)
             case Step.RETRACT:
                 linked = entry.good or self._paths.record(reference)
                 self._note(reference, retracted(entry._replace(good=linked)))
                 has_started = name.workers.report.presence == Presence.WAITING
                 why = "a server has started" if has_started else "the rollout has halted"
-                self._on_event(f"{reference}: {why}, so this host takes the last proved version")
+                if has_started or name.turn.state is not SwitchState.QUEUED:  # else it is a retry
+                    self._on_event(f"{reference}: {why}, so this host takes a proved version")
             case Step.NOTE:
                 assert name.workers.evidence is not None
                 self._note(reference, with_evidence(entry, name.workers.evidence))
@@ -260,11 +251,6 @@ class SwitchSteps:
                 self._undo(before, entry)
             self._tell(reference, target, TurnStep.DONE, interrupted=has_begun)
             raise
-        if outcome == UNTRIED and can_return(entry):
-            self._on_event(f"{reference}: v{target.version} must wait: {outcome}")
-            self._return(entry)
-            return
-        outcome = NO_SERVER if outcome == UNTRIED else outcome
         entry, failure = after_command(entry, outcome), failure_in(outcome)
         self._note(reference, entry)
         if failure is None:
@@ -286,8 +272,6 @@ class SwitchSteps:
         cancel: Cancel,
         terms: Terms,
         is_return: bool,
-        *,
-        is_quiet: bool = False,
     ) -> str | None:
         """Run the switch command for ``record``, and return its outcome as
         :meth:`SwitchCommands.run` does."""
@@ -296,8 +280,7 @@ class SwitchSteps:
         left = paths.path_of(previous) if previous else None
         about = record.published_at, record.publisher, record.meta, is_return, record, terms
         switch = Switch(reference, record.version, paths.path_of(record.content), left, *about)
-        if not is_quiet:
-            self._on_event(f"{reference}: starting the command for v{record.version}")
+        self._on_event(f"{reference}: starting the command for v{record.version}")
         outcome = self._commands.run(switch, cancel)
         if outcome is not None and cancel.is_set():
             raise Closing("the command was stopped")
@@ -349,17 +332,6 @@ class SwitchSteps:
             self._on_event(f"{reference}: returned to v{good.version}")
         else:
             self._on_event(f"{reference}: the return to v{good.version} failed again: {failure}")
-
-    def _probe(self, entry: Entry) -> None:
-        """Look for an absent server. One that fails is there too, and its turn will judge it."""
-        reference, good, target = entry.reference, entry.good, entry.target
-        assert good is not None
-        assert target is not None
-        cancel, terms = self._scope.cancel, Terms(is_proved=True)
-        outcome = self._command(reference, good, target.content, cancel, terms, True, is_quiet=True)
-        if outcome != NO_SERVER:
-            self._note(reference, entry._replace(no_server=False))
-            self._on_event(f"{reference}: its server has come back")
 
     def _end(self, entry: Entry) -> None:
         """Record and report the end of a switch back to the good version, which gives up the host's

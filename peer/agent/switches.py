@@ -51,8 +51,7 @@ from tracker_raft.protocol.turns import SwitchState
 START_S: Final = 2.0
 """A new agent waits this long for the trackers before it acts on its journal alone."""
 FUTILE_S: Final = 10.0
-"""A step pauses this long if it needs an operator to upgrade the cluster, end a placement or start
-a server."""
+"""A step pauses this long if it needs an operator to upgrade the cluster or end a placement."""
 
 
 class Versions(NamedTuple):
@@ -172,8 +171,7 @@ class Switches:
             self._recoveries[name.reference] = failure_after(last, "", now_s)
         pauses = self._pauses.setdefault(name.reference, {})
         if error is None or self._scope.cancel.is_set():
-            is_too_old = step is Step.REPORT and not self._steps.has_turns
-            is_futile = is_too_old or step in (Step.FORGET, Step.PROBE)
+            is_futile = step is Step.FORGET or (step is Step.REPORT and not self._steps.has_turns)
             pauses[step] = _Pause(name, now_s + (FUTILE_S if is_futile else RETRY_S))
             return
         before = pauses[step].fault if step in pauses else None

@@ -11,8 +11,6 @@ Rules
 * A lagging host keeps its place in the queue when it turns to a newer version that is here.
 * Under a limit, a host whose return has failed repeats it, and a rollback ends a running command.
 * A host without a server does not keep a version that has halted, because a server may arrive.
-* If a shell command finds that its server is absent, the host goes back until others have proved
-  the version. Meanwhile it runs the command for its own version now and then, to find the server.
 * If the first workers find a version that is unproved, undone or stale, their host goes to the last
   proved one, and then takes a turn. While its workers are unknown, it asks only for a rollback.
 * Between switches, the journal follows what the workers show. A server that goes down runs its
@@ -42,8 +40,6 @@ class Step(Enum):
     """Go back to the good version."""
     RECOVER = auto()
     """Run the command for the good version again, after a return has failed."""
-    PROBE = auto()
-    """Run the command for the good version, to learn whether an absent server has come back."""
     RETRACT = auto()
     """Count as running nothing, so that the trackers assign the last good version."""
     NOTE = auto()
@@ -62,7 +58,7 @@ class Step(Enum):
     @property
     def switches(self) -> bool:
         """Whether this step may move the link and run the switch command."""
-        return self in (Step.TAKE, Step.RESUME, Step.RETURN, Step.RECOVER, Step.PROBE)
+        return self in (Step.TAKE, Step.RESUME, Step.RETURN, Step.RECOVER)
 
 
 class Running(NamedTuple):
@@ -165,11 +161,19 @@ def can_return(entry: Entry) -> bool:
 
 
 def is_untried(name: Name) -> bool:
-    """Whether the host has gone back from the wanted version, and has found no server."""
-    entry = name.entry
-    if entry is None or not (name.turn.proved and is_same(entry.target, name.wanted)):
-        return False
-    return entry.no_server and entry.phase is Phase.IDLE and can_return(entry)
+    """Whether the host has linked the wanted version without a server, and servers have proved only
+    another one."""
+    proved = name.turn.proved
+    return (
+        _only_links(name)
+        and name.wanted is not None
+        and proved not in (None, 0, name.wanted.version)
+    )
+
+
+def _only_links(name: Name) -> bool:
+    entry = name.entry or Entry(name.reference)
+    return entry.no_server and entry.phase is Phase.IDLE and is_same(entry.good, name.wanted)
 
 
 def steps_for(name: Name) -> list[Step]:
@@ -199,8 +203,6 @@ def steps_for(name: Name) -> list[Step]:
         steps.append(Step.RETURN)
     elif _must_recover(name, entry):
         steps.append(Step.RECOVER)
-    elif name.workers.needs_probe and name.turn.proved != (name.wanted and name.wanted.version):
-        steps.append(Step.PROBE)
     return steps if name.is_saved else [*steps, Step.SAVE]
 
 
@@ -251,8 +253,8 @@ def _must_recover(name: Name, entry: Entry) -> bool:
 
 def _must_retract(name: Name, entry: Entry) -> bool:
     """Return whether this host has no server, and has linked a version whose rollout has since
-    halted. Or its first workers wait for a proved version, or their crash loop has caused the
-    halt."""
+    halted or is retried. Or its first workers wait for a proved version, or their crash loop has
+    caused the halt."""
     presence = name.workers.report.presence
     is_calm = entry.phase is Phase.IDLE and not entry.failure
     if presence == Presence.WAITING:
@@ -261,8 +263,7 @@ def _must_retract(name: Name, entry: Entry) -> bool:
         return (
             is_calm and is_same(entry.good, name.wanted) and name.turn.runs == name.running.version
         )
-    is_linked = entry.no_server and entry.phase is Phase.IDLE and is_same(entry.good, name.wanted)
-    return is_linked and name.turn.halted
+    return _only_links(name) and name.turn.halted
 
 
 def start_for(name: Name, running: FileRecord | None, *, is_bare: bool) -> Start:
@@ -277,7 +278,8 @@ def start_for(name: Name, running: FileRecord | None, *, is_bare: bool) -> Start
     else:
         only_links = bool(proved) if entry is None else entry.no_server
         is_undone = is_bare and turn.undone and turn.runs in (None, running.version)
-        is_stale = is_bare and running.version < proved  # the host has missed a release
+        tried = running if entry is None else entry.target or running
+        is_stale = is_bare and max(running.version, tried.version) < proved  # it missed a release
         is_unfit = is_undone or is_stale or (only_links and running.version > proved)
     return start | Start.WITH_PROVED if is_unfit else start
 
@@ -293,8 +295,7 @@ def terms_of(name: Name) -> Terms:
         is_republished = has_its_files and 0 < name.running.version < version
         is_back = is_proved and (turn.undone or is_republished or version < name.running.version)
     is_absent = turn.server.presence == Presence.ABSENT
-    needs_trial = bool(turn.proved) and not (is_proved or is_absent)
-    return Terms(turn.paced, turn.soak_s, is_proved, is_back, is_absent, needs_trial)
+    return Terms(turn.paced, turn.soak_s, is_proved, is_back, may_be_empty=is_absent)
 
 
 def retracted(entry: Entry) -> Entry:

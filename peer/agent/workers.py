@@ -10,6 +10,8 @@ Rules
 * The owner's shell command, if there is one, runs after the workers have succeeded. If it
   :mod:`stands for a server <peer.agent.shell_servers>`, only it can show that its host is absent
   or serves again, and without workers the soak follows it.
+* The agent cannot see such a server come back. So its host takes a turn in each release, and is
+  absent only while the version that it has linked awaits a proof.
 * Below cluster version 10 the trackers know no absence, so an absent server is down.
 """
 
@@ -27,7 +29,7 @@ from peer.agent.paths import PlacedPaths
 from peer.agent.reports import cut_message
 from peer.agent.servers import Mark, Server
 from peer.agent.shell_servers import ShellServers
-from peer.agent.switch_commands import NO_SERVER, UNTRIED, Evidence, Sight, Switch, SwitchCommands
+from peer.agent.switch_commands import NO_SERVER, Evidence, Sight, Switch, SwitchCommands
 from peer.agent.switching import Name, Start, is_same, is_untried, start_for
 from peer.agent.worker import Worker
 from peer.store.disk import DISK, Disk
@@ -110,9 +112,7 @@ class Workers:
                 server.serves_again()
         if outcome is None and loaded == NO_SERVER:
             self._soak(switch, cancel)
-        if outcome != NO_SERVER:
-            return outcome
-        return UNTRIED if switch.terms.needs_trial and shell.has_served(switch.name) else loaded
+        return loaded if outcome == NO_SERVER else outcome
 
     def _soak(self, switch: Switch, cancel: Cancel) -> None:
         if switch.terms.soak_s and not (switch.is_return or switch.terms.is_proved):
@@ -169,13 +169,12 @@ class Workers:
         with self._changed:
             server = self._server(reference)
             seen = Sight() if server is None else self._sight_of_workers(reference, server, entry)
-            has_workers = server is not None and bool(server.workers)
+            goes_by_shell = server is None or (server.has_shell() and not server.workers)
         name = (self._names or {}).get(reference)
-        has_gone_back = name is not None and is_untried(name._replace(entry=entry))
-        if has_workers or not (has_gone_back and self._shell.has_served(reference)):
-            return seen
-        report = seen.report._replace(presence=Presence.ABSENT.value)
-        return seen._replace(report=report, needs_probe=True)
+        is_unproved = name is not None and is_untried(name._replace(entry=entry))
+        if is_unproved and goes_by_shell and not self._shell.is_retired(reference):
+            return seen._replace(report=seen.report._replace(presence=Presence.ABSENT.value))
+        return seen
 
     def _sight_of_workers(self, reference: str, server: Server, entry: Entry | None) -> Sight:
         seen = server.sight(entry.good if entry else None, now_s := self._now_s())
@@ -223,8 +222,8 @@ class Workers:
         other workers, only the programs that have left are forgotten. Raises :class:`NotFound`,
         :class:`Conflict` and :class:`OSError`."""
         with self._changed:
-            server, has_shell = self._server(reference), self._shell.has_served(reference)
-            if server is None and not has_shell:
+            server = self._server(reference)
+            if server is None and not self._shell.is_known(reference):
                 known = ", ".join(sorted(self._servers)) or "none"
                 raise NotFound(f"no program of this host has loaded {reference}; it has: {known}")
             if server is not None and server.workers and not server.left:

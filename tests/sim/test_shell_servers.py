@@ -50,14 +50,39 @@ def test_a_release_is_pending_until_a_server_comes_back(fleet, kind, at_once):
     world, host = fleet(2, at_once)
     scale_to_zero(world)
     world.release(kind)
-    assert "v3 is untested: no server runs on h0, h1" in world.wait().obstacle
-    assert (links(world), world.rollout().last_good) == ({2}, 2)
+    verdict = world.wait()
+    assert "v3 is untested: no server runs on h0, h1" in verdict.obstacle
+    assert "--retry" in verdict.cure
     host.crash(None)
     world.run(AWAY_S)
-    host.shell.has_server, host.shell.tried = True, []
-    verdict = world.wait()
-    assert host.shell.tried[:2] == [2, 3]
-    assert (verdict.is_failure, links(world)) == ((False, {3}) if kind == "good" else (True, {2}))
+    assert world.operator.retry_rollout(REFERENCE) == 2
+    assert world.wait().status is Status.BLOCKED and world.rollout().last_good == 2
+    host.shell.has_server = True
+    world.operator.retry_rollout(REFERENCE)
+    assert world.wait().is_failure == (kind == "refused")
+    assert world.rollout().last_good == (3 if kind == "good" else 2)
+
+
+def test_a_halt_after_a_retry_takes_every_link_back(fleet):
+    world, _ = fleet(3)
+    scale_to_zero(world)
+    world.release("refused")
+    world.wait()
+    for host in world.hosts.values():
+        host.shell.has_server = True
+    world.operator.retry_rollout(REFERENCE)
+    assert world.wait().is_failure
+    assert world.run(20, lambda: links(world) == {2})
+    assert {one.shell.model.version for one in world.hosts.values()} == {2}
+
+
+def test_a_release_is_pending_although_release_0_8_0_has_left_no_marks(fleet):
+    world, host = fleet(1)
+    for mark in (host.directory / "marks").iterdir():
+        mark.unlink()
+    host.crash(None)
+    scale_to_zero(world)
+    assert not completes(world)
 
 
 def test_an_absent_server_takes_a_version_that_others_have_proved(fleet):
@@ -132,4 +157,3 @@ def test_a_restarted_agent_remembers_that_its_command_is_a_hook(fleet):
     world.run(20)
     world.release("refused")
     assert world.wait().status is Status.BLOCKED and links(world) == {3}
-    assert not host.workers.sight(REFERENCE).needs_probe

@@ -618,3 +618,15 @@ def test_a_server_on_a_host_that_has_missed_a_release_starts_with_the_last_good_
     host.kept, new = None, Process(host)
     assert world.run(30, lambda: new.model and world.row(host).runs == 2)
     assert new.tried == [2]
+
+
+def test_a_skipped_host_starts_with_the_version_that_it_can_load(fleet):
+    world, host = fleet(2)
+    host.processes[0].is_picky = True
+    world.release("good")
+    assert world.wait().is_failure
+    world.operator.skip_host(REFERENCE, "h0")
+    assert world.wait().status is Status.COMPLETE
+    stop_server(host)
+    host.kept, new = None, Process(host)
+    assert world.run(10, lambda: new.model) and new.tried[0] == 1

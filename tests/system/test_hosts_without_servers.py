@@ -62,14 +62,15 @@ def test_a_host_without_a_server_neither_halts_nor_proves_a_release(tmp_path):
         (tmp_path / "a1").unlink()
         release("three")
         wait_until(lambda: client.rollout(TAG).last_good == 3, "the fix is good")
-        wait_until(lambda: client.rollout(TAG).is_complete, "a1 has taken it too")
-        assert (servers(), bytes_at(tmp_path / "a2")) == ({"a2"}, b"three")
+        wait_until(lambda: servers() == {"a2"}, "a1 has no server")
+        assert bytes_at(tmp_path / "a2") == b"three"
         assert (tmp_path / "a2.ran").read_text().split() == ["1:", "2:", "1:1", "3:"]
 
         (tmp_path / "a2").unlink()
         release("four")
         wait_until(lambda: presences() == {"absent"}, "neither host has found a server")
-        assert (client.rollout(TAG).last_good, linked()) == (3, b"three")
+        assert (client.rollout(TAG).last_good, linked()) == (3, b"four")
         (tmp_path / "a2").touch()
+        assert client.retry_rollout(TAG) == 2
         wait_until(lambda: client.rollout(TAG).last_good == 4, "the new server has proved v4")
         assert bytes_at(tmp_path / "a2") == b"four"

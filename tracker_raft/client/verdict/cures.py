@@ -111,11 +111,13 @@ def when_all_are_skipped(found: Rollout) -> str:
     return f"Repair a host, then run {_rollout(found, '--retry')}"
 
 
-def when_unproven(found: Rollout, *, has_absent: bool) -> str:
+def when_unproven(found: Rollout, absent: Sequence[RolloutHost]) -> str:
     start = "Start an agent with --on-switch for it, or restart the program that loads it"
-    if has_absent:
+    if absent:
         retire = quoted_command("agent", "--retire", found.name)
-        return f"Start a server, and the release goes on; if none is wanted, run {retire} there"
+        had_turns = any(found.file and one.runs == found.file.version for one in absent)
+        then = f"then run {_retry(found)}" if had_turns else "and the release goes on"
+        return f"Start a server, {then}; if none is wanted, run {retire} there"
     return f"{start}, then run {_rollout(found, '--wait')}"
 
 

@@ -236,7 +236,7 @@ def _unproven(found: Rollout, hosts: Tally) -> Verdict | None:
         why = f"v{found.file.version} is untested: no server runs on {cures.named(hosts.absent)}"
     elif gone := [one for one in hosts.first(Standing.GONE) if one.server]:
         why += f" (gone: {cures.named(gone)})"
-    cure, back = cures.when_unproven(found, has_absent=bool(hosts.absent)), cures.to_give_up(found)
+    cure, back = cures.when_unproven(found, hosts.absent), cures.to_give_up(found)
     return Verdict(Status.BLOCKED, Severity.WARNING, why, why, cure, otherwise=back)
 
 

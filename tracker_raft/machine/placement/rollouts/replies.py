@@ -68,7 +68,7 @@ class RolloutReplies:
         rollout.
 
         Only a host that has taken the target without a server learns of a halt, which would
-        otherwise wake every host.
+        otherwise wake every host. The same key makes it take the target again after a retry.
         """
         if (rollout := self._table.all.get(name)) is None:
             return {}
@@ -98,7 +98,9 @@ class RolloutReplies:
         if row.has_turn and rollout.is_limited and rollout.goes_back:
             hint["back"] = True
         runs_target = rollout.target is not None and row.runs == rollout.target.version
-        if runs_target and not row.has_command and rollout.is_halted and rollout.to_keep:
+        only_links = row.is_absent or not row.has_command
+        is_retried = row.is_absent and row.state == QUEUED
+        if runs_target and only_links and (rollout.is_halted or is_retried) and rollout.to_keep:
             hint["halted"] = True
         return hint
 

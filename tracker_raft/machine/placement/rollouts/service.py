@@ -57,6 +57,15 @@ def replacement(
     return min(found)[1:] if found else None
 
 
+def untried(rollout: Rollout) -> list[HostRow]:
+    """Return the hosts that have linked an unproved target while their servers were absent. Only
+    another turn can show that the server of a shell command has come back."""
+    if (release := rollout.release) is None or release.is_proven:
+        return []
+    absent = (row for _, row in sorted(rollout.rows.items()) if row.is_absent)
+    return [row for row in absent if row.is_plain and row.runs == release.version]
+
+
 def _replaces(new: HostRow, lost: HostRow) -> bool:
     is_new = new.serves and new.ceased_in < max(lost.ceased_in, 1) <= new.began_in
     return is_new and bool(lost.runs) and not lost.has_successor

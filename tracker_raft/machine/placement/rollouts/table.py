@@ -195,10 +195,13 @@ class RolloutTable(Servers):
         self.settle()
         rollout = self.all[name]
         failures = [row for row in _special(rollout) if row.has_failed]
+        untried = service.untried(rollout)
         for row in failures:
             self._put(rollout, transitions.retried(rollout, row))
+        for row in untried:
+            self._put(rollout, transitions.queued_first(rollout, row))
         self.settle()
-        return {"cleared": len(failures)}
+        return {"cleared": len(failures) + len(untried)}
 
     def skip(self, wanted: SkipHost) -> dict[str, Any]:
         """Let a placed reference's rollout go past a host, and return the reply to ``skip_host``.

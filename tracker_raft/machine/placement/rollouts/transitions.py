@@ -168,8 +168,13 @@ def retried(rollout: Rollout, row: HostRow) -> HostRow:
     """Return the row after a retry. The host that failed goes first, so that a version that is
     still broken reaches no other."""
     had_failed, row = row.has_failed, cleared(row)
-    target = rollout.target
-    if row.has_turn or not had_failed or not rollout.is_limited or target is None:
+    if row.has_turn or not had_failed or not rollout.is_limited:
+        return row
+    return queued_first(rollout, row)
+
+
+def queued_first(rollout: Rollout, row: HostRow) -> HostRow:
+    if (target := rollout.target) is None:
         return row
     row = row._replace(version=target.version, content=bytes(target.content))
     return row.in_state(QUEUED)._replace(asks=row.asks + 1)
