@@ -128,8 +128,9 @@ class Process:
         if self.agent is not host.workers:
             is_bare = self.model is None
             self.agent = host.workers
+            link = str(next(NAMES))  # each connection has an id of its own
             self.worker = Worker(
-                self.name, REFERENCE, self.name, lambda: None, self.parent, is_bare, self.program
+                link, REFERENCE, self.name, lambda: None, self.parent, is_bare, self.program
             )
             self.agent.join(self.worker)
         order = self.agent.order_of(self.worker)
