@@ -30,6 +30,7 @@ SUSPECT_DEATHS: Final = 2
 BACK_OFF_S: Final = 300.0
 """The longest pause of a supervisor. Kubernetes doubles its pause up to this."""
 START_S: Final = 20.0
+"""How much longer than such a pause the start of a worker may take."""
 
 
 class _Series(NamedTuple):

@@ -98,9 +98,8 @@ class RolloutReplies:
         if row.has_turn and rollout.is_limited and rollout.goes_back:
             hint["back"] = True
         runs_target = rollout.target is not None and row.runs == rollout.target.version
-        only_links = row.is_absent or not row.has_command
         is_retried = row.is_absent and row.state == QUEUED
-        if runs_target and only_links and (rollout.is_halted or is_retried) and rollout.to_keep:
+        if runs_target and row.only_links and (rollout.is_halted or is_retried) and rollout.to_keep:
             hint["halted"] = True
         return hint
 

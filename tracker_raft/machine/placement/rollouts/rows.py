@@ -157,6 +157,11 @@ class HostRow(NamedTuple):
         return self.presence == Presence.ABSENT
 
     @property
+    def only_links(self) -> bool:
+        """Whether no server follows the host's link, as far as its agent knows."""
+        return self.is_absent or not self.has_command
+
+    @property
     def serves(self) -> bool:
         """Whether a server runs the host's version, or did so when its turn began."""
         is_there = self.has_command and self.presence in ("", Presence.SERVING)

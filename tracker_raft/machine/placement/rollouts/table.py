@@ -518,7 +518,7 @@ class RolloutTable(Servers):
         elif rollout.is_limited:
             for peer in self._members.all(rollout.name):
                 row = rollout.rows.get(peer)
-                if row is None or not row.runs or (rollout.to_keep and not row.has_command):
+                if row is None or not row.runs or (rollout.to_keep and row.only_links):
                     self._signals.wake(peer)
 
     def _note(self, rollout: Rollout) -> None:

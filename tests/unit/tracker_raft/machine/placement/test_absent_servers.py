@@ -161,3 +161,14 @@ def test_a_soak_outlasts_its_placement_and_a_restore():
     hosts.restore_backup()
     assert hosts.rollout()["soak_ms"] == 0
     assert "soak_ms" not in hosts.place(at_once=1)["placement"]
+
+
+def test_a_host_that_has_linked_the_target_without_its_server_hears_of_a_halt():
+    hosts = Hosts("ab", version=10)
+    hosts.tag(2)
+    hosts.switch("a")
+    says(hosts, "a", "absent")
+    assert hosts.asks("b")
+    hosts.woken()
+    hosts.fail("b")
+    assert "a" in hosts.woken()
