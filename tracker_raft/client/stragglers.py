@@ -13,6 +13,7 @@ from tracker_raft.client.absences import awaited_server
 from tracker_raft.client.results import Rollout, RolloutHost
 from tracker_raft.protocol.placed_repos import repo_url
 from tracker_raft.protocol.placements import RolloutState
+from tracker_raft.protocol.presence import Presence
 from tracker_raft.protocol.turns import SwitchState
 from tracker_raft.support.lateness import BEAT_S, PATIENCE_S, is_slow
 from tracker_raft.support.output.hints import quoted_command
@@ -48,7 +49,7 @@ class Stragglers:
 
     def _late(self, found: Rollout, now_s: float) -> list[str]:
         waited = [one for one in found.awaited if one.state is not RolloutState.HAS]
-        busy = [one for one in waited if one.switch is not SwitchState.QUEUED]
+        busy = [one for one in waited if not _waits_for_others(one)]
         self._since_s = {key: self._since_s.get(key, now_s) for key in map(_progress, busy)}
         turns_s = {one.peer: one.switching_s for one in busy if one.switching_s is not None}
         ended_s = (seconds for peer, seconds in self._turns_s.items() if peer not in turns_s)
@@ -69,17 +70,28 @@ class Stragglers:
         return still_s >= STILL_S and (host.switch is None or is_slow(still_s, self._longest_s))
 
 
+def _waits_for_others(host: RolloutHost) -> bool:
+    has_linked = host.presence == Presence.ABSENT and host.percent == 100 and not host.switch
+    return has_linked or host.switch is SwitchState.QUEUED
+
+
 def _progress(host: RolloutHost) -> tuple[object, ...]:
     return host.peer, host.state, host.switch, host.percent, host.rate_bytes_s
 
 
 def _line(found: Rollout, host: RolloutHost, still_s: float) -> str:
     name = repo_url(found.name)
+    if host.restarting:
+        return (
+            f"{name}: waiting up to a minute for the agent on {host.host}, which may be restarting"
+        )
     what = f"has been {host.switch}" if host.switch else f"has stayed at {host.percent} %"
     cure = "If that lasts, see its agent's log"
     if host.switch in (SwitchState.SWITCHING, SwitchState.RETURNING):
         cure = "A load may take until its agent's --switch-timeout"
         cure += ", and a server that has stopped is awaited for a minute" if host.presence else ""
+    elif host.percent == 100 and host.presence in (Presence.STARTING, Presence.WAITING):
+        return f"{name}: waiting for the server on {host.host} to load its first version"
     elif found.at_once:
         cure += f", or go past it with {quoted_command('rollout', name, '--skip', host.host)}"
     return f"{name}: waiting for {host.host}, which {what} for {still_s:.0f} s. {cure}"

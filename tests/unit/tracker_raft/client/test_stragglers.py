@@ -1,5 +1,7 @@
 """A wait for a rollout names the host that holds it up, and no host that only takes long."""
 
+import pytest
+
 from tracker_raft import ContentId, FileRecord
 from tracker_raft.client import Rollout, RolloutHost
 from tracker_raft.client.stragglers import Stragglers
@@ -47,3 +49,19 @@ def test_a_soak_is_not_late():
     watch = Stragglers()
     for second, hosts in enumerate(switching("b", 30)):
         assert not watch.news(Rollout("m", FILE, (DONE, *hosts), soak_s=30), second)
+
+
+@pytest.mark.parametrize(
+    ("host", "text"),
+    [
+        (RolloutHost("b", "b", RolloutState.GONE, restarting=True), "the agent on b"),
+        (RolloutHost("b", "b", RolloutState.FETCHING, 100, presence="starting"), "the server on b"),
+    ],
+)
+def test_an_agent_or_server_that_starts_gets_no_advice_to_skip_its_host(host, text):
+    ((_, line),) = lines(*[[host]] * 30)
+    assert text in line and "--skip" not in line
+
+
+def test_a_host_without_a_server_that_awaits_a_proof_is_not_late():
+    assert not lines(*[[RolloutHost("b", "b", RolloutState.FETCHING, 100, presence="absent")]] * 30)
