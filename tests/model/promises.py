@@ -30,10 +30,8 @@ def of_trackers(trackers: Trackers) -> Broken:
         yield from _of_releases(trackers)
     if not rollout.at_once:
         return
-    needed = {good, *(row.runs for row in trackers.hosts.values())} - {
-        0,
-        trackers.target,
-    }  # the tag keeps it
+    running = {row.runs for row in trackers.hosts.values() if not row.replaced_ms}
+    needed = {good, *running} - {0, trackers.target}  # the tag keeps it
     if not needed <= trackers.spared:
         yield "what runs stays", f"retention may take {sorted(needed - trackers.spared)}"
     for peer, assignment in trackers.assignments.items():
