@@ -497,17 +497,6 @@ def test_a_replacement_counts_although_the_next_release_came_before_the_loss_sho
     assert world.wait().status is Status.COMPLETE
 
 
-def test_a_rollback_goes_past_a_host_that_leaves_in_its_turn(fleet):
-    world, _ = fleet(3)
-    world.release("good")
-    world.wait()
-    world.operator.undo_rollout(REFERENCE)
-    assert world.run(10, lambda: any(o.processes[0].loading for o in world.hosts.values()))
-    lost = next(one for one in world.hosts.values() if one.processes[0].loading)
-    world.hosts.pop(lost.peer).stop()
-    assert world.run(10, lambda: judge(world.rollout()).status is Status.COMPLETE)
-
-
 def test_a_server_that_release_0_8_0_has_called_down_for_its_absence_is_not_lost(fleet):
     world, host = fleet(3)
     stop_server(host)

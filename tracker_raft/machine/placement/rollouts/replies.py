@@ -342,7 +342,7 @@ def _view(rollout: Rollout, row: HostRow, now_ms: int) -> HostView:
         content=row.content,
         failure=(row.message, row.previous) if row.has_failed else None,
         is_held_back=is_held_back(rollout, row),
-        keeps_turn=row.has_turn and not rollout.is_rollback,
+        keeps_turn=row.has_turn and (rollout.is_target(row.target) or not rollout.is_rollback),
         more=more,
     )
 

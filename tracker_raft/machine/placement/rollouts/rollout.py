@@ -55,8 +55,8 @@ class Rollout:
         self.present: set[str] = set()
         """The servers of which a limit is a percentage: all but those that have left by
         themselves."""
-        self.silent = 0
-        """How many of the busy hosts have lost their agent."""
+        self.silent: Counter[Version] = Counter()
+        """How many of the busy hosts that switch to each version have lost their agent."""
         self.history: History = ()
         self.servers = 0
         """The number of hosts with a switch command, also those that are gone and may come back."""
@@ -127,7 +127,9 @@ class Rollout:
             self.versions[row.version] += change
             if not (row.is_down or row.is_absent):
                 self.busy += change
-                self.silent += change * (row.due_ms > 0 and not _is_new(row))
+                if row.due_ms and not _is_new(row):
+                    self.silent[row.target] += change
+                    self.silent = +self.silent
             if _is_new(row):
                 self.starting[row.target] += change
                 self.starting = +self.starting
@@ -289,8 +291,9 @@ class Rollout:
 
     @property
     def left_behind(self) -> int:
-        """How many busy hosts the release does not wait for: a rollback goes past silent ones."""
-        return self.silent if self.is_rollback else 0
+        """How many busy hosts fell silent on a version from which the release goes back."""
+        others = (n for version, n in self.silent.items() if not self.is_target(version))
+        return sum(others) if self.is_rollback else 0
 
     def room(self) -> int:
         """Return how many more healthy hosts may begin to switch to the target, in a rollout with a
