@@ -14,6 +14,7 @@ from typing import Final
 from tracker_raft.client.results import Rollout, RolloutHost
 from tracker_raft.protocol.failure_codes import FailureCode
 from tracker_raft.protocol.placements import RolloutState
+from tracker_raft.protocol.turns import SwitchState
 
 RETRIED_S: Final = 65.0
 """The time within which an agent has retried a failed fetch and reported again, even if its report
@@ -72,4 +73,6 @@ class OldFailures:
 
 
 def _has_failed_to_fetch(host: RolloutHost) -> bool:
-    return host.state is RolloutState.FAILED and host.switch is None
+    """The report of such a failure can outlast the fetch that ends it, and the start of a turn."""
+    is_of_switch = host.switch in (SwitchState.RETURNING, SwitchState.FAILED)
+    return host.state is RolloutState.FAILED and not is_of_switch

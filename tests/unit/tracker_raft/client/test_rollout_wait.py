@@ -13,6 +13,7 @@ from tracker_raft.client import Rollout, RolloutHost
 from tracker_raft.client.calls.waiting import OUTAGE_S, Waiter, WaitingCalls
 from tracker_raft.client.old_failures import ADMITTED_S, FREED_S, RETRIED_S
 from tracker_raft.client.results import SwitchFailure
+from tracker_raft.client.rollout_wait import Wait
 from tracker_raft.protocol.commands import FileRecord, RolloutState
 from tracker_raft.protocol.turns import SwitchState
 
@@ -286,3 +287,12 @@ def test_an_agent_in_a_crash_loop_ends_the_wait_with_its_name(life, other):
 )
 def test_restarts_that_hold_nothing_up_end_no_wait(answers):
     assert Scripted(*answers, rollout(HAS)).wait_for_rollout("m@stable").is_complete
+
+
+@pytest.mark.parametrize("switch", [SwitchState.QUEUED, SwitchState.SWITCHING])
+def test_an_old_failure_to_fetch_ends_no_wait_while_its_host_takes_a_turn(switch):
+    host = RolloutHost("a", "a", RolloutState.FAILED, message="no room", switch=switch)
+    wait = Wait(found := Rollout("m", FILE, (host,)), 0)
+    assert not wait.obstacle
+    wait.update(found, RETRIED_S)
+    assert wait.obstacle
