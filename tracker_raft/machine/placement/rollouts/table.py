@@ -252,7 +252,7 @@ class RolloutTable(Servers):
 
     def amend(self, rollout: Rollout, peer: str, **fields: Any) -> None:
         """Set fields of a host's row for a migration, and review the row."""
-        self._put(rollout, self._row(rollout, peer)._replace(**fields))
+        self._put(rollout, self._row(rollout, peer)._replace(**fields), is_news=False)
 
     def rules_changed(self) -> None:
         """Review all rollouts after a migration, and wake their agents."""
@@ -539,9 +539,9 @@ class RolloutTable(Servers):
         assert agent is not None
         return HostRow(rollout.name, peer, agent.about.host)
 
-    def _put(self, rollout: Rollout, changed: HostRow) -> None:
+    def _put(self, rollout: Rollout, changed: HostRow, *, is_news: bool = True) -> None:
         """Bring a host's changed row in line with the rest of the state, store it, and signal the
-        change."""
+        change. A change that is no news begins and ends no service."""
         peer, before = changed.peer, rollout.rows.get(changed.peer)
         if self._features.releases and before is not None:
             history = rollout.history
@@ -549,11 +549,10 @@ class RolloutTable(Servers):
             if rollout.history is not history:  # lagging hosts may be queued for the failed version
                 self._signals.wake_placed(rollout.name)
         blank = HostRow(rollout.name, peer, changed.host)
-        if self._features.server_presence:
+        if self._features.server_presence and is_news:
             changed = service.with_service(rollout, before or blank, changed, self.now_ms)
-            if changed.began_in > (before or blank).began_in and self._has_replaced_namesake(
-                changed
-            ):
+            has_begun = changed.began_in > (before or blank).began_in
+            if has_begun and self._has_replaced_namesake(changed):
                 changed = changed._replace(began_in=0)
         row = self.review.row(rollout, changed, self.now_ms)
         if self._features.passed_releases and before and row and before.runs != row.runs:

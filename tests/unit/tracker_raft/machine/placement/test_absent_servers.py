@@ -172,3 +172,14 @@ def test_a_host_that_has_linked_the_target_without_its_server_hears_of_a_halt():
     hosts.woken()
     hosts.fail("b")
     assert "a" in hosts.woken()
+
+
+@pytest.mark.parametrize("version", [6, 7, 9])
+def test_an_upgrade_takes_no_old_server_for_a_replacement(version):
+    hosts = Hosts("ab", version=version)
+    hosts.tag(2)
+    assert hosts.asks("b")
+    hosts.fail("b", down=True)
+    hosts.raise_to(10)
+    hosts.tag(3)
+    assert not hosts.asks("a")
