@@ -21,6 +21,7 @@ Rules
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from enum import Enum
 from typing import Final
@@ -64,13 +65,13 @@ class Server:
         self.workers: dict[str, Worker] = {}
         self.running: FileRecord | None = None
         self.left: dict[str, float] = {}
-        """When each program has left. It is named until the second switch after that."""
+        """When each program has left. Reports name it until the second switch after that."""
         self._trial: Trial | None = None
         self._crashes = CrashLoops(self.workers.values(), has_shell)
         self._is_expected = self._has_served = mark is Mark.PRESENT
         self._absent_s = now_s + AWAY_S * self._is_expected
         self._hurt_s = now_s if mark is Mark.LOST else None
-        self._orders, self._switched_s = 0, now_s
+        self._orders, self._switched_s, self._named_s = 0, now_s, -math.inf
         self._bare_s = now_s
         """When the server has begun, or last lost a worker that had a version."""
         self._start, self._held_s = Start.AT_ONCE, now_s
@@ -188,8 +189,7 @@ class Server:
         if is_return:
             self.running, terms = record, terms._replace(is_back=True)
         elif workers:
-            self.left = {name: at_s for name, at_s in self.left.items() if at_s > self._switched_s}
-            self._switched_s = now_s
+            self._named_s, self._switched_s = self._switched_s, now_s
         are_known = (self._crashes.has_served(one, now_s) for one in workers)
         has_served = any(are_known) or (self._is_expected and not self._is_absent(now_s))
         self._trial = Trial(
@@ -270,8 +270,9 @@ class Server:
             return Sight(Evidence.RETIRED)
         workers, presence = self.workers.values(), self._presence(good, now_s)
         is_absent = presence is Presence.ABSENT
-        left = [name for name, at_s in self.left.items() if is_absent or now_s >= at_s + GAP_S]
-        programs = {one.program for one in workers}.union(self.left).difference(left)
+        named = {name: at_s for name, at_s in self.left.items() if at_s > self._named_s}
+        left = [name for name, at_s in named.items() if is_absent or now_s >= at_s + GAP_S]
+        programs = {one.program for one in workers}.union(named).difference(left)
         are_loading = all(one.loads and one.loaded is None for one in workers)
         return Sight(
             None if self._trial else self._evidence(good, presence, now_s),

@@ -130,6 +130,19 @@ def test_a_program_that_has_died_is_named_in_one_release_and_fails_none(fleet):
         assert (world.row(host).programs, world.row(host).left) == (("app",), left)
 
 
+def test_a_program_can_be_retired_beside_others_long_after_it_has_left(fleet):
+    world, host = fleet()
+    other = Process(host, program="other")
+    world.run(10)
+    other.end(closes=False)
+    for _ in range(3):
+        world.release("good")
+        assert world.run(20, lambda: world.rollout().is_complete)
+    host.workers.retire(REFERENCE)
+    with pytest.raises(Conflict, match="still follows"):
+        host.workers.retire(REFERENCE)
+
+
 def test_a_release_waits_for_a_program_that_comes_back_in_its_turn(fleet):
     world, host = fleet()
     other = Process(host, program="other")
