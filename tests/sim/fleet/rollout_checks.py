@@ -35,6 +35,10 @@ class Seen:
     began_s: float = -math.inf
     """When a command last took its server out of service."""
     ended_s: float = -math.inf
+    release_s: float = -math.inf
+    """When the release began that has last taken its server out of service."""
+    first_served_s: float = -math.inf
+    """When a command first succeeded here."""
     loaded: set[bytes] = field(default_factory=set)
     """All that a command has loaded here."""
     runs: bytes | None = None
@@ -46,6 +50,8 @@ class Seen:
     may_lose_link: bool = False
     """The operator has taken it out of a placement since it got its link."""
     was_member: bool = False
+    was_drained: bool = False
+    """Since its last success. The end of a drain does not make a lost host count again."""
     had_bad_disk: bool = False
     """Since the last start of its agent, or before it: its journal may have missed a success."""
 
@@ -63,6 +69,8 @@ class RolloutChecks(Checks):
         self._kept = set()
         """The contents of the versions that are published."""
         self._moved_s = 0.0
+        self._released_s = {}
+        """When each content first became the target."""
 
     def _content(self, version):
         return self._fleet.versions[f"m@v{version}"].content if version else None
@@ -189,6 +197,7 @@ class RolloutChecks(Checks):
             if not seen.had_bad_disk and not self._takes_fallback(seen, run):
                 self._check_limit(host, run, said)
             seen.is_out, seen.began_s = True, fleet.now_s()
+            seen.release_s = self._released_s.get(run.content, 0.0)
 
     def _takes_fallback(self, seen, run):
         """A host that runs nothing may take the last good version at any time."""
@@ -204,7 +213,7 @@ class RolloutChecks(Checks):
         out = [
             one for one, seen in self._seen.items() if seen.is_out and self._counts(one, is_back)
         ]
-        limit = fleet.limit
+        out, limit = self._without_replaced(out), fleet.limit
         if isinstance(limit, str):
             limit = max(len(self._seen) * int(limit[:-1]) // 100, 1)
         # A host that was cut off may begin with a turn that the trackers have given up since.
@@ -216,10 +225,27 @@ class RolloutChecks(Checks):
         if is_back and any(seen.is_out for one, seen in self._seen.items() if one not in out):
             self.reached.add("went past")
 
+    def _without_replaced(self, out):
+        """A server that began after a release replaces one host that this release has lost."""
+        new, left = {one for one, seen in self._seen.items() if seen.runs}, []
+        for host in sorted(out, key=lambda one: -self._seen[one].release_s):
+            since_s = self._seen[host].release_s
+            able = [o for o in new if o is not host and self._seen[o].first_served_s >= since_s]
+            if able and not self._is_in_first_try(host):
+                new.remove(min(able, key=str))
+            else:
+                left.append(host)
+        return left
+
+    def _is_in_first_try(self, host):
+        seen = self._seen[host]
+        is_first_try = host.server.running is not None and seen.ended_s < seen.began_s
+        return host.peer in self._fleet.hosts and is_first_try and self._is_calm(host, seen.began_s)
+
     def _counts(self, host, is_back):
         """Whether a server that is out of service counts against the limit."""
         fleet, seen = self._fleet, self._seen[host]
-        if host.peer in fleet.skipped or host.peer in fleet.drained:
+        if host.peer in fleet.skipped or host.peer in fleet.drained or seen.was_drained:
             return False
         if not seen.runs and self._good:  # it has never served, or the operator has stopped it
             return False
@@ -227,18 +253,16 @@ class RolloutChecks(Checks):
             return False
         if seen.may_lose_link and not (self._is_member(host) and seen.link):  # it has left
             return False
-        if not is_back:
-            return True
         # A rollback goes past a host that is down, but waits for one that is in its turn.
-        run = host.server.running
-        is_first_try = run is not None and seen.ended_s < seen.began_s
-        return host.peer in fleet.hosts and is_first_try and self._is_calm(host, seen.began_s)
+        return not is_back or self._is_in_first_try(host)
 
     def after_run(self, host, run):
         seen = self._seen[host]
         seen.ended_s = self._fleet.now_s()
         if run.failure is None:
-            seen.is_out, seen.runs = False, run.content
+            if not seen.runs:
+                seen.first_served_s = seen.ended_s
+            seen.is_out, seen.runs, seen.was_drained = False, run.content, False
             seen.loaded.add(run.content)
 
     def after_verdict(self, host, run):
@@ -248,6 +272,9 @@ class RolloutChecks(Checks):
 
     def always(self):
         fleet = self._fleet
+        self._released_s.setdefault(self._target, self._moved_s)
+        for host, seen in self._seen.items():
+            seen.was_drained |= host.peer in fleet.drained
         if not fleet.placements:
             return
         if self._index != fleet.trackers.index:
