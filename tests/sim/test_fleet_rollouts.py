@@ -6,12 +6,15 @@ from itertools import count
 import pytest
 
 from tests.sim.fleet import rollout_runs
+from tests.sim.fleet.promises import Broken
 from tests.sim.fleet.rollout_fleet import RolloutFleet
-from tests.sim.fleet.rollout_mutants import MUTANTS
-from tests.sim.fleet.rollout_stories import STORIES
+from tests.sim.fleet.rollout_mutants import MUTANTS, only_turns_count
+from tests.sim.fleet.rollout_stories import STORIES, loading, serving
 from tests.sim.fleet.seeded_run import play_seeds
+from tests.sim.fleet.servers import CRASHES
 from tests.sim.fleet.sweep import FAULTS
 from tests.sim.seeds import seed_ranges
+from tracker_raft.machine.placement.rollouts.rollout import Rollout
 
 EVERY = {"unanswered": 7, "late": 11, "kill": 47, "cut-any": 41, "lasting-ENOSPC": 37}
 """CI fails one in so many calls."""
@@ -66,3 +69,18 @@ def test_a_mutant_is_caught(mutant, tmp_path):
     broken = MUTANTS[mutant].hunt(tmp_path / "fleet")
     assert broken is not None
     assert broken.promise is MUTANTS[mutant].breaks, broken
+
+
+@pytest.mark.full
+def test_the_oracle_takes_no_old_server_for_a_replacement_in_a_rollback(tmp_path, monkeypatch):
+    monkeypatch.setattr(Rollout, "room", lambda rollout: only_turns_count(None, rollout))
+    with pytest.raises(Broken, match=r"v3 beside"), RolloutFleet(tmp_path / "fleet") as fleet:
+        serving(fleet, 3)
+        fleet.release()
+        fleet.settle()
+        fleet.undo()
+        (lost := loading(fleet)).server.fall_sick()
+        fleet.run(30)
+        lost.client.is_cut = True
+        fleet.release(CRASHES)
+        fleet.run(15)

@@ -70,7 +70,8 @@ class RolloutChecks(Checks):
         """The contents of the versions that are published."""
         self._moved_s = 0.0
         self._released_s = {}
-        """When each content first became the target."""
+        """When each content last became the target."""
+        self._ever_good = set()
 
     def _content(self, version):
         return self._fleet.versions[f"m@v{version}"].content if version else None
@@ -133,6 +134,7 @@ class RolloutChecks(Checks):
 
     def look_at_links(self, host):
         seen, content = self._seen[host], host.linked(NAME)
+        seen.was_member |= self._is_member(host)
         if content == seen.link:
             return
         self._fleet.note(host, "links", self._title(content))
@@ -163,7 +165,6 @@ class RolloutChecks(Checks):
 
     def after_turn(self, host):
         seen = self._seen[host]
-        seen.was_member |= self._is_member(host)
         seen.had_bad_disk |= bool(host.disk._faults)
         self.look_at_links(host)
 
@@ -197,7 +198,8 @@ class RolloutChecks(Checks):
             if not seen.had_bad_disk and not self._takes_fallback(seen, run):
                 self._check_limit(host, run, said)
             seen.is_out, seen.began_s = True, fleet.now_s()
-            seen.release_s = self._released_s.get(run.content, 0.0)
+            self._released_s[self._target] = self._moved_s
+            seen.release_s = self._released_s.get(run.content, self._moved_s)
 
     def _takes_fallback(self, seen, run):
         """A host that runs nothing may take the last good version at any time."""
@@ -272,7 +274,7 @@ class RolloutChecks(Checks):
 
     def always(self):
         fleet = self._fleet
-        self._released_s.setdefault(self._target, self._moved_s)
+        self._released_s[self._target] = self._moved_s
         for host, seen in self._seen.items():
             seen.was_drained |= host.peer in fleet.drained
         if not fleet.placements:
@@ -311,7 +313,8 @@ class RolloutChecks(Checks):
         said = f"{self._title(good)} is the last good version, and"
         is_proven = any(host.server and good in seen.loaded for host, seen in self._seen.items())
         require(good == self._target or is_proven, Promise.KNOWN, f"{said} no server has loaded it")
-        for row in shown.hosts:
+        # After an undo, hosts may have joined since the version was good.
+        for row in () if good in self._ever_good else shown.hosts:
             if row.down or (good != self._target and not row.server):
                 continue
             host = fleet.hosts.get(row.peer)
@@ -319,6 +322,7 @@ class RolloutChecks(Checks):
                 has_run = good in self._seen[host].loaded or self._seen[host].may_lose_link
                 is_new = host.calm_since_s >= fleet.now_s() - NOTICE_S
                 require(has_run or is_new, Promise.KNOWN, f"{said} {host} has never run it")
+        self._ever_good.add(good)
         self._good = [good, *(one for one in self._good if one != good)][:2]
 
     def _check_halt(self):

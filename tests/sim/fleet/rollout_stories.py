@@ -388,6 +388,8 @@ def undo_goes_to_the_version_before_a_good_one(fleet):
     _, first = serving(fleet, 2)
     fleet.release()
     fleet.settle()
+    fleet.join("late")  # it has never run the first version
+    fleet.run(30)
     require(fleet.undo() == first, Promise.BACK, "undo has no version to go to")
     fleet.settle()
     all_run(fleet, first)
