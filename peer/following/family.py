@@ -26,7 +26,7 @@ from contextvars import ContextVar
 from functools import partial
 from typing import Final, Protocol
 
-from peer.following import forkers, under_gunicorn, under_uwsgi
+from peer.following import exits, forkers, under_gunicorn, under_uwsgi
 from peer.progress import Fetched
 from peer.tasks import Cancel
 from peer.tasks.runner import THREADS
@@ -88,7 +88,7 @@ class Family:
         is_exiting = not threading.main_thread().is_alive() and not hasattr(sys, "ps1")
         last = getattr(sys, "last_value", None)
         is_fatal = under_uwsgi.is_fatal(last) if under_uwsgi.is_present() else is_exiting
-        errors = under_gunicorn.ending(), last if is_fatal else None
+        errors = under_gunicorn.ending(), is_fatal and last, is_exiting and exits.ending()
         return self._has_crashed or any(map(_is_crash, errors))
 
     def left_block(self, exc_info: tuple[object, ...]) -> None:

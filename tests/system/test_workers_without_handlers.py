@@ -114,3 +114,22 @@ def test_a_worker_whose_application_fails_after_its_load_has_crashed(tracker_clu
     with serving("lazy", tracker_cluster, tmp_path):
         wait_until(lambda: any(map(bytes_at, tmp_path.glob("left-*"))), "the worker ends")
     assert [one.read_text() for one in tmp_path.glob("left-*")] == ["crashed: True"]
+
+
+@pytest.mark.parametrize(
+    ("end", "status", "has_crashed"),
+    [
+        ("sys.exit('the model gives NaN')", 1, True),
+        ("sys.exit()", 0, False),
+        ("sys.exit(143)", 143, False),
+        ("threading.Thread(target=sys.exit, args=[1]).start()", 0, False),
+    ],
+)
+def test_a_program_that_exits_with_a_failure_has_crashed(
+    tracker_cluster, tmp_path, end, status, has_crashed
+):
+    words = [sys.executable, "-c", f"import sys{APP}{end}"]
+    with peer.Peer(tracker_cluster) as host:
+        Publisher(host, tmp_path).share("one")
+        assert subprocess.run(words, cwd=tmp_path, timeout=LIMIT_S).returncode == status
+    assert [one.read_text() for one in tmp_path.glob("left-*")] == [f"crashed: {has_crashed}"]
