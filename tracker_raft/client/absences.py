@@ -6,8 +6,10 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from tracker_raft.client.results import Rollout
+from tracker_raft.protocol.placements import RolloutState
 from tracker_raft.protocol.presence import Presence
 from tracker_raft.protocol.releases import ReleaseState
+from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.units import first_few
 
 
@@ -30,7 +32,14 @@ def departures(found: Rollout) -> Iterator[str]:
 def lost_servers(found: Rollout) -> str:
     """Name the servers that a release has taken out of service, or return empty text."""
     lost = sorted(o.host for o in found.awaited if o.down and o.presence == Presence.ABSENT)
-    return f"The server on {first_few(lost)} is down until it is started again" if lost else ""
+    said = [f"The server on {first_few(lost)} is down until it starts again"] if lost else []
+    down = (one for one in found.hosts if one.down and one.runs and not one.skipped)
+    if found.at_once and (gone := sorted(o.host for o in down if o.state is RolloutState.GONE)):
+        said.append(
+            f"The server on {first_few(gone)} counts against --at-once until it returns or is "
+            f"replaced; if it has left for good, run {quoted_command('drain', gone[0])}"
+        )
+    return ". ".join(said)
 
 
 def awaited_server(found: Rollout) -> str:

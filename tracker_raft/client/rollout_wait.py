@@ -7,7 +7,7 @@ Rules
 * Until then it ends when the :mod:`~tracker_raft.client.verdict` is complete or has an obstacle.
 * A failed fetch that predates the wait ends nothing until that host has tried again.
 * An agent in a :mod:`crash loop <tracker_raft.client.crash_loops>` is an obstacle.
-* An absent server is none at first, because the command before the wait may have started it.
+* A lack of servers is none at first, because the command before the wait may have started one.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from tracker_raft.client.old_failures import ADMITTED_S, OldFailures
 from tracker_raft.client.results import Release, Rollout, RolloutHost
 from tracker_raft.client.verdict import Status, Tally, judge
 from tracker_raft.client.verdict.rules import unfinished
-from tracker_raft.client.verdict.tally import ON_THE_WAY, standing_of
+from tracker_raft.client.verdict.tally import ON_THE_WAY, awaits_proof, standing_of
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.placed_repos import repo_url
@@ -36,6 +36,7 @@ from tracker_raft.support.output.hints import quoted_command
 
 START_S: Final = 20.0
 """How long a server may take from its start until it follows."""
+_MAY_START: Final = Presence.ABSENT, Presence.WAITING, Presence.STARTING
 
 
 class WaitFailure(StrEnum):
@@ -97,7 +98,7 @@ class Wait:
             hosts = (replace(one, keeps_restarting=one.peer in looping) for one in found.hosts)
             found = replace(found, hosts=tuple(hosts))
         is_early = self._is_strict and now_s < self._began_s + START_S
-        if is_early and any(one.presence == Presence.ABSENT for one in found.awaited):
+        if is_early and any(one.presence in _MAY_START for one in found.awaited):
             found = replace(found, unproven=False, blocked=None)
         self.found = found
         if self.file is None and found.file and self.version in (None, found.file.version):
@@ -184,4 +185,5 @@ def _runs(host: RolloutHost) -> str:
 
 
 def _works(host: RolloutHost) -> bool:
-    return standing_of(host) in ON_THE_WAY and host.switch is not SwitchState.QUEUED
+    waits = host.switch is SwitchState.QUEUED or awaits_proof(host)
+    return standing_of(host) in ON_THE_WAY and not waits

@@ -34,7 +34,7 @@ def after_failure(found: Rollout, failures: Sequence[Culprit]) -> list[str]:
     back, retry = _way_back(found, failures), f"To try again, run {_retry(found)}"
     steps = [back, retry]
     crashes = any(one.presence == Presence.CRASHING for one in found.hosts)
-    if _is_rollback(found) and not crashes:  # the version has worked before
+    if found.release and found.release.back and found.release.proven and not crashes:
         steps = [f"Repair {named(failures)}, then run {_retry(found)}", back]
     if found.halted and _can_skip(found, failures):
         skip = f"If the host is at fault and not the version, run {_skip(found, failures)}"

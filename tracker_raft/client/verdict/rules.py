@@ -32,7 +32,6 @@ from tracker_raft.client.verdict.tally import (
     UNCOUNTED,
     Standing,
     Tally,
-    standing_of,
 )
 from tracker_raft.protocol.releases import ReleaseState
 from tracker_raft.support.output.severity import Severity
@@ -209,7 +208,8 @@ def _retried(found: Rollout, hosts: Tally) -> Verdict | None:
     if _is_recorded(found) and all(one.down and not one.runs for one in failed):
         return None
     refusing, retrying = hosts.first(Standing.REFUSING), hosts.first(Standing.RETRYING)
-    first, is_final = (refusing or retrying or failed)[0], not hosts.count(*ON_THE_WAY)
+    idle = 0 if _is_recorded(found) else hosts.awaiting_proof
+    first, is_final = (refusing or retrying or failed)[0], hosts.count(*ON_THE_WAY) == idle
     obstacle = _share_failed(hosts) + (f": {_failed_to_switch(retrying[0])}" if retrying else "")
     finding = f"{_share_failed(hosts)}: {_where(failed, hosts.count(*RETRIED))}"
     cure = cures.SWITCH_RETRIED if retrying else cures.after_failed_fetch(first)
@@ -217,7 +217,8 @@ def _retried(found: Rollout, hosts: Tally) -> Verdict | None:
         is_final, cure = True, cures.after_refusal(found)
     elif is_final and found.file and hosts.count(*RETRIED) == hosts.count(Standing.RETRYING):
         version, ready = found.file.version, hosts.count(Standing.READY)
-        ready -= sum(standing_of(one) is Standing.READY for one in hosts.absent)
+        if all(one.server for one in retrying):  # older trackers call no host a server
+            ready -= hosts.only_linked
         runs = f"v{version} runs on {ready} of {len(hosts)} hosts, but"
         where = _where(retrying, hosts.count(Standing.RETRYING))
         finding = f"{runs if ready else f'no host runs v{version}:'} the switch failed on {where}"

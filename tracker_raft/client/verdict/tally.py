@@ -59,6 +59,11 @@ def standing_of(host: RolloutHost) -> Standing:
     return Standing.SWITCHING if host.switch is SwitchState.SWITCHING else Standing.COMING
 
 
+def awaits_proof(host: RolloutHost) -> bool:
+    """Whether a host has no server, so that it gets no further than the other hosts do."""
+    return host.presence == Presence.ABSENT and standing_of(host) is Standing.COMING
+
+
 class Tally:
     """Counts the hosts of each standing, and keeps the first ones.
 
@@ -72,6 +77,9 @@ class Tally:
         """The first hosts that are out of service and not skipped."""
         self.absent: list[RolloutHost] = []
         """The first live hosts whose servers have left."""
+        self.awaiting_proof = 0
+        self.only_linked = 0
+        """How many of the ready hosts have no server."""
         self.crashing: list[RolloutHost] = []
         """The first live hosts whose servers are in a crash loop."""
         for host in hosts:
@@ -84,6 +92,9 @@ class Tally:
             self._first[standing].append(host)
         if host.down and not host.skipped and len(self.down) < KEPT:
             self.down.append(host)
+        self.awaiting_proof += awaits_proof(host)
+        if standing is Standing.READY:
+            self.only_linked += not host.server or host.presence == Presence.ABSENT
         if host.presence in (Presence.ABSENT, Presence.CRASHING):
             kept = self.absent if host.presence == Presence.ABSENT else self.crashing
             if host.state is not RolloutState.GONE and not host.skipped and len(kept) < KEPT:

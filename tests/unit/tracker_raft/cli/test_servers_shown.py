@@ -11,13 +11,16 @@ from tracker_raft import BadRequest, Presence, RolloutState
 from tracker_raft.admin.doctor.rollouts import check_rollouts
 from tracker_raft.client.absences import lost_servers
 from tracker_raft.client.drain_loops import DrainLoops
+from tracker_raft.client.results import SwitchFailure
 from tracker_raft.client.rollout_wait import START_S, Wait
 from tracker_raft.client.verdict import judge
 from tracker_raft.protocol.presence import ServerReport
+from tracker_raft.protocol.turns import SwitchState
 
 __all__ = ["start"]
 NAME = "m@stable"
 ABSENT = ServerReport(Presence.ABSENT.value, "", "app.py")
+FAILED = {"state": RolloutState.FAILED, "switch": SwitchState.FAILED, "down": True}
 
 
 @pytest.fixture
@@ -119,3 +122,37 @@ def test_a_host_that_is_down_and_gone_gets_the_advice_to_drain_it(fleet):
     gone = replace(found.hosts[0], state=RolloutState.GONE, down=True)
     cure = judge(replace(found, hosts=(gone, *found.hosts[1:]))).cure
     assert cure.endswith(f"if that host has left for good, run 'p2p-cluster drain {gone.host}'")
+
+
+def with_hosts(found, *changes):
+    pairs = zip(found.hosts, changes, strict=True)
+    return replace(found, hosts=tuple(replace(one, **change) for one, change in pairs))
+
+
+def test_an_undo_says_that_a_host_which_vanished_in_its_turn_still_counts(fleet):
+    fleet.place(NAME, at_once=1)
+    found = with_hosts(fleet.rollout(NAME), {"state": RolloutState.GONE, "down": True}, {})
+    assert "'p2p-cluster drain a'" in lost_servers(found)
+
+
+def test_nobody_is_advised_to_skip_all_servers(fleet):
+    refuses = {**FAILED, "retries": True, "programs": ("app.py",)}
+    cure = judge(with_hosts(fleet.rollout(NAME), refuses, {"server": False})).cure
+    assert "--undo" in cure and "--skip" not in cure
+
+
+@pytest.mark.parametrize("proven", [True, False])
+def test_a_failed_rollback_blames_the_host_only_if_the_version_has_worked(fleet, proven):
+    found = with_hosts(fleet.rollout(NAME), FAILED, {})
+    found = replace(found, release=replace(found.release, back=True, proven=proven), undo=0)
+    assert judge(found).cure.startswith("Repair a" if proven else "Push a version that works")
+
+
+def test_a_wait_gives_a_starting_replacement_a_moment(fleet):
+    gone = {"state": RolloutState.GONE, "down": True}
+    starts = {"state": RolloutState.WAITING, "presence": "starting"}
+    found = with_hosts(fleet.rollout(NAME), gone, starts)
+    wait = Wait(found := replace(found, blocked=SwitchFailure("a", "a", "is gone", 0)), 0.0)
+    assert not wait.obstacle
+    wait.update(found, START_S)
+    assert "blocked" in wait.obstacle
