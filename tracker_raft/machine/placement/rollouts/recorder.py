@@ -28,6 +28,7 @@ from tracker_raft.machine.placement.rollouts.rollout import Rollout
 from tracker_raft.machine.placement.rollouts.rows import IDLE, SWITCHING, GoodRow, HostRow
 from tracker_raft.machine.placement.rollouts.stored import StoredRows
 from tracker_raft.protocol.meta import meta_text
+from tracker_raft.protocol.releases import RELEASES_KEPT
 
 PASSED_MAX: Final = 48
 """A host remembers the versions that it has loaded among this many before its present one."""
@@ -115,6 +116,14 @@ class Recorder:
         present = None if rollout.release is None else rollout.release.likeness
         ways = self._good_ones(rollout) or self._ways_back(rollout)
         return next((one.version for one in ways if one.likeness != present), 0)
+
+    def last_proved(self, rollout: Rollout) -> int:
+        """Return the last version that servers have proved, or 0 if a whole history of releases has
+        followed it, because they may have left for good."""
+        found = next((one for one in self._ways_back(rollout) if one.is_proven), None)
+        if found is None or rollout.history[-1].number - found.number >= RELEASES_KEPT:
+            return 0
+        return found.version
 
     def _ways_back(self, rollout: Rollout) -> list[ReleaseRow]:
         find, ways = self._registry.history(rollout.bare).find, releases.ways_back(rollout.history)

@@ -136,6 +136,8 @@ class HostRow(NamedTuple):
     """The number of the release during which the host last ceased to serve."""
     fell_alone: bool = False
     """Whether the host is down, and no release has caused that."""
+    has_replaced: bool = False
+    """Whether the host has replaced another, and has not served through a switch since."""
 
     def stored(self) -> Row:
         """Return the row for snapshots and the digest. Fields added after cluster version 6 are

@@ -6,7 +6,8 @@ Rules, from cluster version 10 on
   for it. Its host takes a version once other servers have proved that.
 * A host that a release has taken out of service is down, also while it is absent or gone.
 * A *replacement* ends that. It did not serve when that release began, serves now, and counts once.
-  So a server that only restarts replaces nobody.
+  So a server that only restarts replaces nobody, and a script that recurs replaces at most one.
+* If no release has caused a loss, its replacement begins to serve after it.
 """
 
 from __future__ import annotations
@@ -32,7 +33,9 @@ def with_service(rollout: Rollout, before: HostRow, row: HostRow, now_ms: int) -
     if before.serves and not row.serves:
         return row._replace(began_in=0, ceased_in=number)
     if row.serves and not before.serves and not (before.is_down and before.runs):
-        row = row._replace(began_in=number)
+        row = row._replace(began_in=0 if row.has_replaced else number)
+    elif row.serves and before.serves and row.runs != before.runs:
+        row = row._replace(has_replaced=False)
     return row._replace(fell_alone=False) if row.fell_alone and not row.is_down else row
 
 
@@ -45,7 +48,7 @@ def replacement(
         return None
     if row.began_in > before.began_in:
         pairs = [(rollout.rows[peer], row) for peer in rollout.down]
-    elif row.peer in rollout.down and not before.is_down:
+    elif row.peer in rollout.down and not (before.is_down or row.fell_alone):
         pairs = [(row, one) for one in rollout.rows.values()]
     else:
         return None

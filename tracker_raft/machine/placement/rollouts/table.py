@@ -577,7 +577,7 @@ class RolloutTable(Servers):
             self.events.append(event)
         if (pair := service.replacement(rollout, self._members, before, row)) is not None:
             self._put(rollout, pair[0]._replace(has_successor=True))
-            self._put(rollout, pair[1]._replace(began_in=0))
+            self._put(rollout, pair[1]._replace(began_in=0, has_replaced=True))
 
     def _lookup(self, reference: str) -> FileRecord | None:
         try:
@@ -666,6 +666,10 @@ class RolloutTable(Servers):
                 yield one.good.version, Reason.UNDO
             if one.good is not None and one.good.before != undo:
                 yield one.good.before, Reason.SURPLUS
+            if self._features.server_presence and not one.servers:
+                proved = self.recorder.last_proved(one)
+                if proved not in (0, target, undo):
+                    yield proved, Reason.SURPLUS
         history = self._registry.history(name)
         for _, *versions in self.provisional(name):
             yield from ((version, Reason.SURPLUS) for version in versions)

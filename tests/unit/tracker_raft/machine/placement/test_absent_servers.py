@@ -1,10 +1,11 @@
 """Absence is no evidence, and a host that a release took out of service stays counted."""
 
 import pytest
-from rollout_driver import NAME, Hosts
+from rollout_driver import BARE, NAME, Hosts
 
 from tracker_raft.machine.placement.copies.conditions import AWAY_MS
 from tracker_raft.protocol import commands as ops
+from tracker_raft.protocol.releases import RELEASES_KEPT
 
 
 def says(hosts, peer, presence, **more):
@@ -69,6 +70,34 @@ def test_a_replacement_began_after_the_release_and_counts_once(comes):
         then()
     hosts.tag(3)
     assert hosts.granted("cdx") == ("" if comes == "before the release" else "c")
+
+
+@pytest.mark.parametrize("has_switched", [False, True])
+def test_a_host_replaces_a_second_one_only_if_it_has_served_through_a_release(has_switched):
+    hosts = Hosts("abc", version=10)
+    hosts.tag(2)
+    loses(hosts, "a")
+    joins(hosts, "x")
+    hosts.tag(3)
+    if has_switched:
+        hosts.switch("x")
+    says(hosts, "x", "absent")
+    hosts.restart_tracker()
+    hosts.tag(4)
+    loses(hosts, "b")
+    says(hosts, "x", "serving")
+    hosts.tag(2)
+    assert hosts.asks("c") == has_switched
+
+
+def test_only_a_later_server_replaces_one_that_fell_sick_between_releases():
+    hosts = Hosts("a", version=10)
+    joins(hosts, "b")
+    says(hosts, "a", "crashing", down=True)
+    hosts.tag(2)
+    assert not hosts.asks("b")
+    joins(hosts, "c")
+    assert hosts.asks("b")
 
 
 def test_a_server_that_restarts_replaces_nobody():
@@ -183,3 +212,22 @@ def test_an_upgrade_takes_no_old_server_for_a_replacement(version):
     hosts.raise_to(10)
     hosts.tag(3)
     assert not hosts.asks("a")
+
+
+@pytest.mark.parametrize(
+    ("version", "untested", "stays"), [(9, 3, False), (10, 3, True), (10, RELEASES_KEPT + 1, False)]
+)
+def test_the_last_proved_version_outlasts_untested_releases_for_a_while(version, untested, stays):
+    hosts = Hosts("a", version=version)
+    says(hosts, "a", "", no_command=True)
+    hosts.ok(ops.SetOwnRetention(BARE, 1))
+    for number in range(5, 5 + untested):
+        hosts.publish(str(number))
+        hosts.tag(number)
+        hosts.running["a"] = number
+        hosts.mark("a", number)
+        says(hosts, "a", "", no_command=True)
+        assert hosts.rollout()["last_good"] == number
+    assert (1 in hosts.versions()) == stays
+    says(hosts, "a", "waiting")
+    assert (hosts.rollout().get("undo") == 1) == stays
