@@ -148,13 +148,14 @@ class Server:
                 if one.process == child.parent:
                     self._order(self._spared.pop(one.id), now_s)
 
-    def lose(self, worker: Worker, now_s: float, *, has_closed: bool) -> None:
+    def lose(self, worker: Worker, now_s: float, *, has_closed: bool, gap_s: float = GAP_S) -> None:
+        """Without a worker, the server is absent after ``gap_s``."""
         self._recover(now_s)
         if self.workers.pop(worker.id, None) is None:
             return
         self._spared.pop(worker.id, None)
         self._bare_s = now_s if worker.loaded else self._bare_s
-        self._absent_s, others = now_s + GAP_S, self.workers.values()
+        self._absent_s, others = now_s + gap_s, self.workers.values()
         if all(one.program != worker.program for one in others):
             self.left[worker.program] = now_s
         for child in (one for one in others if has_closed and one.parent == worker.process):
@@ -174,10 +175,6 @@ class Server:
         self._hurt_s, self._is_expected, self.left = None, False, {}
         if not self.workers:
             self._crashes = CrashLoops(self.workers.values(), self.has_shell)
-
-    def serves_again(self) -> None:
-        """Forget the harm of a switch, because the host's shell command has succeeded."""
-        self._hurt_s = None
 
     # -- a switch ---------------------------------------------------------------------------------
 

@@ -9,7 +9,8 @@ Rules
 * The death of a worker that still had a suspect version counts only if no other takes its place.
 * A version that servers have proved needs no worker, and no soak. Nor does a host need a worker
   whose shell command stands for a server.
-* No death fails a way back, because the version that the host leaves may have caused it.
+* No death fails a way back, because the version that the host leaves may have caused it. Once a
+  new worker has died, a rollback waits for no further new ones.
 """
 
 from __future__ import annotations
@@ -57,7 +58,7 @@ class Trial:
         """The programs that have loaded the version."""
         self._workers, self._limit_s, self._soak_s = workers, limit_s, _soak_of(terms)
         self._has_served, self._first = has_served, {one.program for one in workers}
-        self._has_seen_an_end = False
+        self._has_seen_an_end, self._awaits_new = False, True
         self._left_s = self._soaked_s = self._unserved_s = now_s
         self._owed: dict[str, tuple[float, str]] = {}
         """For each program, when a worker has died with a suspect version, and the failure if none
@@ -90,10 +91,12 @@ class Trial:
         if is_same(worker.loaded, self.record):
             self._unserved_s = now_s
         terms = self.terms
+        if has_died and terms.is_back and not self.is_repeat and worker.joined_s > self.began_s:
+            self._awaits_new = False
         is_harmless = terms.is_proved and (terms.is_back or self.is_repeat or not worker.loaded)
-        if not has_died or is_harmless:
+        if not has_died or is_harmless or not self.is_wanted:
             return
-        self.has_hurt = True
+        self.has_hurt |= self._has_served or not terms.has_shell
         if self.failure or terms.is_back:
             return
         if had_suspect and not is_same(worker.version, self.record):
@@ -116,10 +119,15 @@ class Trial:
         with :data:`NO_SERVER`, or with a failure."""
         if self.failure:
             return self.failure
-        if not self._workers:
+        workers = [
+            one
+            for one in self._workers
+            if self._awaits_new or one.loaded or one.joined_s <= self.began_s
+        ]
+        if not workers:
             return self._without_workers(now_s)
         is_served = self._is_served() and not self._owed
-        due_s = [o.loads[1] for o in self._workers if o.loads and (o.is_awaited or not is_served)]
+        due_s = [o.loads[1] for o in workers if o.loads and (o.is_awaited or not is_served)]
         if due_s and now_s >= self._latest_s:
             return f"new workers were still loading after {LOADS_MAX * self._limit_s:g} s"
         if due_s:

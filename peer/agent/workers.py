@@ -8,11 +8,12 @@ Rules
   operator retires it. A file in the store marks that (:class:`~peer.agent.servers.Mark`).
 * Workers prove nothing just after the agent has started, because further ones may connect.
 * The owner's shell command, if there is one, runs after the workers have succeeded. If it
-  :mod:`stands for a server <peer.agent.shell_servers>`, only it can show that its host is absent
-  or serves again, and without workers the soak follows it.
+  :mod:`stands for a server <peer.agent.shell_servers>`, only it can show that its host is absent,
+  and without workers the soak follows it. It does not make up for workers that a switch has killed.
 * The agent cannot see such a server come back. So its host takes a turn in each release, and is
   absent only while the version that it has linked awaits a proof.
-* Below cluster version 10 the trackers know no absence, so an absent server is down.
+* Below cluster version 10 the trackers know no absence, so an absent server is down once it has
+  had time for a restart.
 """
 
 from __future__ import annotations
@@ -27,11 +28,11 @@ from typing import Final
 from peer.agent.marks import Marks
 from peer.agent.paths import PlacedPaths
 from peer.agent.reports import cut_message
-from peer.agent.servers import Mark, Server
+from peer.agent.servers import GAP_S, Mark, Server
 from peer.agent.shell_servers import ShellServers
 from peer.agent.switch_commands import NO_SERVER, Evidence, Sight, Switch, SwitchCommands
 from peer.agent.switching import Name, Start, is_same, is_untried, start_for
-from peer.agent.worker import Worker
+from peer.agent.worker import AWAY_S, Worker
 from peer.store.disk import DISK, Disk
 from peer.store.local.journal import Entry, Journal, Phase
 from peer.support.agent_socket.events import Order
@@ -108,8 +109,6 @@ class Workers:
         outcome = shell.commands.run(switch, cancel)
         with self._changed:
             shell.ran(switch.name, outcome, has_workers=loaded is None)
-            if outcome is None and (server := self._server(switch.name)) is not None:
-                server.serves_again()
         if outcome is None and loaded == NO_SERVER:
             self._soak(switch, cancel)
         return loaded if outcome == NO_SERVER else outcome
@@ -313,7 +312,8 @@ class Workers:
             if self._is_closed or self._workers.pop(worker.id, None) is None:
                 return
             if (server := self._server(worker.reference)) is not None:
-                server.lose(worker, self._now_s(), has_closed=has_closed)
+                gap_s = AWAY_S if self._is_down_if_absent(worker.reference, server) else GAP_S
+                server.lose(worker, self._now_s(), has_closed=has_closed, gap_s=gap_s)
                 self._record(worker.reference)
                 self._changed.notify_all()
                 self._on_changed()

@@ -1,5 +1,6 @@
 """Servers of shell commands come and go too, and scripts run beside them."""
 
+import errno
 from contextlib import ExitStack
 
 import pytest
@@ -125,12 +126,43 @@ def test_a_pending_release_completes_once_its_servers_are_retired(fleet):
 def test_a_script_that_leaves_in_a_turn_blocks_no_later_release(fleet, closes):
     world, host = fleet(2)
     script = Process(host, program="script")
-    world.run(YOUNG_S + 10)
+    world.run(YOUNG_S * closes + 10)
     world.release("good")
     assert world.run(30, lambda: 3 in script.tried)
     script.end(closes=closes)
     assert world.wait().is_failure != closes
     assert completes(world)
+
+
+def test_a_lasting_program_that_dies_in_a_turn_counts_until_it_is_retired(fleet):
+    world, host = fleet(2)
+    Process(host)
+    world.run(YOUNG_S + 10)
+    world.release("good")
+    assert world.run(30, lambda: 3 in host.processes[0].tried)
+    host.processes[0].end(closes=False)
+    assert world.wait().is_failure
+    world.release("good")
+    assert "--retire" in world.wait().cure
+    host.workers.retire(REFERENCE)
+    assert world.wait().status is Status.COMPLETE and host.shell.model.version == 4
+
+
+@pytest.mark.parametrize("fault", ["full disk", "crashing agent"])
+def test_a_sick_host_ends_the_wait_beside_an_absent_server(fleet, fault):
+    def crash():
+        if fault == "crashing agent" and sick.is_up and world.now_s() % 10 < 0.5:
+            sick.crash(None)
+
+    world, host = fleet(3)
+    host.shell.has_server, sick = False, world.hosts["h1"]
+    if fault == "full disk":
+        sick.disk.fail(errno.ENOSPC)
+    else:
+        sick.fetch_s = 100_000
+    world.operator.drain("h1")  # so that the push chooses another host
+    world.release("good")
+    assert "h1" in world.wait(crash).finding
 
 
 def test_a_script_that_keeps_dying_beside_the_server_halts_nothing(fleet):

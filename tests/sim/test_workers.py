@@ -1,5 +1,6 @@
 """What ``rollout`` says is what the workers serve: a short search, and stories under its oracle."""
 
+import errno
 from contextlib import ExitStack
 
 import pytest
@@ -409,7 +410,8 @@ def test_a_script_that_closes_in_the_turn_of_a_shell_command_fails_nothing(fleet
 def test_below_cluster_version_10_an_absent_server_is_down_and_halts_nothing(fleet):
     world, host = fleet(3, 2, version=9)
     stop_server(host)
-    assert world.run(10, lambda: world.row(host).down)
+    assert not world.run(AWAY_S - 5, lambda: world.row(host).down), "it may be restarting"
+    assert world.run(15, lambda: world.row(host).down)
     world.release("good")
     assert world.run(40, lambda: world.rollout().last_good == 2)
 
@@ -529,7 +531,7 @@ def test_below_cluster_version_10_a_wait_beside_an_absent_server_ends(fleet, und
     world.release("good")
     world.wait()
     stop_server(host)
-    world.run(10)
+    world.run(AWAY_S + 10)
     if undoes:
         world.operator.undo_rollout(REFERENCE)
     world.wait()
@@ -594,15 +596,21 @@ def test_a_server_that_a_reboot_ends_in_its_turn_stays_counted(fleet):
     assert "has not come back" in world.wait().obstacle
 
 
-def test_a_host_that_is_unplaced_in_its_turn_may_stop_its_server(fleet):
+@pytest.mark.parametrize("closes", [True, False])
+def test_a_host_that_is_unplaced_in_its_turn_may_stop_its_server(fleet, closes):
     world, _ = fleet(3)
     world.operator.unplace(REFERENCE)
     for name in world.hosts:
         world.operator.place(REFERENCE, on=f"host={name}", at_once=1)
     world.wait()
-    stop_server(host := host_in_its_turn(world))
+    host = host_in_its_turn(world)
+    if closes:
+        stop_server(host)
     world.run(1)
     world.operator.unplace(REFERENCE, on=f"host={host.peer}")
+    if not closes:
+        world.run(2)
+        host.processes[0].end(closes=False)
     assert world.wait().status is Status.COMPLETE
 
 
@@ -632,3 +640,52 @@ def test_a_skipped_host_starts_with_the_version_that_it_can_load(fleet):
     stop_server(host)
     host.kept, new = None, Process(host)
     assert world.run(10, lambda: new.model) and new.tried[0] == 1
+
+
+@pytest.mark.parametrize("at_once", [1, None])
+def test_a_full_disk_ends_the_wait_beside_an_absent_server(fleet, at_once):
+    world, host = fleet(3, at_once)
+    stop_server(host)
+    world.hosts["h1"].disk.fail(errno.ENOSPC)
+    world.release("good")
+    assert "1 of 3" in world.wait().obstacle
+    world.hosts["h1"].disk.heal()
+    assert world.wait().status is Status.COMPLETE
+
+
+def test_a_hook_that_succeeds_does_not_end_the_loss_of_a_server(fleet):
+    world, _ = fleet(3)
+    for host in world.hosts.values():
+        host.shell.is_set, host.shell.run = True, lambda *_: None
+    for _ in range(2):
+        world.release("fatal")
+        assert world.wait().obstacle
+        world.operator.undo_rollout(REFERENCE)
+        assert world.wait().status is Status.COMPLETE
+    (lost,) = (one for one in world.hosts.values() if not one.processes)
+    Process(lost)
+    world.release("good")
+    assert world.wait().status is Status.COMPLETE
+
+
+@pytest.mark.parametrize("workers", [1, 2])
+def test_workers_that_die_in_each_load_neither_hold_up_nor_reverse_a_rollback(fleet, workers):
+    def restart():
+        are_ending = all(one.dies_s < world.now_s() + 1.2 for one in host.processes)
+        if len(host.processes) < workers and are_ending:
+            Process(host).dies_s = world.now_s() + 1.9
+
+    def links():
+        return {one.paths.record(REFERENCE).version for one in world.hosts.values()}
+
+    world, host = fleet(3)
+    world.release("good")
+    world.wait()
+    stop_server(host)
+    world.run(30, restart)
+    world.operator.undo_rollout(REFERENCE)
+    began_s = world.now_s()
+    world.wait(restart)
+    assert world.now_s() < began_s + LIMIT_S
+    assert not world.run(4 * LIMIT_S, lambda: restart() or links() != {1})
+    assert world.row(host).presence == "crashing"
