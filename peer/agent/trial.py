@@ -10,11 +10,12 @@ Rules
 * A version that servers have proved needs no worker, and no soak. Nor does a host need a worker
   whose shell command stands for a server.
 * No death fails a way back, because the version that the host leaves may have caused it. Once a
-  new worker has died, a rollback waits for no further new ones.
+  new worker has died, a rollback waits for none that starts later.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection
 from typing import Final
 
@@ -58,7 +59,9 @@ class Trial:
         """The programs that have loaded the version."""
         self._workers, self._limit_s, self._soak_s = workers, limit_s, _soak_of(terms)
         self._has_served, self._first = has_served, {one.program for one in workers}
-        self._has_seen_an_end, self._awaits_new = False, True
+        self._has_seen_an_end = False
+        self._closed_s = math.inf
+        """It waits for no worker that joins after this time."""
         self._left_s = self._soaked_s = self._unserved_s = now_s
         self._owed: dict[str, tuple[float, str]] = {}
         """For each program, when a worker has died with a suspect version, and the failure if none
@@ -92,9 +95,9 @@ class Trial:
             self._unserved_s = now_s
         terms = self.terms
         if has_died and terms.is_back and not self.is_repeat and worker.joined_s > self.began_s:
-            self._awaits_new = False
+            self._closed_s = min(self._closed_s, now_s)
         is_harmless = terms.is_proved and (terms.is_back or self.is_repeat or not worker.loaded)
-        if not has_died or is_harmless or not self.is_wanted:
+        if not has_died or is_harmless:
             return
         self.has_hurt |= self._has_served or not terms.has_shell
         if self.failure or terms.is_back:
@@ -119,11 +122,7 @@ class Trial:
         with :data:`NO_SERVER`, or with a failure."""
         if self.failure:
             return self.failure
-        workers = [
-            one
-            for one in self._workers
-            if self._awaits_new or one.loaded or one.joined_s <= self.began_s
-        ]
+        workers = [one for one in self._workers if one.loaded or one.joined_s <= self._closed_s]
         if not workers:
             return self._without_workers(now_s)
         is_served = self._is_served() and not self._owed

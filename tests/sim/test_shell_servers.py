@@ -143,7 +143,7 @@ def test_a_lasting_program_that_dies_in_a_turn_counts_until_it_is_retired(fleet)
     host.processes[0].end(closes=False)
     assert world.wait().is_failure
     world.release("good")
-    assert "--retire" in world.wait().cure
+    assert "h0 (last: app); if it has left for good" in world.wait().cure
     host.workers.retire(REFERENCE)
     assert world.wait().status is Status.COMPLETE and host.shell.model.version == 4
 

@@ -596,21 +596,15 @@ def test_a_server_that_a_reboot_ends_in_its_turn_stays_counted(fleet):
     assert "has not come back" in world.wait().obstacle
 
 
-@pytest.mark.parametrize("closes", [True, False])
-def test_a_host_that_is_unplaced_in_its_turn_may_stop_its_server(fleet, closes):
+def test_a_host_that_is_unplaced_in_its_turn_may_stop_its_server(fleet):
     world, _ = fleet(3)
     world.operator.unplace(REFERENCE)
     for name in world.hosts:
         world.operator.place(REFERENCE, on=f"host={name}", at_once=1)
     world.wait()
-    host = host_in_its_turn(world)
-    if closes:
-        stop_server(host)
+    stop_server(host := host_in_its_turn(world))
     world.run(1)
     world.operator.unplace(REFERENCE, on=f"host={host.peer}")
-    if not closes:
-        world.run(2)
-        host.processes[0].end(closes=False)
     assert world.wait().status is Status.COMPLETE
 
 
@@ -689,3 +683,25 @@ def test_workers_that_die_in_each_load_neither_hold_up_nor_reverse_a_rollback(fl
     assert world.now_s() < began_s + LIMIT_S
     assert not world.run(4 * LIMIT_S, lambda: restart() or links() != {1})
     assert world.row(host).presence == "crashing"
+
+
+def test_a_rollback_awaits_the_workers_that_have_started_beside_one_that_dies(fleet):
+    world, host = fleet()
+    for kind in ("slow", "good"):
+        world.release(kind)
+        world.wait()
+    world.operator.undo_rollout(REFERENCE)
+    world.run(2)
+    *victims, survivor = host.processes[0], Process(host), Process(host)
+    world.run(1)
+    for one in victims:
+        one.end(closes=False)
+    assert world.wait().status is Status.COMPLETE and survivor.model.version == 2
+
+
+def test_a_death_fails_a_turn_although_its_tag_was_removed(fleet):
+    world, host = fleet()
+    world.release("late")
+    assert world.run(10, lambda: host.processes[0].loading)
+    world.operator.untag("m", "stable")
+    assert supervise(world, 40, lambda: host.paths.record(REFERENCE).version == 1)

@@ -53,10 +53,12 @@ def to_give_up(found: Rollout) -> str:
     return f"To roll back, run {_undo(found)}" if _can_undo(found) else ""
 
 
-def while_lost(found: Rollout, hosts: Sequence[Culprit]) -> str:
+def while_lost(found: Rollout, hosts: Sequence[RolloutHost]) -> str:
     """Advise on absent servers that a release has taken out of service."""
     retire = quoted_command("agent", "--retire", found.name)
-    return f"Start the server on {named(hosts)}; if it has left for good, run {retire} there"
+    programs = sorted({program for one in hosts for program in one.left})
+    last = f" (last: {first_few(programs)})" if programs else ""
+    return f"Start the server on {named(hosts)}{last}; if it has left for good, run {retire} there"
 
 
 def while_down(found: Rollout, hosts: Sequence[RolloutHost]) -> str:

@@ -6,7 +6,8 @@ Rules, from cluster version 10 on
   for it. Its host takes a version once other servers have proved that.
 * A host that a release has taken out of service is down, also while it is absent or gone.
 * A *replacement* ends that. It did not serve when that release began, serves now, and counts once.
-  So a server that only restarts replaces nobody, and a script that recurs replaces at most one.
+  So a server that only restarts replaces nobody. Nor does a recurring script replace a second
+  host while the first is down.
 * If no release has caused a loss, its replacement begins to serve after it.
 """
 
@@ -33,7 +34,8 @@ def with_service(rollout: Rollout, before: HostRow, row: HostRow, now_ms: int) -
     if before.serves and not row.serves:
         return row._replace(began_in=0, ceased_in=number)
     if row.serves and not before.serves and not (before.is_down and before.runs):
-        row = row._replace(began_in=0 if row.has_replaced else number)
+        is_spent = row.has_replaced and any(rollout.rows[o].has_successor for o in rollout.down)
+        row = row._replace(began_in=0 if is_spent else number, has_replaced=is_spent)
     elif row.serves and before.serves and row.runs != before.runs:
         row = row._replace(has_replaced=False)
     return row._replace(fell_alone=False) if row.fell_alone and not row.is_down else row

@@ -72,22 +72,24 @@ def test_a_replacement_began_after_the_release_and_counts_once(comes):
     assert hosts.granted("cdx") == ("" if comes == "before the release" else "c")
 
 
-@pytest.mark.parametrize("has_switched", [False, True])
-def test_a_host_replaces_a_second_one_only_if_it_has_served_through_a_release(has_switched):
+@pytest.mark.parametrize("meanwhile", [None, "it switches", "the first is repaired"])
+def test_a_host_that_only_comes_and_goes_replaces_no_second_one(meanwhile):
     hosts = Hosts("abc", version=10)
     hosts.tag(2)
     loses(hosts, "a")
     joins(hosts, "x")
     hosts.tag(3)
-    if has_switched:
+    if meanwhile == "it switches":
         hosts.switch("x")
+    elif meanwhile:
+        says(hosts, "a", "serving")
     says(hosts, "x", "absent")
     hosts.restart_tracker()
     hosts.tag(4)
     loses(hosts, "b")
     says(hosts, "x", "serving")
     hosts.tag(2)
-    assert hosts.asks("c") == has_switched
+    assert hosts.asks("c") == bool(meanwhile)
 
 
 def test_only_a_later_server_replaces_one_that_fell_sick_between_releases():
