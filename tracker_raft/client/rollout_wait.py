@@ -8,6 +8,7 @@ Rules
 * A failed fetch that predates the wait ends nothing until that host has tried again.
 * An agent in a :mod:`crash loop <tracker_raft.client.crash_loops>` is an obstacle.
 * A lack of servers is none at first, because the command before the wait may have started one.
+  That only delays a failure, and makes no success of it.
 """
 
 from __future__ import annotations
@@ -99,7 +100,8 @@ class Wait:
             found = replace(found, hosts=tuple(hosts))
         is_early = self._is_strict and now_s < self._began_s + START_S
         if is_early and any(one.presence in _MAY_START for one in found.awaited):
-            found = replace(found, unproven=False, blocked=None)
+            hopeful = replace(found, unproven=False, blocked=None)
+            found = found if judge(hopeful).status is Status.COMPLETE else hopeful
         self.found = found
         if self.file is None and found.file and self.version in (None, found.file.version):
             self.file, self.version = found.file, found.file.version  # late, at an origin

@@ -156,3 +156,11 @@ def test_a_wait_gives_a_starting_replacement_a_moment(fleet):
     assert not wait.obstacle
     wait.update(found, START_S)
     assert "blocked" in wait.obstacle
+
+
+@pytest.mark.parametrize("presence", ["waiting", "starting"])
+def test_no_wait_succeeds_while_the_only_servers_are_starting(fleet, presence):
+    fleet.release("3")
+    starts = {"state": RolloutState.HAS, "presence": presence}
+    found = replace(with_hosts(fleet.rollout(NAME), starts, starts), unproven=True)
+    assert not Wait(found, 0.0).is_complete
