@@ -688,6 +688,15 @@ def agent_keeps_restarting_in_its_turn(log):
     log.write(*(ops.RegisterAgent("a", "a", run=run) for run in (2, 3, 4)))
 
 
+@story(9)
+def releases_complete_without_servers(log):
+    log.serve("a")
+    log.write(ops.SetOwnRetention("m", 1))
+    for number in (2, 3, 4, 5):
+        log.release(number)
+        log.say("a", number, "ask", "done", no_command=True)
+
+
 @story(5)
 def another_host_has_the_release(log):
     log.serve("a", copies=1)
