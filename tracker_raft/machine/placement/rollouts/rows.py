@@ -136,8 +136,8 @@ class HostRow(NamedTuple):
     """The number of the release during which the host last ceased to serve."""
     fell_alone: bool = False
     """Whether the host is down, and no release has caused that."""
-    has_replaced: bool = False
-    """Whether the host has replaced another, and has not served through a switch since."""
+    stands_for: str = ""
+    """The peer that this host has replaced, unless this host has served through a switch since."""
 
     def stored(self) -> Row:
         """Return the row for snapshots and the digest. Fields added after cluster version 6 are
@@ -251,6 +251,8 @@ def check_host_row(*fields: Any) -> None:
         raise ValueError("a host of a rollout with needless fields")
     split_reference(row.name)
     check_peer(row.peer)
+    if row.stands_for:
+        check_peer(row.stands_for)
     check_host(row.host)
     check_server(row.presence, row.programs, row.left)
     check_text("message", row.message, MESSAGE_BYTES_MAX)

@@ -7,7 +7,7 @@ Rules, from cluster version 10 on
 * A host that a release has taken out of service is down, also while it is absent or gone.
 * A *replacement* ends that. It did not serve when that release began, serves now, and counts once.
   So a server that only restarts replaces nobody. Nor does a recurring script replace a second
-  host while the first is down.
+  host while the first is down or gone.
 * If no release has caused a loss, its replacement begins to serve after it.
 """
 
@@ -20,7 +20,9 @@ from tracker_raft.machine.placement.rollouts.rows import HostRow
 from tracker_raft.protocol.presence import Presence
 
 
-def with_service(rollout: Rollout, before: HostRow, row: HostRow, now_ms: int) -> HostRow:
+def with_service(
+    rollout: Rollout, members: Members, before: HostRow, row: HostRow, now_ms: int
+) -> HostRow:
     """Return a changed row with what that change says about its service."""
     number = rollout.history[-1].number if rollout.history else 0
     if row.is_absent != before.is_absent:
@@ -34,10 +36,11 @@ def with_service(rollout: Rollout, before: HostRow, row: HostRow, now_ms: int) -
     if before.serves and not row.serves:
         return row._replace(began_in=0, ceased_in=number)
     if row.serves and not before.serves and not (before.is_down and before.runs):
-        is_spent = row.has_replaced and any(rollout.rows[o].has_successor for o in rollout.down)
-        row = row._replace(began_in=0 if is_spent else number, has_replaced=is_spent)
+        if row.stands_for and _is_back(rollout, members, row.stands_for):
+            row = row._replace(stands_for="")
+        row = row._replace(began_in=0 if row.stands_for else number)
     elif row.serves and before.serves and row.runs != before.runs:
-        row = row._replace(has_replaced=False)
+        row = row._replace(stands_for="")
     return row._replace(fell_alone=False) if row.fell_alone and not row.is_down else row
 
 
@@ -69,6 +72,11 @@ def untried(rollout: Rollout) -> list[HostRow]:
         return []
     absent = (row for _, row in sorted(rollout.rows.items()) if row.is_absent)
     return [row for row in absent if row.is_plain and row.runs == release.version]
+
+
+def _is_back(rollout: Rollout, members: Members, peer: str) -> bool:
+    row = rollout.rows.get(peer)
+    return row is not None and not row.has_successor and members.is_member(row.name, peer)
 
 
 def _replaces(new: HostRow, lost: HostRow) -> bool:

@@ -550,7 +550,9 @@ class RolloutTable(Servers):
                 self._signals.wake_placed(rollout.name)
         blank = HostRow(rollout.name, peer, changed.host)
         if self._features.server_presence and is_news:
-            changed = service.with_service(rollout, before or blank, changed, self.now_ms)
+            changed = service.with_service(
+                rollout, self._members, before or blank, changed, self.now_ms
+            )
             has_begun = changed.began_in > (before or blank).began_in
             if has_begun and self._has_replaced_namesake(changed):
                 changed = changed._replace(began_in=0)
@@ -577,7 +579,7 @@ class RolloutTable(Servers):
             self.events.append(event)
         if (pair := service.replacement(rollout, self._members, before, row)) is not None:
             self._put(rollout, pair[0]._replace(has_successor=True))
-            self._put(rollout, pair[1]._replace(began_in=0, has_replaced=True))
+            self._put(rollout, pair[1]._replace(began_in=0, stands_for=pair[0].peer))
 
     def _lookup(self, reference: str) -> FileRecord | None:
         try:

@@ -92,6 +92,37 @@ def test_a_host_that_only_comes_and_goes_replaces_no_second_one(meanwhile):
     assert hosts.asks("c") == bool(meanwhile)
 
 
+def test_a_recurring_script_replaces_only_one_of_the_hosts_that_vanish():
+    hosts = Hosts("abc", version=10)
+    joins(hosts, "x")
+    for number, peer in enumerate("ab", 2):
+        says(hosts, "x", "absent")
+        hosts.tag(number)
+        loses(hosts, peer)
+        hosts.lose(peer)
+        hosts.wait(AWAY_MS)
+        hosts.restart_tracker()
+        says(hosts, "x", "serving")
+    hosts.tag(4)
+    assert not hosts.asks("c")
+
+
+def test_a_standby_replaces_again_while_a_host_that_another_replaced_is_down():
+    hosts = Hosts("abcd", version=10)
+    for number, lost, new in (4, "d", "y"), (2, "a", "x"):
+        hosts.tag(number)
+        loses(hosts, lost)
+        joins(hosts, new)
+    hosts.tag(3)
+    says(hosts, "a", "serving")
+    says(hosts, "x", "absent")
+    hosts.tag(4)
+    loses(hosts, "b")
+    says(hosts, "x", "serving")
+    hosts.tag(2)
+    assert hosts.asks("c")
+
+
 def test_only_a_later_server_replaces_one_that_fell_sick_between_releases():
     hosts = Hosts("a", version=10)
     joins(hosts, "b")
