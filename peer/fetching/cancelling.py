@@ -14,7 +14,7 @@ from peer.tasks.foreign import cancelled_by
 from peer.transfer.download.downloader import Cancelled
 from tracker_raft.errors import LocalError
 
-OnProgress = Callable[[Progress], None]
+OnProgress = Callable[[Progress], object]
 
 
 @contextmanager

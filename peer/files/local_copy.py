@@ -36,7 +36,7 @@ class LocalCopy:
     record: FileRecord | None
     stopped: Callable[[], bool]
     """A function that returns True when hashing and waiting should stop."""
-    progress: Callable[[Progress], None] | None = None
+    progress: Callable[[Progress], object] | None = None
 
     def find(self) -> tuple[Scanned, Fetched] | None:
         """Hash what is at the path. If it is the wanted content, return its scan and the result of

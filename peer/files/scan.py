@@ -40,7 +40,7 @@ SLICE_BYTES = 16 * 1024 * 1024
 """The number of bytes that one task hashes. Small files are combined to about this size."""
 SLICE_FILES = 256
 
-HashProgress = Callable[[int, int], None]
+HashProgress = Callable[[int, int], object]
 """A callback that gets the hashed and the total bytes. It is called from any thread, one call at a
 time."""
 

@@ -200,7 +200,7 @@ class Download:
         neighbours: Neighbours | None = None,
         limits: PeerLimits | None = None,
         tls: PeerTls | None = None,
-        progress: Callable[[Progress], None] | None = None,
+        progress: Callable[[Progress], object] | None = None,
         counters: FetchCounters | None = None,
         selection: PeerSelection | None = None,
         random_source: random.Random | None = None,

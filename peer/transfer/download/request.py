@@ -32,8 +32,8 @@ class FetchRequest:
     seed: bool = False
     stall_timeout_s: float | None = None
     cancel: Cancel | None = None
-    progress: Callable[[Progress], None] | None = None
-    on_start: Callable[[Download], None] | None = None
+    progress: Callable[[Progress], object] | None = None
+    on_start: Callable[[Download], object] | None = None
     on_withdrawn: Callable[[str], object] | None = None
     fresh: bool = False
     offline: bool = False

@@ -24,7 +24,7 @@ NOTICE_S = 3.0
 """How long a replacement of the authorities waits before it tells the caller which trackers are
 late."""
 
-Progress = Callable[[str], None]
+Progress = Callable[[str], object]
 
 
 class AuthorityCalls:

@@ -39,7 +39,7 @@ SETTLES_S = 5.0
 """How long to wait for the trackers to reopen their links with TLS."""
 PAUSE_S = 0.2
 
-Progress = Callable[[str], None]
+Progress = Callable[[str], object]
 
 
 @dataclass(frozen=True, slots=True)

@@ -30,7 +30,7 @@ CHANGE_S = 60.0
 ATTEMPT_S = 2.0
 """How long the leader may take to answer one request for a membership change."""
 
-Progress = Callable[[str], None]
+Progress = Callable[[str], object]
 
 
 @dataclass(frozen=True, slots=True)
