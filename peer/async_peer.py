@@ -22,6 +22,7 @@ from tracker_raft.support.async_wrappers import (
     polling,
 )
 from tracker_raft.support.awaiting import awaited, completed, in_lane
+from tracker_raft.support.member_groups import grouped
 from tracker_raft.support.system.cancel import interrupting
 
 
@@ -74,6 +75,7 @@ class AsyncFile(Wrapper[BinaryIO]):
             raise
 
 
+@grouped({"The peer itself": "aclose around blocking"}, twin=Peer)
 class AsyncPeer(Wrapper[Peer]):
     """A :class:`Peer` for asyncio, with the same arguments, results and errors.
 

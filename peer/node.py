@@ -90,6 +90,7 @@ from tracker_raft.support.arguments import (
     in_seconds,
 )
 from tracker_raft.support.awaiting import Polls, run_polls
+from tracker_raft.support.member_groups import grouped
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.cancel import interrupting
 from tracker_raft.support.system.this_machine import host_name
@@ -106,6 +107,16 @@ if TYPE_CHECKING:
     from tracker_raft.support.http.port import Handler
 
 
+@grouped(
+    {
+        "Serving": "share_each wait_for_copies listen withdraw bytes_served",
+        "Versions and signatures": "resolve verify",
+        "The peer itself": "close client id zone address http",
+    },
+    internal="settings scope trackers host sources fetcher serve unlisted add_pages own_store "
+    "open_content index locate resolve_first has is_offline read_origin publish_read "
+    "verified verify_staged verify_earlier",
+)
 @checked_methods
 @managed
 class Peer:
@@ -165,7 +176,10 @@ class Peer:
         ...     one.fetch("models/a", "copy.bin")
     """
 
+    id: str
+    """The name of this peer in swarms."""
     zone: str
+    """The label for this peer's location."""
     settings: Settings
     scope: Scope
     trackers: Trackers
@@ -631,7 +645,7 @@ class Peer:
         update: bool = False,
         sequential: bool = False,
         seed: bool = False,
-        progress: Callable[[Progress], None] | None = None,
+        progress: Callable[[Progress], object] | None = None,
         durable: bool = False,
         stall_timeout_s: Duration | None = None,
         deadline_s: Duration | None = None,
@@ -641,7 +655,7 @@ class Peer:
         verify: bool = False,
         local: LocalPieces | None = None,
         previous: scan.Scanned | None = None,
-        on_start: Callable[[Download], None] | None = None,
+        on_start: Callable[[Download], object] | None = None,
         on_manifest: Callable[[Manifest], object] | None = None,
         on_withdrawn: Callable[[str], object] | None = None,
     ) -> Fetched:
@@ -955,7 +969,7 @@ class Peer:
         offline: bool | None = None,
         stall_timeout_s: Duration | None = None,
         deadline_s: Duration | None = None,
-        progress: Callable[[Progress], None] | None = None,
+        progress: Callable[[Progress], object] | None = None,
         cancel: threading.Event | None = None,
     ) -> Path:
         """Return the read-only path of a version in the store of this host.
@@ -1014,7 +1028,7 @@ class Peer:
         offline: bool | None,
         stall_timeout_s: Duration | None,
         deadline_s: Duration | None,
-        progress: Callable[[Progress], None] | None,
+        progress: Callable[[Progress], object] | None,
         cancel: threading.Event | None = None,
     ) -> tuple[Path, Resolved]:
         """Internal: return the path of a version in this host's store, as :meth:`path` does,
@@ -1105,7 +1119,7 @@ class Peer:
         place: Callable[[bytes], os.PathLike[str]],
         *,
         cancel: threading.Event | None = None,
-        on_start: Callable[[Download], None] | None = None,
+        on_start: Callable[[Download], object] | None = None,
         on_manifest: Callable[[Manifest], object] | None = None,
     ) -> Read | None:
         """Read a name that is bound to an origin, together with other peers, for an agent.

@@ -99,6 +99,7 @@ if TYPE_CHECKING:
     from tracker_raft.client import SwitchFailure as SwitchFailure
     from tracker_raft.client import Tagged as Tagged
     from tracker_raft.client import TrackerClient as TrackerClient
+    from tracker_raft.client import TrackerStatus as TrackerStatus
     from tracker_raft.client import Turn as Turn
     from tracker_raft.client import Undone as Undone
     from tracker_raft.client import UserState as UserState
@@ -140,6 +141,7 @@ if TYPE_CHECKING:
     from tracker_raft.identity.credentials import Credentials as Credentials
     from tracker_raft.identity.signer_trust import SignerTrust as SignerTrust
     from tracker_raft.protocol.changes import Change as Change
+    from tracker_raft.protocol.changes import ChangeKind as ChangeKind
     from tracker_raft.protocol.commands import AccessRole as AccessRole
     from tracker_raft.protocol.commands import AgentReport as AgentReport
     from tracker_raft.protocol.commands import AgentState as AgentState
@@ -174,6 +176,7 @@ else:
             "Switches SwitchFailure Tagged TrackerClient Turn Undone UserState Watch "
             "Committed Draining MissingCopies Staged VersionCopies AsyncTrackerClient",
             "client.rollout_wait": "RolloutFailed WaitFailure",
+            "client.tracker_status": "TrackerStatus",
             "cluster": "Cluster",
             "config": "Address ClientConfig",
             "errors": "BadArgument BadRequest Busy Compacted Conflict Damaged Forbidden Internal "
@@ -181,7 +184,7 @@ else:
             "LocalError NoLeader NoTracker NotFound NotTrusted OutcomeUnknown Outdated P2PError "
             "Refused Removed SessionExpired ShuttingDown TooFewHosts TooLarge Unavailable "
             "UnknownOperation Unsupported",
-            "protocol.changes": "Change",
+            "protocol.changes": "Change ChangeKind",
             "protocol.failure_codes": "FailureCode",
             "protocol.presence": "Presence ServerReport",
             "protocol.commands": "AccessRole AgentReport AgentState ContentId FetchState "
@@ -199,6 +202,8 @@ else:
             "settings": "Settings",
         },
         renamed={"Swarm": "PeerPage"},
+        internal="AgentReport Assignment Assignments Committed FetchState HeldCopies "
+        "InvitationStream OriginUpdate PartClaim ServerReport Staged Turn TurnStep",
     )
 
 __version__ = SOFTWARE

@@ -149,7 +149,7 @@ def fetch(
     update: bool = False,
     link: bool = False,
     verify: bool = False,
-    progress: Callable[[Progress], None] | None = None,
+    progress: Callable[[Progress], object] | None = None,
     durable: bool = False,
     stall_timeout_s: Duration | None = None,
     deadline_s: Duration | None = None,
@@ -311,7 +311,7 @@ def path(
     offline: bool | None = None,
     stall_timeout_s: Duration | None = None,
     deadline_s: Duration | None = None,
-    progress: Callable[[Progress], None] | None = None,
+    progress: Callable[[Progress], object] | None = None,
     cancel: threading.Event | None = None,
     **own: Unpack[PeerSettings],
 ) -> Path:

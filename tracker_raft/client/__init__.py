@@ -14,7 +14,7 @@ Terms
 Modules, in reading order
 -------------------------
 1. :mod:`.tracker_client` has the class that programs use, and :mod:`.results` what it returns.
-   :mod:`.async_client` has its counterpart for asyncio.
+   :mod:`.tracker_status` has the keys of a status, and :mod:`.async_client` the class for asyncio.
 2. :mod:`.calls` has its methods, grouped by subject.
 3. :mod:`.transport` brings a call to a live tracker.
 4. :mod:`.trust` signs writes, verifies who signed a name, and renews the client's certificate.
@@ -79,6 +79,7 @@ if TYPE_CHECKING:
     from tracker_raft.client.rollout_wait import RolloutFailed as RolloutFailed
     from tracker_raft.client.rollout_wait import WaitFailure as WaitFailure
     from tracker_raft.client.tracker_client import TrackerClient as TrackerClient
+    from tracker_raft.client.tracker_status import TrackerStatus as TrackerStatus
     from tracker_raft.client.transport.call import Reply as Reply
 else:
     __getattr__, __dir__, __all__ = exports.attach(
@@ -96,6 +97,7 @@ else:
             "UserState",
             "rollout_wait": "RolloutFailed WaitFailure",
             "tracker_client": "TrackerClient",
+            "tracker_status": "TrackerStatus",
             "calls.watch": "Watch",
         },
         renamed={"Swarm": "PeerPage"},

@@ -14,8 +14,10 @@ from tracker_raft.support.async_wrappers import (
     opening,
     polling,
 )
+from tracker_raft.support.member_groups import grouped
 
 
+@grouped({"The client itself": "aclose around blocking"}, twin=TrackerClient)
 class AsyncTrackerClient(Wrapper[TrackerClient]):
     """A :class:`TrackerClient` for asyncio, with the same arguments, results and errors.
 

@@ -37,7 +37,7 @@ import random as random_module
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Protocol, Self, TypeAlias, cast, runtime_checkable
+from typing import TYPE_CHECKING, Any, Protocol, Self, TypeAlias, cast, runtime_checkable
 
 from tracker_raft.client.calls import leadership
 from tracker_raft.client.calls.authorities import AuthorityCalls
@@ -94,8 +94,14 @@ from tracker_raft.support.arguments import (
     checked_methods,
     in_seconds,
 )
+from tracker_raft.support.member_groups import grouped
 from tracker_raft.support.net import cooperative
 from tracker_raft.support.system import real_time as time
+
+if TYPE_CHECKING:
+    from tracker_raft.client.tracker_status import TrackerStatus
+else:
+    TrackerStatus = dict[str, Any]  # no command pays for building the TypedDicts
 
 FILES_PAGE = 500
 """Names per page of :meth:`TrackerClient.files`. They have up to 1 KiB each, so together half the
@@ -137,6 +143,30 @@ def addresses_and_identity(
     return trackers.endpoints, identity or (NO_IDENTITY if own is None else own.directory)
 
 
+@grouped(
+    {
+        "Names and versions": "list lookup_all publish publish_many retention set_retention",
+        "Placements and rollouts": "unplace placements agents rollout switches retry_rollout "
+        "skip_host undo_rollout releases all_releases",
+        "Copies": "keep copies missing_copies drain draining",
+        "Origins": "bind_origin unbind_origin origins",
+        "Users and keys": "join_line open_join_lines end_join_line users certificates revoke "
+        "revoke_user may_revoke quota set_quota audit",
+        "Namespaces": "namespaces namespace_members create_namespace close_namespace "
+        "open_namespace give_namespace leave_namespace dissolve_namespace",
+        "Roles and publishers": "grant ungrant request_role role_requests accept_request "
+        "refuse_request sign_publishers publisher_lists unlisted_keys tag_warning signer_refusal",
+        "The cluster": "members add_node remove_node replace_node transfer_leadership stats "
+        "offer_identity require_identity authorities rotate_authorities",
+        "The client itself": "close config identity configured endpoint endpoints seen call",
+    },
+    # Peers make the first calls, to serve, to push and to read origins. Agents make the others.
+    internal="join join_many complete leave renew invite invitations tickets lookup_at "
+    "require_meta check_push stage renew_stage commit_stage finish_stage abort_stage "
+    "origin bind_hash claim_part describe_origin report_part release_part "
+    "assignments report_agent report_turn report_running "
+    "held_copies report_copies report_failures release_copies",
+)
 @checked_methods
 class TrackerClient(
     PublishingCalls,
@@ -171,8 +201,7 @@ class TrackerClient(
         status()                     read the state of a tracker
 
     A reference is ``NAME``, ``NAME@TAG``, ``NAME@vN``, a :class:`FileRecord`, or a result that has
-    a ``record``. ``docs/library.md`` is the guide. The other methods are for operators, agents and
-    peers.
+    a ``record``. ``docs/library.md`` is the guide.
 
     A pickled client holds the addresses and the directory of its credentials, and no key.
 
@@ -209,6 +238,7 @@ class TrackerClient(
     """
 
     config: ClientConfig
+    """The time-outs and retries of this client."""
     identity: Credentials | None
     tickets: Tickets | None
 
@@ -639,7 +669,7 @@ class TrackerClient(
 
     def status(
         self, tracker: str | Address | None = None, *, deadline_s: Duration | None = None
-    ) -> dict[str, Any]:
+    ) -> TrackerStatus:
         """Read the status of one tracker.
 
         Args:
@@ -648,19 +678,21 @@ class TrackerClient(
                 the default of the client.
 
         Returns:
-            A dict with the fields that ``docs/internals/protocol.md`` lists.
+            A dict with the keys of :class:`TrackerStatus`.
 
         Raises:
             NoTracker: The tracker did not answer.
             BadRequest: An argument is invalid.
 
         Example:
-            >>> status = client.status()
+            >>> leader = client.status()["leader"]
         """
         operation = commands.Status()
         if tracker is None:
-            return self.call(operation, deadline_s=deadline_s).body
-        return self._requester.ask(address_of(tracker), operation, self._deadline(deadline_s)).body
+            reply = self.call(operation, deadline_s=deadline_s)
+        else:
+            reply = self._requester.ask(address_of(tracker), operation, self._deadline(deadline_s))
+        return cast(TrackerStatus, reply.body)
 
     def stats(self, *, deadline_s: Duration | None = None) -> dict[str, Any]:
         """Return statistics on all trackers, the busiest files and who lacks them, as one tracker

@@ -30,7 +30,7 @@ ASK_TIMEOUT_S = 1.0
 
 def ask_status(
     address: Address, timeout_s: float | None = None, identity: Credentials | None = None
-) -> dict[str, Any]:
+) -> Mapping[str, Any]:
     """Ask the tracker at ``address`` once for its status (``docs/internals/protocol.md``).
 
     Without an ``identity``, connect without TLS. A tracker that does not reply is not pinged,

@@ -7,19 +7,24 @@ change on every tracker.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, Final, Literal, TypeAlias, cast
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.commands import INTEGER_MAX, FileRecord, check_int, check_text
 from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass
 
-PUBLISHED = "published"
-REPLACED = "replaced"
-VERSION_REMOVED = "version_removed"
-REMOVED = "removed"
-TAGGED = "tagged"
-UNTAGGED = "untagged"
+ChangeKind: TypeAlias = Literal[
+    "published", "replaced", "version_removed", "removed", "tagged", "untagged"
+]
+"""The values of :attr:`Change.kind`. Ignore any other, because a newer tracker may send it."""
+
+PUBLISHED: Final = "published"
+REPLACED: Final = "replaced"
+VERSION_REMOVED: Final = "version_removed"
+REMOVED: Final = "removed"
+TAGGED: Final = "tagged"
+UNTAGGED: Final = "untagged"
 KINDS = (PUBLISHED, REPLACED, VERSION_REMOVED, REMOVED, TAGGED, UNTAGGED)
 
 KIND_BYTES_MAX = 64
@@ -51,7 +56,7 @@ class Change(AsJson):
 
     index: int
     position: int
-    kind: str
+    kind: ChangeKind
     """The kind of change. ``published``: version 1 of a new name. ``replaced``: the next version of
     a name. ``version_removed``: one of several versions was removed. ``removed``: the name was
     removed. ``tagged``: :attr:`tag` now refers to this version. ``untagged``: the tag was removed.
@@ -105,7 +110,7 @@ class Change(AsJson):
             return cls(
                 index,
                 position,
-                check_text("kind", message["kind"], KIND_BYTES_MAX, empty=False),
+                cast(ChangeKind, check_text("kind", message["kind"], KIND_BYTES_MAX, empty=False)),
                 FileRecord.from_wire(message["file"]),
                 check_int("newest", message["newest"], 0, INTEGER_MAX),
                 check_int("dropped", message["dropped"], 0, INTEGER_MAX),

@@ -19,13 +19,17 @@ def is_windows() -> bool:
 
 
 def attach(
-    package: str, names: Mapping[str, str], renamed: Mapping[str, str] | None = None
+    package: str,
+    names: Mapping[str, str],
+    renamed: Mapping[str, str] | None = None,
+    internal: str = "",
 ) -> tuple[Callable[[str], Any], Callable[[], list[str]], list[str]]:
     """Return the ``__getattr__``, ``__dir__`` and ``__all__`` that let ``package`` import each
     public name at its first use.
 
     ``names`` maps each module of the package to its public names, divided by spaces. ``renamed``
-    gives the successor of each deprecated name.
+    gives the successor of each deprecated name. ``internal`` has the names that only agents and
+    peers need. They can be imported, but ``dir()``, ``help()`` and the reference leave them out.
     """
     successors = renamed or {}
     module_of = {name: module for module, held in names.items() for name in held.split()}
@@ -53,6 +57,6 @@ def attach(
         raise AttributeError(f"module {package!r} has no attribute {name!r}")
 
     def listed() -> list[str]:
-        return sorted({*vars(sys.modules[package]), *module_of})
+        return sorted({*vars(sys.modules[package]), *module_of} - {*internal.split()})
 
     return get, listed, sorted({*module_of, *successors})

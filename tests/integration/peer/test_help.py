@@ -8,6 +8,8 @@ import pydoc
 import re
 import subprocess
 import sys
+from contextlib import suppress
+from unittest import mock
 
 import pytest
 from agent_world import running_agent, socket_directory
@@ -15,6 +17,7 @@ from public_api import FUNCTIONS, METHODS, PACKAGES, parameters
 from registries import Registry
 
 import peer
+import tracker_raft
 from peer.agent.switching import Name
 from peer.api import PeerSettings
 from peer.transfer.protocol.messages import Invited, ShowTicket
@@ -27,6 +30,7 @@ from tracker_raft.protocol.commands import BindOrigin, Invite
 from tracker_raft.server.owners import User
 from tracker_raft.settings.switches import NameCommand
 from tracker_raft.support.http.messages import Request, Response
+from tracker_raft.support.member_groups import members_of
 
 EVERYDAY = {
     "Peer": "share share_each fetch open path list_files resolve wait_for_copies",
@@ -88,6 +92,49 @@ def test_help_and_dir_show_the_real_signatures():
         lines = r"(.|\n {8})*"  # from Python 3.13 on, each parameter has its own
         wanted = rf"^    {name}\(\s*(path|name){lines},\s+down_bytes_s: '?Rate"
         assert re.search(wanted, text, re.MULTILINE)
+
+
+GROUPED = {*filter(members_of, [*NAMES.values(), *(getattr(peer, one) for one in peer.__all__)])}
+
+
+@pytest.mark.parametrize("cls", sorted(GROUPED, key=str), ids=lambda cls: cls.__name__)
+def test_each_public_member_is_in_one_group_or_internal(cls):
+    members = members_of(cls)
+    declared = [*members.internal, *(name for names in members.groups().values() for name in names)]
+    annotated = (name for base in cls.__mro__ for name in inspect.get_annotations(base))
+    public = {name for name in (*dir(cls), *annotated) if not name.startswith("_")}
+    assert sorted(declared) == sorted(public)
+    documented = (name for name in public - {*members.internal} if hasattr(cls, name))
+    assert not [name for name in documented if getattr(cls, name).__doc__.startswith("Internal")]
+
+
+@pytest.mark.parametrize(
+    ("cls", "shown", "hidden"),
+    [(TrackerClient, "keep", "report_agent"), (peer.Peer, "resolve", "locate")],
+)
+def test_help_leaves_out_internal_members_and_mocks_have_them(cls, shown, hidden):
+    text = pydoc.plain(pydoc.render_doc(cls))
+    assert f" {shown}(" in text
+    assert f" {hidden}(" not in text
+    assert hasattr(mock.Mock(spec=cls), hidden)
+
+
+def test_the_types_of_agents_are_exported_but_not_listed():
+    assert tracker_raft.Assignment.__name__ in {*tracker_raft.__all__} - {*dir(tracker_raft)}
+
+
+def test_a_callback_may_return_a_value():
+    """Broken: type checkers refuse a callback such as a stream's ``write``."""
+    ours = ("peer.", "Peer.", "TrackerClient.")
+    found = []
+    for name, function in (FUNCTIONS | METHODS).items():
+        scope = inspect.unwrap(function).__globals__
+        for one in parameters(function) if name.startswith(ours) else ():
+            with suppress(NameError):  # the class is imported for type checkers only
+                hint = eval(one.annotation, scope)  # noqa: S307
+                if re.search(r"Callable\[\[.*\], None\]", str(hint)):
+                    found.append(f"{name}({one.name}=)")
+    assert found == []
 
 
 @pytest.mark.full

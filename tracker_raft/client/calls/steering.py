@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.calls.decode import count_of, read_reply
@@ -28,6 +28,9 @@ from tracker_raft.support.arguments import Duration
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.versions import OLDEST, ROLLOUTS_SINCE, SOFTWARE_SINCE
 
+if TYPE_CHECKING:
+    from tracker_raft.client.tracker_status import TrackerStatus
+
 COPIES: Final = 2
 """The number of copies of a version that an undo publishes again, if nobody has asked for a
 number."""
@@ -45,7 +48,7 @@ class SteeringCalls:
     _publish: Callable[..., Published]
     rollout: Callable[..., Rollout]
     signer_refusal: Callable[..., str | None]
-    status: Callable[..., dict[str, Any]]
+    status: Callable[..., TrackerStatus]
     _tag: Callable[..., Tagged]
     tag_warning: Callable[..., str]
 

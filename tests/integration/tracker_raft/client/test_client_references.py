@@ -4,11 +4,13 @@ import asyncio
 import json
 import pickle
 import rlcompleter
-from types import SimpleNamespace
+from types import SimpleNamespace, UnionType
+from typing import Literal, Union, get_args, get_origin, get_type_hints, is_typeddict
 
 import pytest
 
-from tracker_raft import BadRequest, Cluster, Conflict, TrackerClient
+from tracker_raft import BadRequest, ChangeKind, Cluster, Conflict, TrackerClient, TrackerStatus
+from tracker_raft.protocol.changes import KINDS
 from tracker_raft.testing import placeholder
 
 
@@ -100,3 +102,34 @@ def test_completion_shows_every_call(client):
     words = rlcompleter.Completer({"c": client}).attr_matches("c.re")
     assert {"c.remove(", "c.retry_rollout("} <= set(words)
     assert "publish" in dir(client)
+
+
+def misfits(value, hint, path):
+    """The places where ``value`` does not have the type ``hint``, or lacks one of its keys."""
+    origin, inside = get_origin(hint), get_args(hint)
+    if origin in (Union, UnionType):
+        return min((misfits(value, one, path) for one in inside), key=len)
+    if origin is Literal:
+        return [] if value in inside else [path]
+    if type(value) is not (dict if is_typeddict(hint) else origin or hint):
+        return [path]
+    if is_typeddict(hint):
+        hints = get_type_hints(hint)
+        if odd := hints.keys() ^ value.keys():
+            return [f"{path}.{key}" for key in odd]
+        parts = [(key, value[key], hints[key]) for key in hints]
+    elif origin is dict:
+        parts = [(key, one, inside[1]) for key, one in value.items()]
+    else:
+        parts = [(at, one, inside[0]) for at, one in enumerate(value if origin else ())]
+    return [place for key, one, its in parts for place in misfits(one, its, f"{path}.{key}")]
+
+
+def test_the_type_of_a_status_describes_what_a_tracker_sends(client):
+    status = client.status()
+    assert status["members"] and status["election"] and status["authorities"]
+    assert misfits(status, TrackerStatus, "status") == []
+
+
+def test_the_type_of_a_change_has_every_kind():
+    assert get_args(ChangeKind) == KINDS
