@@ -54,6 +54,11 @@ def pytest_addoption(parser):
         "--pauses", action="store_true", help="Freeze processes for 0.5 s at random moments."
     )
     group.addoption("--jitter", action="store_true", help="Delay threads where they meet.")
+    group.addoption(
+        "--embedded",
+        action="store_true",
+        help="Let programs embed the chaos tests' trackers.",
+    )
     parser.addoption("--cold", action="store_true", help="Fork no process from a preloaded one.")
 
 

@@ -8,7 +8,7 @@ import quick
 SOURCES = {
     Path("tests/unit/peer/store/test_room.py"): "from store_driver import fill\n",
     Path("tests/unit/peer/agent/test_plan.py"): "from peer.limits import PeerLimits\n",
-    Path("tests/unit/tracker_raft/test_node.py"): "",
+    Path("tests/unit/tracker_raft/node/test_node.py"): "",
     Path("tests/integration/peer/test_api.py"): "",
     Path("tests/integration/peer/agent/test_agent.py"): "from peer.store import disk, pins\n",
     Path("tests/integration/tracker_raft/admin/kubernetes/test_restore.py"): "",
@@ -25,7 +25,7 @@ SOURCES = {
         ("peer/agent/plan.py", {"test_plan", "test_agent"}),
         ("peer/limits.py", {"test_plan", "test_api"}),
         ("peer/api/calls.py", {"test_api"}),
-        ("tracker_raft/node.py", {"test_node"}),
+        ("tracker_raft/node/tracker.py", {"test_node"}),
         ("tracker_raft/admin/kubernetes/restoring/rules.py", {"test_restore"}),
         ("tests/integration/peer/test_api.py", {"test_api"}),
         ("tests/integration/peer/conftest.py", {"test_api", "test_agent"}),

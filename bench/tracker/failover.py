@@ -15,6 +15,7 @@ import functools
 import itertools
 import json
 import statistics
+import sys
 import tempfile
 import time
 from collections import Counter
@@ -29,7 +30,7 @@ import click
 from bench.harness import measure as harness
 from bench.harness.fleets import Fleet, OurFleet, keep_logs
 from bench.rivals import etcd, stock
-from bench.tracker import faults
+from bench.tracker import embedding, faults
 from bench.tracker.faults import Fault
 from bench.tracker.load import Generator, Writes, sessions
 from bench.tracker.observers import observed
@@ -41,7 +42,10 @@ OURS, ETCD, ETCD_TUNED, STOCK = "tracker-raft", "etcd", "etcd 50/5", "pysyncobj"
 SECURE, OBSERVED = "tracker-raft secure", "tracker-raft observed"
 TUNED, TUNED_S = "tracker-raft 50", 0.05
 """Ours with identity, at the election time-out of the tuned etcd."""
-VARIANTS = (SECURE, TUNED, OBSERVED)
+EMBEDDED, BESIDE_BUSY, APART = "embedded", "embedded, busy", "apart, busy"
+PROGRAMS = {EMBEDDED: "idle", BESIDE_BUSY: "busy", APART: "apart"}
+"""Ours with identity inside programs, each with its mode of :mod:`bench.tracker.embedding`."""
+VARIANTS = (SECURE, TUNED, OBSERVED, *PROGRAMS)
 RIVALS = (ETCD, ETCD_TUNED, STOCK)
 ROLL, IDLE, LOAD = "roll", "idle", "load"
 KINDS = (*map(str, Fault), ROLL, IDLE, LOAD)
@@ -88,6 +92,9 @@ def make_fleet(contender: str, folder: Path, network: NamespaceNetwork | None) -
         return OurFleet(folder, network, secure=contender == SECURE)
     if contender == TUNED:
         return OurFleet(folder, network, secure=True, election_timeout_s=TUNED_S)
+    if contender in PROGRAMS:
+        command = sys.executable, "-P", embedding.__file__, PROGRAMS[contender]
+        return OurFleet(folder, network, secure=True, command=command)
     if contender == STOCK:
         return stock.StockFleet(folder, network)
     return etcd.EtcdFleet(folder, network, etcd.TUNED if contender == ETCD_TUNED else ())
@@ -352,6 +359,12 @@ def histogram(values: list[float]) -> str:
     help="Also ours while it is scraped each second, and its live page is open in ten browsers.",
 )
 @click.option(
+    "--embedded",
+    is_flag=True,
+    help="Also ours inside three programs: idle ones, and ones with a busy Python thread. And "
+    "separate trackers beside the same busy work.",
+)
+@click.option(
     "--names",
     default=0,
     show_default=True,
@@ -375,6 +388,7 @@ def failover(
     secure: bool,
     tuned: bool,
     is_observed: bool,
+    embedded: bool,
     names: int,
     idle_seconds: float,
     load_seconds: float,
@@ -398,6 +412,7 @@ def failover(
         },
     )
     extra = [*[SECURE][:secure], *[TUNED][:tuned], *[OBSERVED][:is_observed]]
+    extra += PROGRAMS if embedded else ()
     contenders = [OURS, *extra, *rivals_found(rivals, result)]
     unavailable = why_unavailable() if any(map(needs_network, kinds)) else None
     if keep_logs is not None:
@@ -407,7 +422,8 @@ def failover(
             if needs_network(kind) and unavailable is not None:
                 result.absent[kind] = unavailable
                 continue
-            run_kind(kind, contenders if kind != LOAD else [OURS], settings, result)
+            loaded = [one for one in contenders if one == OURS or one in PROGRAMS]
+            run_kind(kind, loaded if kind == LOAD else contenders, settings, result)
     except KeyboardInterrupt:
         result.absent["the rest"] = "interrupted"
     result.figures = figures(result)

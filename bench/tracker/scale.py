@@ -33,10 +33,10 @@ from bench.tracker.our_clients import OurLookups, our_publishes
 from bench.tracker.publish import Contender
 from bench.tracker.snapshot import filled
 from tracker_raft.admin.backup.take import take_snapshot
+from tracker_raft.cli.node import tune_garbage_collection
 from tracker_raft.client import TrackerClient
 from tracker_raft.config import Address
 from tracker_raft.machine import TrackerMachine
-from tracker_raft.node import tune_garbage_collection
 from tracker_raft.protocol.commands import Level
 from tracker_raft.protocol.entries import pack_entry, pack_publish
 

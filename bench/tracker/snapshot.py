@@ -17,9 +17,9 @@ from pathlib import Path
 import click
 
 from bench.harness import measure
+from tracker_raft.cli.node import tune_garbage_collection
 from tracker_raft.config import Address, Member, NodeConfig
 from tracker_raft.machine import TrackerMachine
-from tracker_raft.node import tune_garbage_collection
 from tracker_raft.protocol.commands import OpenSession
 from tracker_raft.protocol.entries import pack_entry, pack_operation, pack_publish
 from tracker_raft.raft.log.directory import Directory, ThreadWriter

@@ -22,13 +22,13 @@ from peer.files.missing import NoSuchFile
 from peer.reading.file_object import FileObject, SeekableFile, VersionFile, buffered
 from peer.reading.index import Index, listing_of
 from peer.reading.reader import Reader
-from peer.support.at_exit import close_at_exit
 from peer.tasks import Scope
 from peer.tasks.foreign import cancelled_after
 from peer.transfer.download.downloader import DownloadOptions
 from peer.transfer.download.request import FetchRequest, ResolvedRequest
 from peer.transfer.download.time_limits import for_agent
 from tracker_raft.errors import BadArgument, NotFound
+from tracker_raft.support.system.at_exit import close_at_exit
 
 MODES = ("r", "rb", "br", "rt", "w", "wb", "r+", "rb+", "r+b", "a", "ab")
 

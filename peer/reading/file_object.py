@@ -9,9 +9,9 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from typing import TYPE_CHECKING
 
-from peer.support.at_exit import close_at_exit
 from peer.support.collector import close_outside_collector
 from tracker_raft.errors import LocalError
+from tracker_raft.support.system.at_exit import close_at_exit
 
 if TYPE_CHECKING:
     from _typeshed import WriteableBuffer

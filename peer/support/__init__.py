@@ -6,8 +6,7 @@
 * :mod:`.http_thread` runs an HTTP port as a task.
 * :mod:`.file_buffer` allocates memory that the kernel fills from files at full speed.
 * :mod:`.boundary` keeps an unexpected exception within one connection or one step.
-* :mod:`.collector` closes what the garbage collector finds, and :mod:`.at_exit` closes what a
-  program leaves open when it ends.
+* :mod:`.collector` closes what the garbage collector finds.
 * :mod:`.lifetime` closes a dropped peer, and builds an inherited one again in a forked child.
 * :mod:`.loads` says which versions the followers of this process are loading.
 * :mod:`.own_changes` says which look-ups this process has outdated.

@@ -1,9 +1,20 @@
 """What holds for every test with faults of real processes."""
 
+from pathlib import Path
+
 import pytest
 from patient_status import patient_status  # noqa: F401 a fixture
 
-from tracker_raft.testing import Workload
+from tracker_raft.testing import ChaosCluster, Workload
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _embedded(request):
+    with pytest.MonkeyPatch.context() as patch:
+        if request.config.getoption("--embedded"):
+            program = Path(__file__).with_name("embedding_node.py")
+            patch.setattr(ChaosCluster, "program", (str(program),))
+        yield
 
 
 @pytest.fixture(autouse=True)

@@ -11,9 +11,9 @@ from tests.defects import corrections as without
 from tests.defects.corrections import both, instead, never
 from tests.defects.defect import ByFleet, BySimulation, ByTest, Covered, Defect
 from tests.sim.mutations import consensus, members
-from tracker_raft import node
 from tracker_raft.machine import sessions, tracker_machine, wide_dict
 from tracker_raft.machine.snapshot import row_checks
+from tracker_raft.node import tracker
 from tracker_raft.protocol.wire import FrameDecoder
 from tracker_raft.raft.dispatch import Dispatcher
 from tracker_raft.raft.election import driver, timeout, transfer
@@ -209,8 +209,8 @@ RECORD: dict[str, dict[str, Defect]] = {
             "2026-12-18",
             UNKNOWN,
             ByTest(
-                never(node, "require_there"),
-                "unit/tracker_raft/test_node.py::"
+                never(tracker, "require_there"),
+                "unit/tracker_raft/node/test_node.py::"
                 "test_a_directory_that_is_gone_is_noticed[replaced]",
                 "DID NOT RAISE OSError",
             ),
@@ -333,7 +333,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             UNKNOWN,
             ByTest(
                 without.ONLY_A_FILE_IS_LOCKED,
-                "unit/tracker_raft/test_node.py::test_a_directory_has_one_process[True]",
+                "unit/tracker_raft/node/test_node.py::test_a_directory_has_one_process[True]",
                 "DID NOT RAISE LocalError",
             ),
         ),

@@ -197,7 +197,13 @@ def preload():
     commands = import_module("peer.cli.group").main.commands
     for name in [*commands]:
         commands[name]
-    for name in ("tracker_raft.node", "peer.agent.agent", "peer.node", "rich.table", "urllib3"):
+    for name in (
+        "tracker_raft.node.tracker",
+        "peer.agent.agent",
+        "peer.node",
+        "rich.table",
+        "urllib3",
+    ):
         import_module(name)
     for name in MODULES - {"peer", "tracker_raft"}:
         import_module(name)

@@ -90,7 +90,7 @@ def test_a_tracker_holds_no_code_of_other_commands() -> None:
     connections of a killed one, so that each failover takes longer."""
     code = (
         "import sys; from tracker_raft.cli.group import main; main.commands['node'];"
-        "import tracker_raft.node; print(*sys.modules)"
+        "import tracker_raft.node.tracker; print(*sys.modules)"
     )
     loaded = run("-c", code).stdout.split()
     assert "tracker_raft.cli.node" in loaded

@@ -128,12 +128,10 @@ def test_the_documented_environment_is_that_of_a_tracker(
     assert len(written) == 3
     for name, value in {**written, "P2P_NODE_DATA_DIR": str(tmp_path)}.items():
         monkeypatch.setenv(name, value)
-    started = list[tuple[node.NodeConfig, object]]()
-    monkeypatch.setattr(
-        node, "_run", lambda config, trackers, line, *more: started.append((config, line))
-    )
+    started = []
+    monkeypatch.setattr(node.WholeProcess, "run", lambda self: started.append(self._resolve()))
     monkeypatch.setattr(node.logs, "set_up", lambda *settings: None)
     node.node.main([], standalone_mode=False)
-    ((config, meant),) = started
+    ((config, meant),) = ((one.config, one.line) for one in started)
     assert (config.node, str(config.raft_bind), meant) == ("n2", "10.0.0.2:7001", line)
     assert (config.insecure, config.identity) == (False, tmp_path / "identity")

@@ -8,7 +8,7 @@ a few; :mod:`group` lists them all.
 :mod:`colon_warning` warns of ``NAME:TAG``; :mod:`agents_wait` waits for ``agents --wait``.
 :mod:`hint_options` repeats the options that selected the cluster in suggested commands.
 :mod:`history` prints the releases of a reference, for ``rollout --history``.
-:mod:`listening` decides where ``node`` listens when a name hides a loopback address.
+:mod:`trust_option` has the option ``--trust`` of ``node`` and ``up``.
 :mod:`host_keys` finds the key of a host, for ``revoke``.
 :mod:`kubernetes` has the commands of the chart's containers.
 :mod:`value_types` has the types of options for sizes, rates and times.

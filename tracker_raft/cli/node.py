@@ -2,38 +2,41 @@
 
 from __future__ import annotations
 
+import gc
 import logging
 import os
 import signal
+import sys
 import threading
 import time
-from collections.abc import Sequence
-from contextlib import nullcontext
-from dataclasses import replace
-from pathlib import Path
+from contextlib import ExitStack
+from typing import Any
 
 import click
 
-from tracker_raft.cli import listening, own_identity
 from tracker_raft.cli.common import exit_status, given_path
-from tracker_raft.cli.join import SelfAddition, addresses_of, ask_cluster, line_of, require_joined
+from tracker_raft.cli.trust_option import trust_option
 from tracker_raft.cli.value_types import Duration, OrVariable
 from tracker_raft.cluster.single_trackers import recorded
 from tracker_raft.cluster.state import LAYOUT_NAME
-from tracker_raft.config import DEFAULT_CLUSTER, Address, HttpConfig, Member, NodeConfig, RaftTiming
+from tracker_raft.config import NodeConfig, RaftTiming
 from tracker_raft.errors import BadRequest, P2PError
-from tracker_raft.identity import credentials
-from tracker_raft.identity.credentials import Credentials
-from tracker_raft.identity.join_line import JoinLine
-from tracker_raft.identity.signer_trust import SignerTrust
-from tracker_raft.raft.startup.data_directory import cluster_in
-from tracker_raft.support.net.own_addresses import is_wildcard
+from tracker_raft.identity.join_line import secret_in
+from tracker_raft.node.options import Start
+from tracker_raft.node.tracker_node import TrackerNode
 from tracker_raft.support.output import log_format as logs
+from tracker_raft.support.system import arguments, descriptors, readiness
 
 log = logging.getLogger(__name__)
 
 ORPHAN_GRACE_S = 5.0
 """Time for a clean stop after the parent process has ended."""
+SWITCH_S = 0.0005
+"""The interval at which Python switches threads, instead of its usual 5 ms. It is short because
+under load all clients wait for the thread that syncs the journal."""
+SIGNAL_LOOK_S = 1.0
+"""How often the main thread looks for a signal. The kernel may give one to another thread, as it
+does in a stopped process, and that wakes no waiting thread."""
 
 
 @click.command(
@@ -153,7 +156,7 @@ ORPHAN_GRACE_S = 5.0
     help="Give a new cluster an identity even on a loopback address. On other addresses, a new "
     "cluster gets an identity unless you pass --insecure.",
 )
-@own_identity.trust_option(
+@trust_option(
     "The option applies only at the first start of a cluster; 'trust' changes it later. "
     "Default: pinned."
 )
@@ -223,83 +226,21 @@ ORPHAN_GRACE_S = 5.0
 @click.option("--parent-pipe", type=int, hidden=True)
 def node(
     node: str,
-    data_dir: Path,
-    listen: str,
-    raft_listen: str | None,
-    members: tuple[str, ...],
     join: str | None,
-    advertise: str | None,
-    cluster: str | None,
-    insecure: bool,
-    secure: bool,
-    trust: str | None,
-    http: str | None,
-    http_open: bool,
-    http_cert: Path | None,
-    http_key: Path | None,
     election_timeout_ms: float,
     log_level: str,
     log_format: str,
     parent_pipe: int | None,
+    **options: Any,
 ) -> None:
-    try:
-        line = line_of(join)
-        if cluster is None:
-            cluster = cluster_in(data_dir) or DEFAULT_CLUSTER
-        config = node_config(
-            node, data_dir, listen, raft_listen, members, advertise, cluster, insecure, secure, line
-        )
-        config = replace(
-            config,
-            timing=RaftTiming(election_timeout_s=election_timeout_ms / 1000),
-            http=http_config(http, http_open, config.client_bind.port, http_cert, http_key),
-        )
-        trackers: Sequence[Address] = ()
-        if join is not None:
-            trackers = addresses_of(join) if line is None else line.trackers
-        logs.set_up(log_level, log_format, config.node)
-        config = listening.as_meant(config, trackers)
-    except BadRequest as error:
-        raise click.UsageError(str(error)) from None
+    if join is not None:
+        arguments.hide(secret_in(join))
+    logs.set_up(log_level, log_format, node)
     if parent_pipe is not None:
         end_with_parent(parent_pipe)
-    _run(config, trackers, line, log_format, None if trust is None else SignerTrust(trust))
-
-
-def _run(
-    config: NodeConfig,
-    trackers: Sequence[Address],
-    line: JoinLine | None,
-    log_format: str,
-    trust: SignerTrust | None,
-) -> None:
-    # Imported here: it loads the consensus code, which other commands do not need.
-    from tracker_raft.node import run
-    from tracker_raft.raft.startup.data_directory import owned
-
     try:
-        identity = None
-        if config.identity is not None:
-            with owned(config.data_dir):
-                identity = own_identity.prepare(
-                    config.identity, config.node, line, config.client_advertised
-                )
-                if trust is not None:
-                    own_identity.choose_trust(identity, config.data_dir, trust, line)
-        elif trust is SignerTrust.CLUSTER:
-            log.warning("--trust has no effect: a cluster without identity signs nothing")
-        if trackers:
-            config = _joining(config, trackers, identity)
-        elif identity is not None:
-            require_joined(config, identity)
-        addition = SelfAddition(config, trackers, identity)
-        if line is not None:
-            addition.start()
-        of_up = (config.data_dir.parent / LAYOUT_NAME).exists()
-        with nullcontext() if of_up else recorded(config.data_dir, str(config.client_advertised)):
-            run(config)
-        if addition.refusal is not None:
-            raise addition.refusal
+        timeout_s = election_timeout_ms / 1000
+        WholeProcess(node, join=join, election_timeout_s=timeout_s, **options).run()
     except P2PError as error:
         if log_format == "text":
             raise
@@ -307,89 +248,60 @@ def _run(
         raise SystemExit(exit_status(error)) from None
 
 
-def _joining(
-    config: NodeConfig, trackers: Sequence[Address], identity: Credentials | None
-) -> NodeConfig:
-    """The configuration of a node that waits to join the cluster of ``trackers``."""
-    name, others = ask_cluster(trackers, config.data_dir, identity)
-    others = tuple(member for member in others if member.node != config.node)
-    return replace(config, joining=True, cluster=name, members=(*config.members, *others))
+class WholeProcess(TrackerNode):
+    """A tracker that has its process to itself, and so may tune it."""
 
+    def run(self) -> None:
+        """Serve until SIGTERM, SIGINT or SIGHUP. Raises the error that stopped the tracker."""
+        with ExitStack() as self._records, self:
+            awaited = "a majority of the trackers and its links"
+            for pause_s in readiness.pauses_until_ready(self._is_ready, awaited):
+                if self.wait_stopped(pause_s):
+                    break
+            while not self.wait_stopped(SIGNAL_LOOK_S):
+                pass
 
-def node_config(
-    node: str,
-    data_dir: Path,
-    listen: str,
-    raft_listen: str | None,
-    members: tuple[str, ...],
-    advertise: str | None,
-    cluster: str,
-    insecure: bool,
-    secure: bool = False,
-    line: JoinLine | None = None,
-) -> NodeConfig:
-    """Build a tracker's configuration from the options of ``node``. Raises :class:`BadRequest`."""
-    client_bind = Address.parse(listen)
-    advertised = client_bind
-    if advertise:
-        # Not refused: the tracker can still vote when clients cannot resolve its name.
-        advertised = Address.logged(advertise)
+    def _is_ready(self) -> bool:
+        return not self._why_not_ready(SIGNAL_LOOK_S, self._ended)
+
+    def _resolve(self) -> Start:
         try:
-            Address.parse(advertise)
+            return super()._resolve()
         except BadRequest as error:
-            log.warning("--advertise: %s; clients cannot connect to this address", error)
-    if is_wildcard(advertised.host):
-        raise BadRequest(f"others cannot connect to {advertised}: set --advertise HOST:PORT")
-    raft_bind = Address.parse(raft_listen) if raft_listen else None
-    voters = tuple(Member.parse(text) for text in members)
-    if not voters:
-        behind = str(Address(client_bind.host, client_bind.port + 1))
-        raft_bind = raft_bind or Address.parse(behind)
-        host = advertised.host if is_wildcard(raft_bind.host) else raft_bind.host
-        voters = (Member(node, Address(host, raft_bind.port)),)
-    nowhere = next((voter for voter in voters if is_wildcard(voter.raft.host)), None)
-    if nowhere is not None:
-        raise BadRequest(
-            f"others cannot connect to {nowhere.raft}: set --member {nowhere.node}= to an address "
-            f"that they reach, and --raft-listen to the one to listen on"
-        )
-    raft_bind = raft_bind or next((voter.raft for voter in voters if voter.node == node), None)
-    if raft_bind is None:
-        ids = ", ".join(voter.node for voter in voters)
-        raise BadRequest(f"members {ids}: this node, {node!r}, is not among them")
-    place = data_dir.absolute() / credentials.DIRECTORY
-    has_identity = credentials.are_in(place) or (
-        not insecure
-        and own_identity.is_wanted(data_dir, line, (client_bind, raft_bind), len(voters), secure)
-    )
-    return NodeConfig(
-        node=node,
-        data_dir=data_dir.absolute(),
-        members=voters,
-        client_bind=client_bind,
-        raft_bind=raft_bind,
-        client_advertised=advertised,
-        cluster=cluster,
-        insecure=insecure,
-        identity=place if has_identity else None,
-    )
+            raise click.UsageError(str(error)) from None
+
+    def _fit_process(self, config: NodeConfig) -> NodeConfig:
+        # Imported here: it loads the consensus code, which other commands do not need.
+        from tracker_raft.node.tracker import within_descriptors
+
+        if not (config.data_dir.parent / LAYOUT_NAME).exists():
+            self._records.enter_context(recorded(config.data_dir, str(config.client_advertised)))
+        sys.setswitchinterval(SWITCH_S)
+        for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
+            if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN:  # nohup
+                signal.signal(number, lambda *_: self.stop())
+        return within_descriptors(config, descriptors.raise_limit())
+
+    def _loaded(self) -> None:
+        tune_garbage_collection()
+
+    def _worded(self, error: P2PError) -> P2PError:
+        return error
+
+    def _report(self, error: P2PError) -> None:
+        """Do nothing, because the command prints the error as it exits."""
 
 
-def http_config(
-    address: str | None,
-    is_open: bool,
-    client_port: int,
-    certificate: Path | None = None,
-    key: Path | None = None,
-) -> HttpConfig | None:
-    """Build the configuration of the HTTP port from the options, or return None if it is off.
-    Raises :class:`BadRequest`."""
-    if address == "off":
-        return None
-    if key is not None and certificate is None:
-        raise BadRequest("--http-key needs --http-cert")
-    found = HttpConfig(Address.parse(address)) if address else HttpConfig.default(client_port)
-    return replace(found, is_open=is_open, certificate=certificate, key=key)
+def tune_garbage_collection() -> None:
+    """Keep garbage collections short for any number of files.
+
+    Excludes the loaded state from collections, and makes those of the oldest generation rare: it
+    has millions of objects, and the state machine creates no reference cycles. The others look at a
+    few thousand new objects each time, because all clients wait meanwhile.
+    """
+    gc.collect()
+    gc.freeze()
+    gc.set_threshold(2_000, 50, 5_000)
 
 
 def end_with_parent(pipe: int) -> None:

@@ -12,9 +12,9 @@ import click
 
 from tracker_raft.cli.backup import authorities_option, restore_here
 from tracker_raft.cli.common import APP, emit_json, given_path, json_option
-from tracker_raft.cli.own_identity import trust_option
 from tracker_raft.cli.selection import default_data_dir, remember_cluster
 from tracker_raft.cli.status import live_page, print_nodes
+from tracker_raft.cli.trust_option import trust_option
 from tracker_raft.cli.value_types import Duration
 from tracker_raft.cluster import Cluster
 from tracker_raft.cluster import status as cluster_status

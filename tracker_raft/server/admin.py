@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-import time
 from collections.abc import Awaitable, Callable
 from dataclasses import asdict
 from functools import partial
@@ -35,6 +34,7 @@ from tracker_raft.server.backups import Backups
 from tracker_raft.server.certificates import Asking, CertificateClient, Certificates
 from tracker_raft.server.own_identity import OwnIdentity
 from tracker_raft.support.system import descriptors
+from tracker_raft.support.system import real_time as time
 from tracker_raft.versions import NEWEST, OLDEST, SOFTWARE
 
 log = logging.getLogger(__name__)

@@ -42,6 +42,7 @@ from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.proposals.pending import NOWHERE, ReplyCallback
 from tracker_raft.raft.replica import Replica
 from tracker_raft.raft.transport.links import TcpLinks
+from tracker_raft.server.own_certificate import utc
 
 log = logging.getLogger(__name__)
 
@@ -227,7 +228,7 @@ class Authorities:
         ):
             case RolloverTask.HOLD:
                 if self._certified_by != wanted.authorities:
-                    await self.certify_self(datetime.datetime.now(datetime.UTC))
+                    await self.certify_self(utc())
                     self._certified_by = wanted.authorities
                 self._advance(wanted, RolloverStep.HOLD, own.key)
             case RolloverTask.ISSUE:

@@ -16,6 +16,7 @@ from tracker_raft.protocol.commands import SINCE
 from tracker_raft.protocol.entries import pack_operation
 from tracker_raft.raft.proposals.pending import Position, Reply
 from tracker_raft.raft.replica import Replica
+from tracker_raft.support.system import real_time
 
 log = logging.getLogger(__name__)
 
@@ -33,7 +34,7 @@ ADDRESSES_S = 10.0
 
 
 def utc() -> datetime.datetime:
-    return datetime.datetime.now(datetime.UTC)
+    return datetime.datetime.fromtimestamp(real_time.time(), datetime.UTC)
 
 
 async def keep_valid(

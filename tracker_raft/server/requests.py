@@ -10,7 +10,6 @@ Limits under overload: :mod:`tracker_raft.server.connection` (requests per round
 from __future__ import annotations
 
 import logging
-import time
 from asyncio import AbstractEventLoop
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -73,6 +72,7 @@ from tracker_raft.server.watches import Watches
 from tracker_raft.server.write_queues import JOB_HOLD_S, WriteQueues
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.net.budgets import Budget, RequestRates, SessionShares, SwarmShares
+from tracker_raft.support.system import real_time as time
 from tracker_raft.versions import (
     BASES_SINCE,
     META_SINCE,

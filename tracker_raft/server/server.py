@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-import time
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Protocol
@@ -32,6 +31,7 @@ from tracker_raft.support.net.acceptor import CLEAR_REFUSAL, Acceptor
 from tracker_raft.support.net.admission import Admission, AdmissionLimits, is_local
 from tracker_raft.support.net.budgets import BudgetUse
 from tracker_raft.support.output.rare_log import RareLog
+from tracker_raft.support.system import real_time as time
 
 RENEW_PERIOD_S = 1.0
 FEATURES: tuple[str, ...] = (MEMBERS_FEATURE, wide_tags.FEATURE)

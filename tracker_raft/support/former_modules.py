@@ -21,7 +21,11 @@ def _moved(names: str, *, out_of: str, into: str) -> dict[str, str]:
 
 SUCCESSORS: Final = {
     # The paths of 0.8.0.
+    "peer.support.at_exit": "tracker_raft.support.system.at_exit",
     "peer.transfer.download.last_resort": "peer.transfer.origin.last_resort",
+    "tracker_raft.cli.join": "tracker_raft.node.joining",
+    "tracker_raft.cli.listening": "tracker_raft.node.listening",
+    "tracker_raft.cli.own_identity": "tracker_raft.node.first_identity",
     "tracker_raft.machine.placement.copies.eviction8": "tracker_raft.machine.legacy.eviction8",
     "tracker_raft.machine.placement.copies.legacy": "tracker_raft.machine.legacy.copies4",
     "tracker_raft.machine.placement.rollouts.version5": "tracker_raft.machine.legacy.rollouts5",

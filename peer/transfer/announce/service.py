@@ -20,7 +20,6 @@ from peer.files.open_files import OpenFiles
 from peer.files.scan import Scanned
 from peer.files.shared_files import Content, MovingFiles, SharedFiles
 from peer.limits import PeerLimits
-from peer.support.at_exit import close_at_exit
 from peer.tasks import Scope, interrupted_by
 from peer.trackers import Trackers
 from peer.transfer.announce.equal_copies import combined
@@ -40,6 +39,7 @@ from tracker_raft.settings import Settings
 from tracker_raft.support.net.own_addresses import is_own
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.at_exit import close_at_exit
 
 Withdrawn = Callable[[str], object]
 """A callback that receives the reason when a content is withdrawn. It runs in another thread."""

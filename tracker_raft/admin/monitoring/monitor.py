@@ -11,7 +11,6 @@ import importlib
 import logging
 import socket
 import ssl
-import time
 from typing import TYPE_CHECKING
 
 from tracker_raft.admin.monitoring.fleet_stats import FleetStats
@@ -27,6 +26,7 @@ from tracker_raft.protocol.wire import Message
 from tracker_raft.support.histogram import Histogram
 from tracker_raft.support.http.documents import Document
 from tracker_raft.support.net import sockets
+from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system import tasks
 
 if TYPE_CHECKING:

@@ -4,7 +4,6 @@ them."""
 from __future__ import annotations
 
 import shutil
-import time
 from collections.abc import Callable
 from dataclasses import field
 from pathlib import Path
@@ -20,6 +19,7 @@ from tracker_raft.server.own_identity import OwnIdentity
 from tracker_raft.server.server import Server
 from tracker_raft.support.histogram import Histogram
 from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system import real_time as time
 from tracker_raft.versions import SOFTWARE
 
 

@@ -11,7 +11,6 @@ The library never campaigns by itself: :meth:`Engine.campaign` lets it.
 from __future__ import annotations
 
 import math
-import time
 import zlib
 from collections.abc import Callable, Collection
 from enum import Enum
@@ -30,6 +29,7 @@ from tracker_raft.raft.engine.fast_path import LEADS, LogMotion
 from tracker_raft.raft.engine.library import syncobj
 from tracker_raft.raft.log.journal import SegmentJournal
 from tracker_raft.raft.membership import configuration
+from tracker_raft.support.system import real_time as time
 
 REGULAR, NO_OP = 0, 1
 _REGULAR = bytes((REGULAR,))
@@ -121,7 +121,7 @@ class _EngineTransport(Transport):  # type: ignore[misc]  # the library is untyp
 
 # The library reads CLOCK_MONOTONIC_RAW, which drifts from the event loop's clock. Deadlines pass
 # between the two, so both must read the same clock. Only the engine's instance is changed.
-syncobj.monotonicTime = time.monotonic
+syncobj.monotonicTime = time.quick_monotonic
 
 
 class Engine(LogMotion):

@@ -10,6 +10,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from tracker_raft.errors import LocalError, P2PError
+from tracker_raft.support.system import forks
 from tracker_raft.support.system.own_files import FILE_MODE, make_directories
 
 log = logging.getLogger(__name__)
@@ -24,7 +25,7 @@ def owned(directory: Path) -> Iterator[None]:
     """Lock the data directory for this process, and create it if it does not exist.
 
     Both the directory and a file in it are locked. The file can be deleted while it is in use, and
-    some network file systems only lock files.
+    some network file systems only lock files. A forked child keeps neither lock.
 
     Raises :class:`LocalError` if it is in use or cannot be used.
     """
@@ -32,10 +33,11 @@ def owned(directory: Path) -> Iterator[None]:
         try:
             make_directories(directory)
             flags = os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC
-            lock = os.open(directory / LOCK_NAME, flags, FILE_MODE)
-            stack.callback(os.close, lock)
-            whole = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-            stack.callback(os.close, whole)
+            lock = forks.uninherited(lambda: os.open(directory / LOCK_NAME, flags, FILE_MODE))
+            stack.callback(forks.close, lock)
+            reading = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
+            whole = forks.uninherited(lambda: os.open(directory, reading))
+            stack.callback(forks.close, whole)
         except OSError as error:
             why = error.strerror or error
             raise LocalError(f"data directory {directory}: {why}; nothing was started") from error

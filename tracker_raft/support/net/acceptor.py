@@ -134,7 +134,7 @@ class Acceptor:
         self._accepted_s = 0.0
         self._local_users = LocalUsers()
         self._tasks: set[asyncio.Task[Any]] = set()
-        self._spare = Spare()
+        self._spare = Spare(taken=False)
         self._retries = 0
         self._resume: asyncio.TimerHandle | None = None
         self._timer: asyncio.TimerHandle | None = None
@@ -148,6 +148,7 @@ class Acceptor:
     def serve(self, listening: list[socket.socket]) -> None:
         """Accept connections of sockets that listen already."""
         self.sockets = listening
+        self._spare.take()
         self._local_users.open()
         for listener in self.sockets:
             self._loop.add_reader(listener, self._ready, listener)

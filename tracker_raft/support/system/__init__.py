@@ -10,6 +10,7 @@
 * :mod:`rights`: the owner, group, mode and ACLs of a file that replaces another
 * :mod:`cancel`: the token that cancels blocking work
 * :mod:`real_time`: clocks that freezegun and time-machine do not change
+* :mod:`at_exit`: closes what a program has left open
 * :mod:`locks`: waits for the lock of a file
 * :mod:`forks`: keeps locks, ports and connections out of forked children
 * :mod:`port_range`: the ports that a cluster on this machine may choose

@@ -21,7 +21,8 @@ def _unfrozen(name: str) -> Any:
 
 
 # freezegun also replaces each attribute of a module that is the original function, but no wrapper.
-_monotonic: Final[Callable[[], float]] = partial(_unfrozen("monotonic"))
+quick_monotonic: Final[Callable[[], float]] = partial(_unfrozen("monotonic"))
+""":func:`monotonic` for hot paths. time-machine fakes it before its release 3."""
 
 
 def monotonic() -> float:
@@ -29,7 +30,7 @@ def monotonic() -> float:
     machine = getattr(sys.modules.get("time_machine"), "escape_hatch", None)
     if machine is not None and machine.is_travelling() and hasattr(machine.time, "monotonic"):
         return float(machine.time.monotonic())
-    return _monotonic()
+    return quick_monotonic()
 
 
 def _wall_clock(name: str) -> Any:

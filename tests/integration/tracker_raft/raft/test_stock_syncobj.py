@@ -29,7 +29,7 @@ def globals_now():
     }
 
 before = globals_now()
-import peer, tracker_raft.node
+import peer, tracker_raft.node.tracker
 after = globals_now()
 assert len(before) > 100
 print([key for key in before.keys() | after.keys() if before.get(key) is not after.get(key)])

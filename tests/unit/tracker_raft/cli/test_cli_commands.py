@@ -10,8 +10,8 @@ import pytest
 from click.testing import CliRunner
 
 from tracker_raft.cli.group import main
-from tracker_raft.cli.node import node_config
 from tracker_raft.cli.watch import _resume_command
+from tracker_raft.node.options import node_config
 
 PREFIXES = ["", "models/", "two words/", "it's"]
 

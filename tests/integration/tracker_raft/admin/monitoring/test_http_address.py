@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from tracker_raft.admin.monitoring.monitor import address_of, listen
-from tracker_raft.cli.node import http_config, node_config
 from tracker_raft.config import Address, HttpConfig, NodeConfig
 from tracker_raft.errors import BadRequest, LocalError
+from tracker_raft.node.options import http_config, node_config
 
 
 def config(http: HttpConfig | None, insecure: bool = False) -> NodeConfig:

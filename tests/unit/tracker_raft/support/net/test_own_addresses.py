@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 
 from peer.transfer.announce.place import ListenAddress
-from tracker_raft.cli.listening import as_meant
-from tracker_raft.cli.node import node_config
 from tracker_raft.config import Address, HttpConfig, Member, NodeConfig
 from tracker_raft.errors import BadRequest
+from tracker_raft.node.listening import as_meant
+from tracker_raft.node.options import node_config
 from tracker_raft.support.net import dialling, own_addresses
 from tracker_raft.support.net.own_addresses import is_wildcard, meant, says_loopback
 

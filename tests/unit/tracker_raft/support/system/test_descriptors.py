@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tracker_raft.config import Address, Member, NodeConfig, WireLimits
-from tracker_raft.node import within_descriptors
+from tracker_raft.node.tracker import within_descriptors
 from tracker_raft.support.system import descriptors
 
 

@@ -1,25 +1,24 @@
-"""``node --join``: asks the cluster for its name and its members before the node starts, and adds
-the node to it once it runs."""
+"""Asks a cluster for its name and its members before a joining tracker starts, and adds the tracker
+to it once it runs."""
 
 from __future__ import annotations
 
 import logging
-import os
-import signal
 import threading
-import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from dataclasses import replace
 from pathlib import Path
 
-from tracker_raft.cli.common import APP, error_text
 from tracker_raft.config import Address, Member, NodeConfig
 from tracker_raft.errors import BadRequest, LocalError, P2PError, Refused
 from tracker_raft.identity.credentials import Credentials
-from tracker_raft.identity.join_line import SCHEME, JoinLine, secret_in
+from tracker_raft.protocol.plain_words import reworded
 from tracker_raft.raft.startup.data_directory import known_cluster
-from tracker_raft.settings import addresses_among
-from tracker_raft.support.output.printing import echo
-from tracker_raft.support.system import arguments
+from tracker_raft.settings import NO_IDENTITY, Settings, addresses_among
+from tracker_raft.support.system import forks
+from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.cancel import Cancel, interrupted_by, interrupting
+from tracker_raft.support.system.user_dirs import APP
 
 log = logging.getLogger(__name__)
 
@@ -31,15 +30,6 @@ EVERYWHERE = {"0.0.0.0": "127.0.0.1", "::": "::1"}
 Others cannot connect to a wildcard."""
 
 
-def line_of(option: str | None) -> JoinLine | None:
-    """Return the join line in ``--join``, and hide its secret in the command line. Return None if
-    the option is absent or has addresses. Raises :class:`BadRequest`."""
-    if option is None or SCHEME not in option:
-        return None
-    arguments.hide(secret_in(option))
-    return JoinLine.parse(option)
-
-
 def addresses_of(option: str) -> list[Address]:
     """Parse ``HOST:PORT,...``. Raises :class:`BadRequest` if there is no address."""
     if ":" not in option and option.strip(" ,"):
@@ -48,10 +38,19 @@ def addresses_of(option: str) -> list[Address]:
             f"HOST:PORT,... for a cluster without an identity"
         )
     words = option.replace(",", " ").split()
-    addresses = addresses_among(words, lambda why: echo(f"warning: --join: {why}", err=True))
+    addresses = addresses_among(words, lambda why: log.warning("--join: %s", why))
     if not addresses:
         raise BadRequest(f"--join: no address in {option!r}, expected HOST:PORT,...")
     return addresses
+
+
+def as_joining(
+    config: NodeConfig, trackers: Sequence[Address], identity: Credentials | None
+) -> NodeConfig:
+    """The configuration of a node that waits to join the cluster of ``trackers``."""
+    name, others = ask_cluster(trackers, config.data_dir, identity)
+    others = tuple(member for member in others if member.node != config.node)
+    return replace(config, joining=True, cluster=name, members=(*config.members, *others))
 
 
 def ask_cluster(
@@ -70,15 +69,14 @@ def ask_cluster(
             try:
                 return _ask(address, identity)
             except (P2PError, KeyError, TypeError) as error:
-                said.append(f"{address}: {error_text(error)}")
+                said.append(f"{address}: {reworded(str(error))}")
         if (known := known or known_cluster(data_dir)) is not None:
             return known, ()
-        if time.monotonic() >= until:
+        if time.monotonic() >= until or (interrupting() or Cancel()).wait(PAUSE_S):
             raise LocalError(
                 f"no tracker of the cluster to join answers ({'; '.join(said)}); nothing was "
                 f"started. Check that they run, and that this machine reaches their ports"
             )
-        time.sleep(PAUSE_S)
 
 
 def _ask(address: Address, identity: Credentials | None) -> tuple[str, tuple[Member, ...]]:
@@ -107,37 +105,57 @@ def require_joined(config: NodeConfig, identity: Credentials) -> None:
         )
 
 
+def local_address(config: NodeConfig) -> Address:
+    """The address at which this machine reaches the tracker's port for clients."""
+    bind = config.client_bind
+    return Address(EVERYWHERE.get(bind.host, bind.host), bind.port)
+
+
 class SelfAddition:
-    """Adds this node to the cluster that admitted it, as 'add-node' does, while it runs."""
+    """Adds this node to the cluster that admitted it, as 'add-node' does, while it runs.
+    ``refused`` is called in another thread if the cluster does not take the node."""
 
     def __init__(
-        self, config: NodeConfig, trackers: Sequence[Address], identity: Credentials | None
+        self,
+        config: NodeConfig,
+        trackers: Sequence[Address],
+        identity: Credentials | None,
+        refused: Callable[[P2PError], None],
     ) -> None:
-        self.refusal: P2PError | None = None
-        """Why the cluster does not take the node, which was then told to stop."""
-        self._config = config
+        self._own = local_address(config)
         self._trackers = trackers
         self._identity = identity
+        self._refused = refused
+        self._closed = Cancel()
+        self._thread = threading.Thread(target=self._run, name="add-itself", daemon=True)
 
     def start(self) -> None:
-        threading.Thread(target=self._run, name="add-itself", daemon=True).start()
+        self._thread.start()
+
+    def close(self) -> None:
+        """End the attempts, and wait for their thread. The next start continues."""
+        self._closed.set()
+        if self._thread.ident is not None:
+            self._thread.join()
 
     def _run(self) -> None:
         # Imported here, as in _ask.
         from tracker_raft.client import TrackerClient
 
-        bind = self._config.client_bind
-        own = Address(EVERYWHERE.get(bind.host, bind.host), bind.port)
-        with TrackerClient(self._trackers, identity=self._identity) as client:
-            while True:
+        forks.watch_thread()
+        identity = self._identity or NO_IDENTITY
+        with (
+            TrackerClient(self._trackers, identity=identity, settings=Settings()) as client,
+            interrupted_by(self._closed),
+        ):
+            while not self._closed.is_set():
                 try:
-                    if client.status(own)["joining"]:
-                        client.add_node(own, progress=log.info)
+                    if client.status(self._own)["joining"]:
+                        client.add_node(self._own, progress=log.info)
                     return
                 except Refused as error:
-                    self.refusal = error
-                    os.kill(os.getpid(), signal.SIGTERM)
+                    self._refused(error)
                     return
                 except P2PError as error:
                     log.debug("not added yet: %s", error)
-                time.sleep(PAUSE_S)
+                self._closed.wait(PAUSE_S)

@@ -1,21 +1,18 @@
-"""Builds and runs one tracker process.
+"""Builds and runs one tracker on an event loop.
 
-``p2p-cluster node`` calls :func:`run`. :class:`Tracker` recovers the data directory, and creates
-the links to the other trackers, the Raft replica, the server for clients and the monitoring. Each
-part is created here and passed to the parts that use it.
+:class:`Tracker` recovers the data directory, and creates the links to the other trackers, the Raft
+replica, the server for clients and the monitoring. Each part is created here and passed to the
+parts that use it. :mod:`.tracker_node` gives it a thread.
 """
 
 from __future__ import annotations
 
 import asyncio
-import gc
 import logging
 import os
 import secrets
-import signal
-import sys
-import time
 from collections.abc import Callable
+from contextlib import AsyncExitStack, closing
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -33,7 +30,7 @@ from tracker_raft.raft.log.inline_sync import DiskTrust
 from tracker_raft.raft.log.segments import Identity
 from tracker_raft.raft.membership.known_identities import KnownIdentities
 from tracker_raft.raft.replica import Replica
-from tracker_raft.raft.startup.data_directory import REMOVED_NAME, owned, why_removed
+from tracker_raft.raft.startup.data_directory import REMOVED_NAME, why_removed
 from tracker_raft.raft.startup.load import recover
 from tracker_raft.raft.transport.link_tls import LinkTls
 from tracker_raft.raft.transport.links import TcpLinks
@@ -41,57 +38,33 @@ from tracker_raft.server.admin import Admin
 from tracker_raft.server.own_identity import OwnIdentity
 from tracker_raft.server.server import Server
 from tracker_raft.support.boundary import Boundary
-from tracker_raft.support.system import descriptors, readiness, real_time
-from tracker_raft.support.system.few_events import FewEvents
+from tracker_raft.support.system import descriptors, real_time
 from tracker_raft.support.system.own_files import open_own
+from tracker_raft.versions import NEWEST
 
 log = logging.getLogger(__name__)
 
-SWITCH_S = 0.0005
-"""The interval at which Python switches threads, instead of its usual 5 ms. It is short because
-under load all clients wait for the thread that syncs the journal."""
 LOOK_S = 2.0
 """The interval between checks that the data directory still exists."""
 DRAIN_S = 1.0
 """The time that requests in progress get to finish when the tracker stops."""
 
 
-def run(config: NodeConfig) -> None:
-    """Serve until SIGTERM, SIGINT or SIGHUP. Then transfer leadership and finish requests in
-    progress.
-
-    Raises :class:`LocalError` (port or directory in use, disk failure), :class:`Damaged` or
-    :class:`Unsupported` (invalid data in the directory), or the error that stopped the replica.
-    """
-    with owned(config.data_dir):
-        sys.setswitchinterval(SWITCH_S)
-        config = within_descriptors(config, descriptors.raise_limit())
-        with asyncio.Runner(loop_factory=_Loop) as runner:
-            runner.run(Tracker(config).serve())
-
-
-class _Loop(asyncio.SelectorEventLoop):
-    """An event loop that handles a limited number of events per turn. Its clock is a built-in
-    function for speed, because it is read about 24 times per write."""
-
-    time = time.monotonic  # built in, so it does not become a method
-
-    def __init__(self) -> None:
-        super().__init__(FewEvents())
-
-
-def within_descriptors(config: NodeConfig, available: int) -> NodeConfig:
-    """Reduce the limits of client connections to what the limit of open files allows."""
+def within_descriptors(config: NodeConfig, limit: int, *, is_shared: bool = False) -> NodeConfig:
+    """Reduce the limits of client connections to what the ``limit`` of open files allows. A tracker
+    that shares its process leaves half of the descriptors to the program."""
+    available = limit // 2 if is_shared else limit
     limits = config.limits
     wanted, pending = limits.client_connections_max, limits.client_pending_max
     left, raft = descriptors.for_clients(available, wanted + pending)
     pending = min(pending, max(left // 4, 1))
     served = min(wanted, max(left - pending, 1))
     if served < wanted:
-        log.warning(
+        log.log(
+            logging.INFO if is_shared else logging.WARNING,
             "the limit of open files is %d (ulimit -n, LimitNOFILE): this tracker serves at most "
             "%d clients instead of %d",
-            *(available, served, wanted),
+            *(limit, served, wanted),
         )
     limits = replace(
         limits,
@@ -165,91 +138,74 @@ def as_founded(config: NodeConfig, known: KnownIdentities) -> NodeConfig:
     return replace(config, members=members, founded=founded)
 
 
-def tune_garbage_collection() -> None:
-    """Keep garbage collections short for any number of files.
-
-    Excludes the loaded state from collections, and makes those of the oldest generation rare: it
-    has millions of objects, and the state machine creates no reference cycles. The others look at a
-    few thousand new objects each time, because all clients wait meanwhile.
-    """
-    gc.collect()
-    gc.freeze()
-    gc.set_threshold(2_000, 50, 5_000)
-
-
-def report_when_ready(
-    replica: Replica,
-    protection: Protection,
-    loop: asyncio.AbstractEventLoop,
-    is_in_step: Callable[[], bool] = lambda: True,
-) -> None:
-    """Notify systemd once this tracker votes, knows a leader, finds its key in the log, and
-    ``is_in_step`` with the others."""
-
-    def is_ready() -> bool:
-        own = protection.credentials
-        is_known = own is None or replica.machine.key_left_ms(own.principal.key) > 0
-        return is_known and replica.membership.votes and replica.leader is not None and is_in_step()
-
-    pauses = readiness.pauses_until_ready(is_ready, "a majority of the trackers and its links")
-
-    def look() -> None:
-        if (pause_s := next(pauses, None)) is not None:
-            loop.call_later(pause_s, look)
-
-    look()
-
-
 class Tracker:
-    """One tracker process. It creates its parts and connects them."""
+    """One tracker. It creates its parts and connects them. Only :attr:`leads` may be read outside
+    its event loop."""
 
     def __init__(self, config: NodeConfig) -> None:
         self.config = config
         self.boot = secrets.token_hex(8)
         self.boundary = Boundary()
-        self._stop: asyncio.Event | None = None
+        self._stop = asyncio.Event()
         self._failure: str | None = None
         self._replica: Replica | None = None
+        self._monitoring: Monitor | None = None
         self._disk = DiskFacts()
 
-    async def serve(self) -> None:
-        """Start, serve until stopped, and stop. Raises the error that made it fail."""
+    async def serve(self, loaded: Callable[[], None], bound: Callable[[], None]) -> None:
+        """Start, serve until :meth:`stop`, and free all parts. The caller holds the lock of the
+        data directory. This calls ``loaded`` once the state is in memory, and ``bound`` once the
+        ports are open.
+
+        Raises :class:`LocalError` (a port is in use, the disk failed), :class:`Damaged` or
+        :class:`Unsupported` (invalid data in the directory), or :class:`Removed`.
+        """
         config = self.config
         loop = asyncio.get_running_loop()
-        self._stop = self._listen(loop)
-        storage = Directory(config.data_dir)
+        loop.set_exception_handler(self._unhandled)
         if reason := why_removed(config.data_dir):
             raise Removed(f"{reason}; nothing was started")
-        identity = Identity(config.cluster, config.node, storage_id=secrets.token_hex(8))
-        recovered = recover(storage, identity)
-        tune_garbage_collection()
-        # A second handle: identities are written on the event loop, the journal by the writer.
-        identities = Directory(config.data_dir)
-        known = KnownIdentities(identities)
-        config = self.config = as_founded(config, known)
-        storage_id = recovered.journal.identity.storage_id
-        protection = Protection(credentials_of(config))
-        tls = LinkTls(protection, self._is_revoked, self._has_certificate)
-        links = TcpLinks(config, self.boot, storage_id, known, self.boundary, tls)
-        writer = ThreadWriter(loop.call_soon_threadsafe, DiskTrust(), loop.time)
-        if recovered.journal.bytes_cut:
-            log.warning("journal: cut off %d bytes of a torn write", recovered.journal.bytes_cut)
-        replica = self._replica = Replica(
-            config,
-            recovered=recovered,
-            storage=storage,
-            writer=writer,
-            links=links,
-            scheduler=loop,
-            on_fatal=self._failed,
-            boundary=self.boundary,
-            wall_ms=lambda: real_time.time_ns() // 1_000_000,
-        )
-        links.owner = replica
-        own, control, server = self._make_server(replica, links, protection)
-        parts = config, replica, links, server, own
-        monitoring = Monitor(TrackerParts(*parts, lambda: self._disk, writer.syncs))
-        try:
+        async with AsyncExitStack() as parts:
+            storage = parts.enter_context(closing(Directory(config.data_dir)))
+            identity = Identity(config.cluster, config.node, storage_id=secrets.token_hex(8))
+            recovered = recover(storage, identity)
+            loaded()
+            # A second handle: identities are written on the event loop, the journal by the writer.
+            known = KnownIdentities(parts.enter_context(closing(Directory(config.data_dir))))
+            config = self.config = as_founded(config, known)
+            storage_id = recovered.journal.identity.storage_id
+            protection = Protection(credentials_of(config))
+            held = os.open(config.data_dir, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+            parts.callback(os.close, held)
+            writer = ThreadWriter(loop.call_soon_threadsafe, DiskTrust(), loop.time)
+            parts.callback(writer.close)
+            tls = LinkTls(protection, self._is_revoked, self._has_certificate)
+            links = TcpLinks(config, self.boot, storage_id, known, self.boundary, tls)
+            parts.push_async_callback(links.close)
+            if cut_bytes := recovered.journal.bytes_cut:
+                log.warning("journal: cut off %d bytes of a torn write", cut_bytes)
+            replica = self._replica = Replica(
+                config,
+                recovered=recovered,
+                storage=storage,
+                writer=writer,
+                links=links,
+                scheduler=loop,
+                on_fatal=self._failed,
+                boundary=self.boundary,
+                wall_ms=lambda: real_time.time_ns() // 1_000_000,
+            )
+            parts.callback(replica.close)
+            links.owner = replica
+            own, control, server = self._make_server(replica, links, protection)
+            parts.callback(control.close)
+            parts.push_async_callback(server.close)
+            parts.callback(replica.close)  # first, so that the server sends its refusals
+            parts.callback(own.close)
+            source = TrackerParts(
+                config, replica, links, server, own, lambda: self._disk, writer.syncs
+            )
+            monitoring = self._monitoring = parts.enter_context(closing(Monitor(source)))
             recovered.journal.sync()  # durable before others learn the identity of this directory
             control.http = await monitoring.listen()
             await server.start()
@@ -257,22 +213,41 @@ class Tracker:
             own.start()
             monitoring.start()
             control.stats = monitoring.stats_for
-            self._serves(writer, loop)
-            report_when_ready(replica, protection, loop, monitoring.is_in_step)
+            self._serves(writer, loop, held)
+            bound()
             await self._stop.wait()
             await self._leave(control, server)
-        finally:
-            monitoring.close()
-            own.close()
-            replica.close()
-            await server.close()
-            await links.close()
-            control.close()
-            writer.close()
-            storage.close()
-            identities.close()
         if self._failure is not None:
             self._stopped(self._failure, removed=replica.removed)
+
+    def stop(self) -> None:
+        """Make :meth:`serve` transfer leadership, finish the requests in progress, and return."""
+        self._stop.set()
+
+    @property
+    def leads(self) -> bool:
+        """Whether this tracker is the leader, as far as it knows."""
+        return self._replica is not None and self._failure is None and self._replica.leads
+
+    def why_not_ready(self) -> str:
+        """Say what this tracker waits for before it is a full member, or return an empty text."""
+        if self._monitoring is None:
+            return "it is still starting"
+        source = self._monitoring.source
+        replica, links = source.replica, source.links
+        members = [one.node for one in links.allowed.in_force.configuration.members]
+        others = [node for node in members if node != self.config.node]
+        if not replica.membership.votes:
+            return "the cluster has not added it as a voter"
+        if replica.leader is None:
+            missing = ", ".join(node for node in others if not links.linked(node))
+            return "it knows no leader" + (f", and does not reach {missing}" if missing else "")
+        own = source.identity.protection.credentials
+        is_known = own is None or replica.machine.key_left_ms(own.principal.key) > 0
+        is_raised = replica.machine.version >= min([NEWEST, *map(links.newest_version, others)])
+        if not (is_known and is_raised and self._monitoring.is_in_step()):
+            return "it has not caught up with the leader, or lacks a link that the leader has"
+        return ""
 
     def _make_server(
         self, replica: Replica, links: TcpLinks, protection: Protection
@@ -309,12 +284,11 @@ class Tracker:
             await control.leave()
             await server.drain(DRAIN_S)
 
-    def _serves(self, writer: DiskWriter, loop: asyncio.AbstractEventLoop) -> None:
+    def _serves(self, writer: DiskWriter, loop: asyncio.AbstractEventLoop, held: int) -> None:
         """Log that the tracker serves, and stop it when its data directory is gone. The writer's
         thread checks that, because a hanging disk must not block the event loop."""
-        config, directory = self.config, self.config.data_dir
+        config = self.config
         log.info("serving clients on %s, trackers on %s", config.client_bind, config.raft_bind)
-        held = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
 
         def look() -> None:
             writer.run(partial(self._look_at_disk, held), looked)
@@ -342,16 +316,6 @@ class Tracker:
             raise Removed(reason)
         raise LocalError(f"node {self.config.node} stopped: {reason}")
 
-    def _listen(self, loop: asyncio.AbstractEventLoop) -> asyncio.Event:
-        """Install the handlers for signals and for unhandled exceptions. Return the event that a
-        signal to stop sets."""
-        stop = asyncio.Event()
-        loop.set_exception_handler(self._unhandled)
-        for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
-            if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN:  # nohup
-                loop.add_signal_handler(number, stop.set)
-        return stop
-
     def _unhandled(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
         """Handle an exception of a callback or a task that nothing else caught. Only that callback
         ends."""
@@ -363,5 +327,4 @@ class Tracker:
 
     def _failed(self, reason: str) -> None:
         self._failure = reason
-        if self._stop is not None:
-            self._stop.set()
+        self._stop.set()

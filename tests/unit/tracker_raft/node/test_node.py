@@ -12,7 +12,7 @@ import pytest
 
 from tracker_raft.config import Address, Member, NodeConfig
 from tracker_raft.errors import LocalError
-from tracker_raft.node import Tracker
+from tracker_raft.node.tracker import Tracker
 from tracker_raft.raft.startup.data_directory import LOCK_NAME, owned
 
 

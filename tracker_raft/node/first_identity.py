@@ -3,13 +3,8 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
 
-import click
-
-from tracker_raft.cli.value_types import OrVariable
 from tracker_raft.config import Address, is_loopback
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.identity.credentials import Credentials
@@ -17,21 +12,6 @@ from tracker_raft.identity.join_line import ADDRESSES_MAX, JoinLine
 from tracker_raft.identity.signer_trust import SignerTrust
 
 log = logging.getLogger(__name__)
-
-_Function = TypeVar("_Function", bound=Callable[..., Any])
-
-
-def trust_option(more: str) -> Callable[[_Function], _Function]:
-    """Return the option ``--trust`` for the commands that start trackers. ``more`` is appended to
-    its help."""
-    return click.option(
-        "--trust",
-        type=click.Choice([one.value for one in SignerTrust]),
-        cls=OrVariable,
-        envvar="P2P_NODE_TRUST",
-        help="Whose signatures hosts accept: the first signer of each name (pinned), or every "
-        f"publisher whom the cluster admits (cluster). Join lines carry it. {more}",
-    )
 
 
 def is_wanted(

@@ -1,0 +1,175 @@
+"""Turns the settings of a tracker into its configuration, and refuses unsafe ones.
+
+Messages name the options of the command ``node``. :func:`as_arguments` words them for a program.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from tracker_raft.config import DEFAULT_CLUSTER, Address, HttpConfig, Member, NodeConfig, RaftTiming
+from tracker_raft.errors import BadRequest
+from tracker_raft.identity import credentials
+from tracker_raft.identity.join_line import SCHEME, JoinLine
+from tracker_raft.identity.signer_trust import SignerTrust
+from tracker_raft.node import listening
+from tracker_raft.node.first_identity import is_wanted
+from tracker_raft.node.joining import addresses_of
+from tracker_raft.raft.startup.data_directory import cluster_in
+from tracker_raft.support.net.own_addresses import is_wildcard
+from tracker_raft.support.structs import dataclass
+
+log = logging.getLogger(__name__)
+
+_ARGUMENTS: Final = {
+    "--advertise HOST:PORT": "advertise='HOST:PORT'",
+    "--insecure": "insecure=True",
+    "--secure": "secure=True",
+    "--member": "members=",
+    "'invite --as tracker'": "invite('tracker')",
+    "'p2p-cluster invite --as tracker' prints": "invite('tracker') returns",
+}
+_OPTION: Final = "|".join([*_ARGUMENTS, "--(?:listen|raft-listen|advertise|join|http[a-z-]*)"])
+
+
+@dataclass(frozen=True, slots=True)
+class Start:
+    """What a tracker starts with. ``trackers`` are those of the cluster that it joins."""
+
+    config: NodeConfig
+    trackers: Sequence[Address]
+    line: JoinLine | None
+    trust: SignerTrust | None
+
+
+@dataclass(frozen=True, slots=True, repr=False)
+class NodeOptions:
+    """The settings of one tracker, as :class:`~tracker_raft.TrackerNode` describes them."""
+
+    node: str
+    data_dir: Path
+    listen: str
+    raft_listen: str | None
+    members: Sequence[str]
+    join: str | None
+    advertise: str | None
+    cluster: str | None
+    insecure: bool
+    secure: bool
+    trust: SignerTrust | None
+    http: str | None
+    http_open: bool
+    http_cert: Path | None
+    http_key: Path | None
+    election_timeout_s: float
+
+    def resolve(self) -> Start:
+        """Decide how the tracker starts. This reads the data directory and resolves host names, but
+        writes nothing. Raises :class:`BadRequest`."""
+        line = JoinLine.parse(self.join) if self.join and SCHEME in self.join else None
+        cluster = self.cluster
+        if cluster is None:
+            cluster = cluster_in(self.data_dir) or DEFAULT_CLUSTER
+        config = node_config(
+            *(self.node, self.data_dir, self.listen, self.raft_listen, self.members),
+            *(self.advertise, cluster, self.insecure, self.secure, line),
+        )
+        port = config.client_bind.port
+        config = replace(
+            config,
+            timing=RaftTiming(election_timeout_s=self.election_timeout_s),
+            http=http_config(self.http, self.http_open, port, self.http_cert, self.http_key),
+        )
+        trackers: Sequence[Address] = ()
+        if self.join is not None:
+            trackers = addresses_of(self.join) if line is None else line.trackers
+        return Start(listening.as_meant(config, trackers), trackers, line, self.trust)
+
+
+def as_arguments(message: str) -> str:
+    """Return ``message`` with the arguments of ``TrackerNode`` in place of options. Pure."""
+
+    def argument(found: re.Match[str]) -> str:
+        return _ARGUMENTS.get(found[0]) or f"{found[0][2:].replace('-', '_')}="
+
+    return re.sub(rf"(?<![\w/-])(?:{_OPTION})(?![\w/-])", argument, message)
+
+
+def node_config(
+    node: str,
+    data_dir: Path,
+    listen: str,
+    raft_listen: str | None,
+    members: Sequence[str],
+    advertise: str | None,
+    cluster: str,
+    insecure: bool,
+    secure: bool = False,
+    line: JoinLine | None = None,
+) -> NodeConfig:
+    """Build a tracker's configuration from the options of ``node``. Raises :class:`BadRequest`."""
+    client_bind = Address.parse(listen)
+    advertised = client_bind
+    if advertise:
+        # Not refused: the tracker can still vote when clients cannot resolve its name.
+        advertised = Address.logged(advertise)
+        try:
+            Address.parse(advertise)
+        except BadRequest as error:
+            log.warning("--advertise: %s; clients cannot connect to this address", error)
+    if is_wildcard(advertised.host):
+        raise BadRequest(f"others cannot connect to {advertised}: set --advertise HOST:PORT")
+    raft_bind = Address.parse(raft_listen) if raft_listen else None
+    voters = tuple(Member.parse(text) for text in members)
+    if not voters:
+        behind = str(Address(client_bind.host, client_bind.port + 1))
+        raft_bind = raft_bind or Address.parse(behind)
+        host = advertised.host if is_wildcard(raft_bind.host) else raft_bind.host
+        voters = (Member(node, Address(host, raft_bind.port)),)
+    nowhere = next((voter for voter in voters if is_wildcard(voter.raft.host)), None)
+    if nowhere is not None:
+        raise BadRequest(
+            f"others cannot connect to {nowhere.raft}: set --member {nowhere.node}= to an address "
+            f"that they reach, and --raft-listen to the one to listen on"
+        )
+    raft_bind = raft_bind or next((voter.raft for voter in voters if voter.node == node), None)
+    if raft_bind is None:
+        ids = ", ".join(voter.node for voter in voters)
+        raise BadRequest(f"members {ids}: this node, {node!r}, is not among them")
+    place = data_dir.absolute() / credentials.DIRECTORY
+    has_identity = credentials.are_in(place) or (
+        not insecure and is_wanted(data_dir, line, (client_bind, raft_bind), len(voters), secure)
+    )
+    return NodeConfig(
+        node=node,
+        data_dir=data_dir.absolute(),
+        members=voters,
+        client_bind=client_bind,
+        raft_bind=raft_bind,
+        client_advertised=advertised,
+        cluster=cluster,
+        insecure=insecure,
+        identity=place if has_identity else None,
+    )
+
+
+def http_config(
+    address: str | None,
+    is_open: bool,
+    client_port: int,
+    certificate: Path | None = None,
+    key: Path | None = None,
+) -> HttpConfig | None:
+    """Build the configuration of the HTTP port from the options, or return None if it is off.
+    Raises :class:`BadRequest`."""
+    if address == "off":
+        return None
+    if key is not None and certificate is None:
+        raise BadRequest("--http-key needs --http-cert")
+    found = HttpConfig(Address.parse(address)) if address else HttpConfig.default(client_port)
+    return replace(found, is_open=is_open, certificate=certificate, key=key)
