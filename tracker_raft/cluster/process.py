@@ -279,22 +279,22 @@ def _is_stopped(process: psutil.Process) -> bool:
 
 
 def child_environment() -> dict[str, str]:
-    """Return the environment in which a child process runs this same code, even if it is not
-    installed.
+    """Return the environment in which a child process runs this same code with the same libraries,
+    wherever this process has found them (:mod:`.import_path`).
 
     Relative places in ``PYTHONPATH`` become absolute, because the child has another working
     directory.
     """
+    # Imported here: only a command that starts a child needs it.
+    from tracker_raft.cluster import import_path
+
     environment = dict(os.environ)
     environment.pop("P2P_NODE_TRUST", None)  # the identities of a local cluster have its choice
-    root = Path(__file__).absolute().parent.parent.parent
     inherited = environment.get("PYTHONPATH", "").split(os.pathsep)
     # An empty item means the working directory, usually by mistake ($PYTHONPATH:/x).
-    places = [str(Path(place).absolute()) for place in inherited if place]
-    if root.name not in ("site-packages", "dist-packages"):
-        places.insert(0, str(root))
+    places = import_path.for_child([Path(place).absolute() for place in inherited if place])
     if places:
-        environment["PYTHONPATH"] = os.pathsep.join(places)
+        environment["PYTHONPATH"] = os.pathsep.join(map(str, places))
     else:
         environment.pop("PYTHONPATH", None)
     return environment
