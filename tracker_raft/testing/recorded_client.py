@@ -23,6 +23,7 @@ from tracker_raft.errors import (
 from tracker_raft.protocol.changes import Place
 from tracker_raft.protocol.commands import (
     Complete,
+    ContentId,
     FileRecord,
     Join,
     Leave,
@@ -75,7 +76,7 @@ def placeholder(text: str) -> dict[str, Any]:
     Example:
         >>> published = client.publish("orders/1", **placeholder("tea"))
     """
-    content = hashlib.sha256(text.encode()).digest()
+    content = ContentId(hashlib.sha256(text.encode()).digest())
     return {"content": content, "size": len(text), "manifest_bytes": 100, "piece_bytes": 65536}
 
 

@@ -18,6 +18,7 @@ The map, in the order to read it:
 :mod:`.models`          what a correct object returns: register, key-value map, queue. Pure
 :mod:`.search`          the search for a valid order. Pure
 :mod:`.counterexample`  why there is none, in few operations and in words. Pure
+:mod:`.spelling`        one spelling for equal bytes in a report. Pure
 :mod:`.checker`         ``check`` and ``assert_linearizable``: partitions, time limit, verdict
 :mod:`.history`         the recorder, and its file of JSON lines
 :mod:`.jepsen`          the reader of Jepsen's log lines. Pure

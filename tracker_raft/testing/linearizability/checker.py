@@ -17,6 +17,7 @@ from tracker_raft.testing.linearizability.counterexample import Counterexample, 
 from tracker_raft.testing.linearizability.models import Model
 from tracker_raft.testing.linearizability.operations import TimedOperation
 from tracker_raft.testing.linearizability.search import CONFIGURATIONS_MAX, Search, order_of
+from tracker_raft.testing.linearizability.spelling import spelled_alike
 
 TIME_LIMIT_S: Final = 60.0
 
@@ -79,7 +80,7 @@ def check(
     part, which limits its memory. Small parts are searched first, and the first contradiction ends
     the search.
     """
-    operations = tuple(history)
+    operations = spelled_alike(tuple(history))
     until_s = clock() + time_limit_s
     steps = 0
     orders: list[tuple[tuple[TimedOperation, Hashable], ...]] = []

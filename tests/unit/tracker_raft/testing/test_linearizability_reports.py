@@ -11,6 +11,7 @@ from xml.etree import ElementTree
 import pytest
 from click.testing import CliRunner, Result
 
+from tracker_raft.testing import placeholder
 from tracker_raft.testing.linearizability import (
     UNKNOWN,
     FaultInterval,
@@ -285,3 +286,16 @@ def test_ctrl_c_is_no_verdict(logs: tuple[Path, Path], monkeypatch: pytest.Monke
 
     monkeypatch.setattr(command, "check", stopped)
     assert run(logs[0]).exit_code == 130
+
+
+def test_a_report_spells_a_content_id_in_one_way() -> None:
+    """Broken: writes show escaped bytes and reads show digits, so nobody can match them."""
+    old, new = (placeholder(text)["content"] for text in ("old", "new"))
+    history = [
+        TimedOperation("a", ("write", bytes(old)), None, 0.0, 1.0),
+        TimedOperation("a", ("write", new), None, 2.0, 3.0),
+        TimedOperation("b", ("read",), old, 4.0, 5.0),
+    ]
+    text = str(check(history, Register()))
+    assert f"write(ContentId('{old.hex()[:8]}" in text
+    assert "\\x" not in text
