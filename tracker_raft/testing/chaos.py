@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 import random
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack
+from functools import partial
 from itertools import count
 from types import TracebackType
 from typing import Any, Self, cast
@@ -17,8 +19,11 @@ from tracker_raft.support.arguments import (
     checked_methods,
     in_seconds,
 )
+from tracker_raft.support.awaiting import completed
+from tracker_raft.support.system import real_time as time
 from tracker_raft.support.unused import until_entered
 from tracker_raft.testing.cluster import ChaosCluster, require_chaos
+from tracker_raft.testing.fault_names import FaultName
 from tracker_raft.testing.linearizability.history import History
 from tracker_raft.testing.nemeses import ON_ANY_CLUSTER, by_name, checked, name_of, possible
 from tracker_raft.testing.schedule import HOLD_S, Step, schedule
@@ -27,11 +32,34 @@ from tracker_raft.testing.timeline import Timeline
 SEED_MAX = 1_000_000
 FAULTS_S = 300.0
 """The default time limit of :meth:`Chaos.wait_for`, beyond the time that the faults last."""
+POLL_S = 0.02
 
 
 def new_seed() -> int:
     """Return a random seed that is short enough to type."""
     return random.SystemRandom().randrange(SEED_MAX)
+
+
+class Rounds(Iterator[int]):
+    """The numbers 0, 1, 2 and so on until ``is_over``, for ``for`` and for ``async for``."""
+
+    def __init__(self, is_over: Callable[[], bool]) -> None:
+        self._is_over = is_over
+        self._numbers = count()
+
+    def __next__(self) -> int:
+        if self._is_over():
+            raise StopIteration
+        return next(self._numbers)
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> int:
+        await asyncio.sleep(0)  # other tasks and a cancellation get their turn, whatever the body
+        if self._is_over():
+            raise StopAsyncIteration
+        return next(self._numbers)
 
 
 @checked_methods
@@ -48,6 +76,10 @@ class Chaos:
     could not do or heal is raised there. An exception that leaves the block gets a note with the
     seed and a timeline. The same seed gives the same faults in the same order for the same
     times; how they meet with the operations of a test is the machine's.
+
+    Under asyncio, write ``async with`` and ``async for``, and await :meth:`await_for` and
+    :meth:`await_time`. None of them blocks the event loop. A cancelled task still heals the
+    cluster before it ends.
     """
 
     def __init__(
@@ -55,7 +87,7 @@ class Chaos:
         cluster: Cluster,
         *,
         seed: int | None = None,
-        nemeses: Sequence[str | Callable[..., AbstractContextManager[Any]]] = (),
+        nemeses: Sequence[FaultName | str | Callable[..., AbstractContextManager[Any]]] = (),
         duration_s: Duration | None = None,
         history: History | None = None,
         progress: Callable[[str], None] = lambda text: None,
@@ -102,26 +134,36 @@ class Chaos:
     def wait_for(self, faults: int, deadline_s: Duration | None = None) -> None:
         """Wait until ``faults`` faults have ended. Raises :class:`TimeoutError`, or the error that
         stopped the faults."""
-        usual_s = FAULTS_S + faults * self._held_s[1]
-        deadline_s = usual_s if deadline_s is None else in_seconds(deadline_s)
+        limit_s = self._limit_s(faults, deadline_s)
         with self._changed:
-            enough = self._changed.wait_for(
-                lambda: len(self.done) >= faults or self._error is not None, deadline_s
-            )
+            self._changed.wait_for(partial(self._have_ended, faults), limit_s)
+        self._require(faults, limit_s)
+
+    async def await_for(self, faults: int, deadline_s: Duration | None = None) -> None:
+        """Wait as :meth:`wait_for` does, without blocking the event loop."""
+        limit_s = self._limit_s(faults, deadline_s)
+        await _until_true(partial(self._have_ended, faults), limit_s)
+        self._require(faults, limit_s)
+
+    def _limit_s(self, faults: int, deadline_s: Duration | None) -> float:
+        usual_s = FAULTS_S + faults * self._held_s[1]
+        return usual_s if deadline_s is None else in_seconds(deadline_s)
+
+    def _have_ended(self, faults: int) -> bool:
+        """Return whether ``faults`` faults have ended, or raise the error that stopped them."""
         if self._error is not None:
             raise self._error
-        if not enough:
-            raise TimeoutError(f"{len(self.done)} of {faults} faults within {deadline_s} s")
+        return len(self.done) >= faults
 
-    def until(self, faults: int) -> Iterator[int]:
-        """Yield 0, 1, 2 and so on until ``faults`` faults have ended. Any number of threads may
-        iterate. An error that stopped the faults is raised here."""
-        for number in count():
-            if self._error is not None:
-                raise self._error
-            if len(self.done) >= faults:
-                return
-            yield number
+    def _require(self, faults: int, limit_s: float) -> None:
+        if not self._have_ended(faults):
+            raise TimeoutError(f"{len(self.done)} of {faults} faults within {limit_s} s")
+
+    def until(self, faults: int) -> Rounds:
+        """Yield 0, 1, 2 and so on until ``faults`` faults have ended, in a ``for`` or an
+        ``async for``. Any number of threads and tasks may iterate. An error that stopped the faults
+        is raised here."""
+        return Rounds(partial(self._have_ended, faults))
 
     def wait(self, seconds: Duration) -> None:
         """Wait for ``seconds`` while faults are injected. An error that stopped the faults is
@@ -129,6 +171,12 @@ class Chaos:
         seconds = in_seconds(seconds)
         with self._changed:
             self._changed.wait_for(lambda: self._error is not None, seconds)
+        if self._error is not None:
+            raise self._error
+
+    async def await_time(self, seconds: Duration) -> None:
+        """Wait as :meth:`wait` does, without blocking the event loop."""
+        await _until_true(lambda: self._error is not None, in_seconds(seconds))
         if self._error is not None:
             raise self._error
 
@@ -162,6 +210,22 @@ class Chaos:
             self._error.add_note(said)
             raise self._error
 
+    async def __aenter__(self) -> Self:
+        try:
+            return await completed(self.__enter__)
+        except asyncio.CancelledError as error:
+            if self._thread.ident is not None:  # the faults have begun, and no block will end them
+                await self.__aexit__(type(error), error, error.__traceback__)
+            raise
+
+    async def __aexit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> None:
+        await completed(partial(self.__exit__, kind, error, trace))
+
     def _run(self) -> None:
         try:
             for step in schedule(self.seed, self._nemeses, self._held_s):
@@ -185,3 +249,12 @@ class Chaos:
             with self._changed:
                 self._error = error
                 self._changed.notify_all()
+
+
+async def _until_true(condition: Callable[[], bool], limit_s: float) -> None:
+    """Return when ``condition`` holds, or after ``limit_s``."""
+    until = time.monotonic() + limit_s
+    while not condition():
+        if (left_s := until - time.monotonic()) <= 0:
+            return
+        await asyncio.sleep(min(POLL_S, left_s))

@@ -18,11 +18,16 @@ from tracker_raft.cli.value_types import Duration
 from tracker_raft.errors import BadRequest
 from tracker_raft.support.output.printing import echo
 from tracker_raft.support.system.stopping import stopped_by_signals
+from tracker_raft.testing.fault_names import FAULT_NAMES
 
 if TYPE_CHECKING:
     from tracker_raft.testing.campaign import CampaignRun, Plan
 
 EXIT_BROKEN = 1
+
+
+def _faults_like(context: click.Context, option: click.Parameter, start: str) -> list[str]:
+    return [name for name in FAULT_NAMES if name.startswith(start)]
 
 
 @click.command(
@@ -60,6 +65,7 @@ EXIT_BROKEN = 1
     "nemeses",
     multiple=True,
     metavar="FAULT",
+    shell_complete=_faults_like,
     help="Only this fault; may be given several times. Default: all.",
 )
 @click.option("--nodes", default=3, show_default=True, help="Trackers: 3, 5, 7 or 9.")

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 from itertools import islice
@@ -9,6 +11,8 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from async_world import until
+from waiting import LIMIT_S
 
 from tracker_raft.testing import NEMESES, Chaos, History
 from tracker_raft.testing.schedule import schedule
@@ -72,3 +76,60 @@ def test_an_unknown_fault_is_refused_at_once() -> None:
     """Broken: a misspelt name is found out by the fifth fault."""
     with pytest.raises(ValueError, match="'kill-leadr'; expected one of kill-leader, "):
         Chaos(CLUSTER, nemeses=["kill-leadr"])
+
+
+def test_asyncio_can_wait_for_faults_and_gets_their_errors() -> None:
+    """Broken: an asynchronous test cannot use Chaos, or passes although a fault has failed."""
+
+    async def main() -> None:
+        async with Chaos(CLUSTER, nemeses=["pause-leader"], duration_s=0.01) as chaos:
+            await chaos.await_for(1)
+            rounds = [number async for number in chaos.until(len(chaos.done) + 1)]
+            assert rounds == [*range(len(rounds))]
+            assert len(chaos.done) >= 2
+            with pytest.raises(TimeoutError, match="of 1000000 faults within 0"):
+                await chaos.await_for(1_000_000, deadline_s=0)
+        async with Chaos(CLUSTER, nemeses=["kill-leader"], duration_s=0.01) as chaos:
+            await chaos.await_time("1h")
+
+    with pytest.raises(LookupError, match="does not come back"):
+        asyncio.run(main())
+
+
+@pytest.mark.parametrize("moment", ["start", "block", "end"])
+def test_a_cancelled_task_heals_the_cluster_while_the_loop_runs(
+    monkeypatch: pytest.MonkeyPatch, moment: str
+) -> None:
+    """Broken: Chaos blocks the event loop, or its faults outlive a cancelled task."""
+    seen: list[str] = []
+    gate = threading.Event()
+
+    def reach(now: str) -> None:
+        seen.append(now)
+        if now == moment:
+            assert gate.wait(LIMIT_S), "only the event loop opens the gate"
+
+    @contextmanager
+    def recording(*_: object) -> Iterator[None]:
+        reach("start")
+        yield
+        reach("end")
+
+    async def test() -> None:
+        async with Chaos(CLUSTER, nemeses=["pause-leader"]) as chaos:
+            if moment == "block":
+                seen.append(moment)
+                await chaos.await_time("1h")
+
+    async def main() -> None:
+        task = asyncio.create_task(test())
+        await until(lambda: moment in seen)
+        task.cancel()
+        gate.set()
+        with pytest.raises(asyncio.CancelledError):
+            await task
+
+    monkeypatch.setattr(Timeline, "recording", recording)
+    asyncio.run(main())
+    assert seen[-1] == "end"
+    assert "chaos" not in [thread.name for thread in threading.enumerate()]

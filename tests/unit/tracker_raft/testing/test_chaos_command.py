@@ -6,10 +6,13 @@ import json
 import re
 from html.parser import HTMLParser
 from pathlib import Path
+from typing import get_args
 
 import pytest
+from click.shell_completion import ShellComplete
 from click.testing import CliRunner, Result
 
+from tracker_raft.testing import FaultName
 from tracker_raft.testing.campaign import CampaignRun, Plan
 from tracker_raft.testing.command import chaos
 from tracker_raft.testing.evidence import Observations
@@ -122,6 +125,14 @@ def test_the_help_names_every_fault() -> None:
     assert re.findall(r"[a-z-]+", listed) == list(by_name())
     assert "others" not in map(_lane, by_name())
     assert [_lane(name) for name in ("kill-all", "kill-agent")] == ["processes", "agents"]
+
+
+def test_the_type_and_tab_know_every_fault() -> None:
+    """Broken: a type checker refuses a new fault, or Tab offers one that is gone."""
+    assert [*get_args(FaultName)] == [*by_name()]
+    shell = ShellComplete(chaos, {}, "chaos", "_COMPLETE")
+    offered = [one.value for one in shell.get_completions(["--nemesis"], "kill-a")]
+    assert offered == ["kill-all", "kill-agent"]
 
 
 @pytest.mark.parametrize("text", ["{}", "[", '{"plan": 3}'])
