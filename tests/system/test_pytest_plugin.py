@@ -13,24 +13,27 @@ pytestmark = pytest.mark.full
 
 SUITE = """
 import pytest
-from tracker_raft import TrackerClient
+from tracker_raft import P2PError, TrackerClient
 from tracker_raft.cluster import status
 
 status.ASK_TIMEOUT_S = 60  # a tracker that seems silent would be replaced
 pytestmark = pytest.mark.tracker_cluster(nodes=1, log_level="debug")
-seen = []
+seen, users = [], []
 
 
 def test_publishes(tracker_cluster):
     seen.append(tracker_cluster.pid("n1"))
     with TrackerClient(tracker_cluster.endpoints) as client:
         client.publish("a", content=bytes(32), size=1, manifest_bytes=1, piece_bytes=65536)
+    users.append(tracker_cluster.client("ann"))
 
 
 def test_finds_the_same_trackers_empty(tracker_cluster):
     assert seen == [tracker_cluster.pid("n1")]
     with TrackerClient(tracker_cluster.endpoints) as client:
         assert list(client.files()) == []
+    with pytest.raises(P2PError, match="closed"):
+        users[0].list()
 
 
 def test_fails(tracker_cluster, chaos_seed):
@@ -39,6 +42,13 @@ def test_fails(tracker_cluster, chaos_seed):
 
 
 def test_gets_new_trackers_after_a_failure(tracker_cluster):
+    assert seen != [tracker_cluster.pid("n1")]
+    seen[:] = [tracker_cluster.pid("n1")]
+    with TrackerClient() as client:
+        client.report_agent("left-running", host="h")
+
+
+def test_gets_new_trackers_that_no_earlier_agent_finds(tracker_cluster):
     assert seen != [tracker_cluster.pid("n1")]
 """
 
@@ -63,7 +73,7 @@ def test_a_failed_test_shows_what_the_trackers_said_and_how_to_repeat_it(tmp_pat
     """Broken: who uses the fixture sees an assertion and nothing of why, or what another test
     left."""
     said = run(tmp_path)
-    assert "1 failed, 3 passed" in said, said
+    assert "1 failed, 4 passed" in said, said
     assert "n1: leader in term 1, follows n1" in said
     log = said.partition("log of n1")[2].partition("====")[0]
     assert ": lookup" in log, said

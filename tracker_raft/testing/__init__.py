@@ -25,10 +25,12 @@ Modules, in reading order
 -------------------------
 1. :mod:`.nemeses` has the faults, such as ``kill``, ``isolate`` and ``slow_disk``. They act on the
    :class:`.cluster.ChaosCluster` of :mod:`.cluster`. :mod:`.agents` runs real agents beside it, and
-   :mod:`.agent_nemeses` has their faults.
+   :mod:`.agent_nemeses` has their faults. :mod:`.fault_names` is the type of all their names.
+   :mod:`.users` gives a test peers and clients with other identities.
 2. :mod:`.plugin` has the fixtures and options. It is the only module that imports pytest.
    :mod:`.default_cluster` decides which cluster a test finds, and :mod:`.isolation` hides the
-   user's own.
+   user's own. :mod:`.emptying` empties a cluster for the next test. :mod:`.port_ranges` and
+   :mod:`.reserved_ports` keep the ports of parallel tests apart.
 3. :mod:`.schedule` draws a schedule, and :mod:`.chaos` runs it beside a test. :mod:`.timeline`
    records what happened when.
 4. :mod:`.linearizability` records a history and checks it.
@@ -67,6 +69,7 @@ if TYPE_CHECKING:
     from tracker_raft.testing.evidence import Finding as Finding
     from tracker_raft.testing.evidence import Observations as Observations
     from tracker_raft.testing.evidence import judge as judge
+    from tracker_raft.testing.fault_names import FaultName as FaultName
     from tracker_raft.testing.linearizability import History as History
     from tracker_raft.testing.linearizability import KeyValue as KeyValue
     from tracker_raft.testing.linearizability import Model as Model
@@ -103,6 +106,7 @@ else:
             "chaos": "Chaos",
             "cluster": "ChaosCluster",
             "evidence": "Observations Finding judge",
+            "fault_names": "FaultName",
             "linearizability": "History KeyValue Model Queue Register assert_linearizable",
             "nemeses": "NEMESES add_member bridge drift failing_disk flip_bit full_disk isolate "
             "kill lose_disk lose_file mute pause replace_member restart rolling_restart "

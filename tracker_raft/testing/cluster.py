@@ -15,7 +15,10 @@ import psutil
 from tracker_raft.client import TrackerClient
 from tracker_raft.cluster import Cluster
 from tracker_raft.cluster.launch import Launch, bring_up
-from tracker_raft.errors import BadRequest, NotFound, P2PError
+from tracker_raft.cluster.status import NodeReport, to_json
+from tracker_raft.errors import BadRequest, P2PError
+from tracker_raft.identity.credentials import DIRECTORY, Credentials
+from tracker_raft.identity.principal import AccessRole
 from tracker_raft.support.arguments import (
     Duration,
     checked_methods,
@@ -25,14 +28,13 @@ from tracker_raft.support.system import real_time as time
 from tracker_raft.support.unused import must_enter
 from tracker_raft.testing.agents import Agents
 from tracker_raft.testing.directories import RunDirectory
+from tracker_raft.testing.emptying import start_empty
 from tracker_raft.testing.isolation import Isolation, follow_members
 from tracker_raft.testing.namespaces import NamespaceNetwork
 from tracker_raft.testing.network import Network, ProxyNetwork
 from tracker_raft.testing.switches import UNDISTURBED, Switches, path_of
+from tracker_raft.testing.users import Users
 
-FILES_MAX = 1_000
-"""The most names that :meth:`ChaosCluster.reset` removes. With more, it is faster to start a new
-cluster."""
 START_S = 60.0
 """The time limit for a new cluster to start. It is long because machines that run tests are
 busy."""
@@ -75,7 +77,8 @@ class ChaosCluster(Cluster):
     agents: Agents
     """The agents that :meth:`up` started beside the trackers."""
     _directory: RunDirectory
-    _founders: tuple[str, ...]
+    _first_setup: dict[Path, bytes]
+    _users: Users
 
     @classmethod
     def up(
@@ -134,7 +137,9 @@ class ChaosCluster(Cluster):
                 between.close()
             directory.remove()
             raise
-        cluster.network, cluster._directory, cluster._founders = between, directory, cluster.nodes
+        cluster.network, cluster._directory = between, directory
+        cluster._first_setup = cluster._setup()
+        cluster._users = Users(cluster, directory.path / "users")
         cluster.agents = Agents(cluster, directory.path / "hosts", agents)
         if agents:
             try:
@@ -168,6 +173,51 @@ class ChaosCluster(Cluster):
 
     def _members_changed(self) -> None:
         follow_members(self)
+
+    # -- other users ------------------------------------------------------------------------------
+
+    def user(self, name: str, role: AccessRole | str | None = None) -> Credentials:
+        """Return the credentials of another user, who joins the cluster at the first call.
+
+        Args:
+            name: The user's name, such as ``"ann"``. The same name gives the same key again.
+            role: ``"reader"``, ``"publisher"`` or ``"operator"``. None makes a new user a
+                publisher.
+
+        Returns:
+            The credentials. Their ``directory`` is the ``P2P_IDENTITY`` of that user's commands.
+
+        Raises:
+            BadRequest: The user has another role, the cluster has no identity, or an argument is
+                invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+
+        Example:
+            >>> environment = {**os.environ, "P2P_IDENTITY": str(cluster.user("ann").directory)}
+        """
+        return self._users.identity(name, role)
+
+    def peer(self, name: str, role: AccessRole | str | None = None, **options: Any) -> Any:
+        """Return a new :class:`peer.Peer` of another user, as :meth:`user` describes one.
+
+        ``options`` are arguments of ``Peer``. It uses no agent unless they name one. The end of a
+        test with ``tracker_cluster`` closes it, and so do :meth:`reset` and :meth:`down`.
+
+        Example:
+            >>> ann, bob = cluster.peer("ann"), cluster.peer("bob", "reader")
+        """
+        return self._users.peer(self.user(name, role), options)
+
+    def client(
+        self, name: str, role: AccessRole | str | None = None, **options: Any
+    ) -> TrackerClient:
+        """Return a new :class:`~tracker_raft.TrackerClient` of another user. ``options`` are its
+        arguments, and the rest is as for :meth:`peer`.
+
+        Example:
+            >>> cluster.client("ann").create_namespace("ann")
+        """
+        return self._users.client(self.user(name, role), options)
 
     # -- disturbing -------------------------------------------------------------------------------
 
@@ -208,30 +258,53 @@ class ChaosCluster(Cluster):
     # -- using it again ---------------------------------------------------------------------------
 
     def reset(self) -> bool:
-        """Remove all that was published, so that the next test finds an empty tracker.
+        """Drop the whole state, so that the next test finds what a new cluster has.
+
+        The trackers keep their processes, addresses and keys, and log positions do not start again.
+        The peers and clients of :meth:`peer` and :meth:`client` are closed. Other clients can go
+        on, but their watches see no removals.
 
         Return False if the cluster cannot be reused: a node is missing or was added, a fault is
-        left, or it has agents or too many names. Log positions do not start again, and peers stay
-        until their leases end.
+        left, its credentials have changed, or it has agents.
         """
-        if self.nodes != self._founders or self.agents.names or not self._is_healthy():
-            return False
-        try:
-            with TrackerClient(self.endpoints) as client:
-                page = client.list(limit=FILES_MAX)
-                for file in page.files:
-                    with suppress(NotFound):
-                        client.remove(file.name)
-                return not page.more
-        except P2PError:
-            return False
+        return self._reset(despite_peers=True)
 
-    def _is_healthy(self) -> bool:
+    def _reset(self, *, despite_peers: bool) -> bool:
+        """Do as :meth:`reset` does. A peer or an agent that still runs announces itself again
+        afterwards. So if the trackers know one, this returns False unless ``despite_peers``."""
+        self._users.close()
+        try:
+            reports = self.reports()
+            if self.agents.names or self._setup() != self._first_setup:
+                return False
+            if not self._is_healthy(reports) or (not despite_peers and self._has_peers(reports)):
+                return False
+            last_index = max(report.get("commit") or 0 for report in reports)
+            start_empty(self._group, self._directory.path, last_index, time.monotonic() + START_S)
+        except (P2PError, OSError):
+            return False
+        return True
+
+    def _setup(self) -> dict[Path, bytes]:
+        """Return the files that :meth:`reset` keeps: the list of nodes, and all credentials."""
+        top = self.data_dir
+        patterns = "*.json", f"{DIRECTORY}/*", f"*/{DIRECTORY}/*"
+        found = (path for pattern in patterns for path in top.glob(pattern))
+        return {path: path.read_bytes() for path in found if path.is_file()}
+
+    def _has_peers(self, reports: Sequence[NodeReport]) -> bool:
+        newest = max(reports, key=lambda report: report.get("applied") or 0)
+        if newest.get("leases"):
+            return True
+        with TrackerClient(self) as client:
+            return any(True for _ in client.agents())
+
+    def _is_healthy(self, reports: Sequence[NodeReport]) -> bool:
         if self.network.disturbed or any(
             self._switches(node).get() != UNDISTURBED for node in self.nodes
         ):
             return False
-        status = self.status()
+        status = to_json(reports)
         return status["leader"] is not None and not status["degraded"]
 
     # -- its end ----------------------------------------------------------------------------------
@@ -246,9 +319,12 @@ class ChaosCluster(Cluster):
 
         Raises :class:`AssertionError` when a process is left: then the directory stays, too.
         """
-        self.agents.close()
-        ran = super().down(grace_s)
-        self.network.close()
+        try:
+            self._users.close()
+        finally:
+            self.agents.close()
+            ran = super().down(grace_s)
+            self.network.close()
         until = time.monotonic() + GONE_S
         while left := self._left():
             if time.monotonic() >= until:

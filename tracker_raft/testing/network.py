@@ -22,6 +22,7 @@ from tracker_raft.support.system import real_time as time
 from tracker_raft.support.unused import must_enter
 from tracker_raft.testing.conditions import Conditions
 from tracker_raft.testing.proxy import short_path
+from tracker_raft.testing.reserved_ports import ReservedPorts
 
 CLIENTS = "clients"
 """The name that stands for all clients at one end of a :data:`Direction`."""
@@ -96,6 +97,7 @@ class ProxyNetwork(Network):
     def __init__(self, directory: Path) -> None:
         """Start the proxy; its socket is made in ``directory``. Raises :class:`LocalError`."""
         super().__init__()
+        self.hosts = self._ports = ReservedPorts()
         self.path = directory / PROXY_NAME
         self._process = subprocess.Popen(
             [sys.executable, "-P", "-m", "tracker_raft.testing.proxy", str(self.path)],
@@ -136,6 +138,7 @@ class ProxyNetwork(Network):
         if self._process.stdin is not None:
             self._process.stdin.close()
         self.path.unlink(missing_ok=True)
+        self._ports.close()
 
 
 def between(ones: Iterable[str], others: Iterable[str]) -> list[Direction]:

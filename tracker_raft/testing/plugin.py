@@ -8,14 +8,14 @@ left behind is removed. It uses only what pytest 6.2 and pluggy 0.13 have.
 from __future__ import annotations
 
 import json
-import os
 from collections.abc import Callable, Generator, Iterator, MutableMapping
 from contextlib import ExitStack
 from typing import Any
-from weakref import WeakKeyDictionary
+from weakref import WeakKeyDictionary, WeakSet
 
 import pytest
 
+from tracker_raft.support.exports import is_windows
 from tracker_raft.testing.default_cluster import DefaultCluster
 
 SETTINGS = (
@@ -33,6 +33,7 @@ Pool = dict[str, Any]
 """Clusters that no test uses now, by their settings."""
 _seed_of = WeakKeyDictionary[object, int]()
 _default_of = WeakKeyDictionary[object, DefaultCluster]()
+_has_ports = WeakSet[object]()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -53,15 +54,18 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def reserve_ports(config: pytest.Config) -> None:
-    """Reserve a range of ports for this pytest run, which no other run or worker on this machine
-    uses. An existing ``P2P_PORTS`` stays."""
-    from tracker_raft.support.system import port_range
+    """Give this run or worker of pytest a range of ports that no other one uses. A second call does
+    nothing."""
+    if config in _has_ports or is_windows():
+        return
+    from tracker_raft.testing.port_ranges import own_range
 
-    if port_range.VARIABLE not in os.environ:
-        held = ExitStack()
-        config.add_cleanup(held.close)
-        os.environ[port_range.VARIABLE] = held.enter_context(port_range.share())
-        held.callback(os.environ.pop, port_range.VARIABLE, None)
+    _has_ports.add(config)
+    worker = getattr(config, "workerinput", {})  # of pytest-xdist
+    number = "".join(filter(str.isdigit, worker.get("workerid", ""))) or "0"
+    held = ExitStack()
+    config.add_cleanup(held.close)
+    held.enter_context(own_range(int(number), worker.get("workercount", 1)))
 
 
 @pytest.fixture
@@ -125,9 +129,12 @@ def tracker_cluster(
     trackers, identity or agent. With ``agents=3`` it uses the agent ``a1``.
 
     ``@pytest.mark.tracker_cluster(nodes=5, election_timeout_s=1)`` starts it otherwise. Tests with
-    the same settings use the same trackers one after the other: what was published is removed
-    between them, which takes milliseconds. After a failed test, and after one that left a fault
-    or other members, the next one gets new trackers. So does each test with ``agents=3``.
+    the same settings use the same trackers one after the other, and
+    :meth:`~tracker_raft.testing.ChaosCluster.reset` drops their whole state in between. A test gets
+    new trackers after a failed one, and after one that left a fault, other members or a running
+    peer. So does each test with ``agents=3``.
+
+    ``tracker_cluster.peer("ann")`` and ``.client("ann")`` act as another user, until the test ends.
     """
     default = _default_of[request.config]
     default.isolate()
@@ -135,7 +142,7 @@ def tracker_cluster(
     fresh = settings.pop("fresh", False)
     key = json.dumps(settings, sort_keys=True)
     cluster = _tracker_clusters.pop(key, None)
-    if cluster is not None and (fresh or not cluster.reset()):
+    if cluster is not None and (fresh or not cluster._reset(despite_peers=False)):
         cluster.down()
         cluster = None
     if cluster is None:
@@ -148,6 +155,7 @@ def tracker_cluster(
         cluster.down()
     else:
         _tracker_clusters[key] = cluster
+        cluster._users.close()
 
 
 def _settings(node: pytest.Item) -> dict[str, Any]:

@@ -1,0 +1,83 @@
+"""Reserves the ports of a test's trackers, so that no other test takes them while one is down.
+
+This also works in a narrow ``P2P_PORTS``, and between runs that have the same one.
+"""
+
+from __future__ import annotations
+
+import random
+import socket
+from collections.abc import Iterator
+from contextlib import ExitStack
+
+from tracker_raft.cluster.ports import HOST, Loopback
+from tracker_raft.cluster.state import NodePlace
+from tracker_raft.config import HTTP_PORT_OFFSET, Address
+from tracker_raft.errors import LocalError
+from tracker_raft.identity import own_clusters
+from tracker_raft.support.system import port_range
+
+PORT_MAX = 65_535
+
+
+class ReservedPorts(Loopback):
+    """Runs the nodes on loopback, at ports that no other such cluster takes until :meth:`close`.
+
+    A reservation is a UDP socket with the same port number. It leaves the TCP port to the tracker,
+    and ends with this process.
+    """
+
+    def __init__(self) -> None:
+        self._held = ExitStack()
+
+    def places(self, nodes: int, base_port: int | None = None) -> tuple[NodePlace, ...]:
+        """Return free addresses for the nodes n1, n2 and so on, and reserve them. Raises
+        :class:`LocalError`."""
+        if base_port is not None:
+            return super().places(nodes, base_port)
+        ports = port_range.chosen()
+        candidates = _candidates(ports)
+        found = []
+        for number in range(1, nodes + 1):
+            endpoint, raft = self._take(candidates, HTTP_PORT_OFFSET), self._take(candidates)
+            if endpoint is None or raft is None:
+                raise LocalError(
+                    f"no {2 * nodes} ports on {HOST} from {ports[0]} to {ports[-1]} are free and "
+                    f"not reserved by another test; nothing was started. Set a wider "
+                    f"{port_range.VARIABLE}"
+                )
+            found.append(NodePlace(f"n{number}", endpoint, raft))
+        return tuple(found)
+
+    def _take(self, candidates: Iterator[int], *offsets: int) -> Address | None:
+        """Reserve the next free port, and the ports at ``offsets`` above it."""
+        for port in candidates:
+            address = Address(HOST, port)
+            with ExitStack() as attempt:
+                try:
+                    for one in (port + offset for offset in (0, *offsets)):
+                        if one <= PORT_MAX:
+                            holder = attempt.enter_context(socket.socket(type=socket.SOCK_DGRAM))
+                            holder.bind((HOST, one))
+                except OSError:
+                    continue
+                if not self.busy([NodePlace("", address, address)]):
+                    self._held.enter_context(attempt.pop_all())
+                    return address
+        return None
+
+    def close(self) -> None:
+        """End the reservations. A second call does nothing."""
+        self._held.close()
+
+
+def _candidates(ports: range) -> Iterator[int]:
+    """Yield each port once, from a random one on. Those of this user's stopped clusters come last,
+    because such a cluster will want them again."""
+    start, remembered = random.SystemRandom().randrange(len(ports)), []
+    for port in (*ports[start:], *ports[:start]):
+        if own_clusters.is_remembered(Address(HOST, port)):
+            remembered.append(port)
+        else:
+            yield port
+    yield from remembered
