@@ -2,7 +2,7 @@
 
 To learn how it works, read these five files first:
 
-1. ``node.py`` puts one tracker together.
+1. ``node/tracker.py`` puts one tracker together.
 2. ``machine/tracker_machine.py`` applies the log to the replicated state.
 3. ``raft/replica.py`` keeps that log equal on all trackers.
 4. ``server/requests.py`` takes a client's request to the replica.
@@ -27,6 +27,8 @@ Applications use these calls of :class:`TrackerClient`::
 
 :class:`AsyncTrackerClient` has the calls that read, tag and place, for asyncio.
 
+:class:`TrackerNode` runs a tracker inside your program, and :func:`join` joins a cluster as a user.
+
 Tests use ``kill``, ``pause``, ``resume`` and ``restart`` of :class:`Cluster`. An error says whether
 the operation happened: :class:`Refused` (no), :class:`Unavailable` (no, but try again) or
 :class:`OutcomeUnknown` (perhaps). The package ``peer`` moves the files. ``docs/library.md`` is the
@@ -37,7 +39,7 @@ The core, in reading order:
 * :mod:`.protocol` declares the operations, their replies and the entries of the log.
 * :mod:`.machine` is the replicated state machine. Rollouts advance and halt there.
 * :mod:`.raft` elects a leader and commits writes.
-* :mod:`.server` serves the clients of one tracker, and :mod:`.node` runs it as a process.
+* :mod:`.server` serves the clients of one tracker, and :mod:`.node` runs it in a program.
 * :mod:`.client` has ``TrackerClient``, and :mod:`.cluster` has ``Cluster``.
 
 All of them use these:
@@ -108,6 +110,7 @@ if TYPE_CHECKING:
     from tracker_raft.client.calls.copies import HeldCopies as HeldCopies
     from tracker_raft.client.calls.invitations import InvitationStream as InvitationStream
     from tracker_raft.client.rollout_wait import WaitFailure as WaitFailure
+    from tracker_raft.client.trust.this_user import join as join
     from tracker_raft.cluster import Cluster as Cluster
     from tracker_raft.cluster.status import NodeReport as NodeReport
     from tracker_raft.config import Address as Address
@@ -140,6 +143,7 @@ if TYPE_CHECKING:
     from tracker_raft.errors import Unsupported as Unsupported
     from tracker_raft.identity.credentials import Credentials as Credentials
     from tracker_raft.identity.signer_trust import SignerTrust as SignerTrust
+    from tracker_raft.node.tracker_node import TrackerNode as TrackerNode
     from tracker_raft.protocol.changes import Change as Change
     from tracker_raft.protocol.changes import ChangeKind as ChangeKind
     from tracker_raft.protocol.commands import AccessRole as AccessRole
@@ -177,7 +181,9 @@ else:
             "Committed Draining MissingCopies Staged VersionCopies AsyncTrackerClient",
             "client.rollout_wait": "RolloutFailed WaitFailure",
             "client.tracker_status": "TrackerStatus",
+            "client.trust.this_user": "join",
             "cluster": "Cluster",
+            "node.tracker_node": "TrackerNode",
             "config": "Address ClientConfig",
             "errors": "BadArgument BadRequest Busy Compacted Conflict Damaged Forbidden Internal "
             "LimitReached "

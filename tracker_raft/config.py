@@ -31,6 +31,8 @@ ELECTION_TIMEOUT_MIN_S, ELECTION_TIMEOUT_MAX_S = 0.05, 60.0
 
 DEFAULT_CLUSTER = "p2p"
 NODE_ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
+ID_RULE = "up to 63 letters, digits, '.', '_' and '-', beginning with a letter or digit"
+"""The rule for valid ids (:data:`NODE_ID`) in words, for error messages."""
 
 
 @dataclass(frozen=True, slots=True)

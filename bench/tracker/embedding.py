@@ -15,9 +15,9 @@ import threading
 from typing import Any
 from unittest.mock import patch
 
+from tracker_raft import TrackerNode
 from tracker_raft.cli import node as command
 from tracker_raft.cli.common import Guarded
-from tracker_raft.node.tracker_node import TrackerNode
 
 
 class Program:

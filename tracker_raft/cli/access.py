@@ -3,21 +3,18 @@
 from __future__ import annotations
 
 import dataclasses
-import os
 import sys
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import asdict
 from datetime import UTC, datetime
-from pathlib import Path
 
 import click
 
-from tracker_raft.cli.common import APP, ID_RULE, emit_json, json_option
+from tracker_raft.cli.common import APP, emit_json, json_option
 from tracker_raft.cli.host_keys import ID_CHARS, HostKeys
 from tracker_raft.cli.selection import (
     cluster_meant,
-    remember_cluster,
     trackers_option,
 )
 from tracker_raft.cli.value_types import Duration, time_option
@@ -25,22 +22,19 @@ from tracker_raft.client import AuthorityState, KeyState, OpenJoinLine, TrackerC
 from tracker_raft.client.calls.access import JOIN_LINE_S
 from tracker_raft.client.calls.authorities import ROTATE_S
 from tracker_raft.client.calls.users import invited_by, joined_like, keys_of
-from tracker_raft.client.trust.joining import Joined, ensure_joined, join_cluster, restore_key
-from tracker_raft.config import NODE_ID, Address, MachineLimits
+from tracker_raft.client.trust.joining import Joined
+from tracker_raft.client.trust.this_user import join_as_user
+from tracker_raft.config import ID_RULE, NODE_ID, Address, MachineLimits
 from tracker_raft.errors import BadRequest, Conflict, LocalError
-from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.join_line import ADDRESSES_MAX, TEXT_CHARS_MAX, JoinLine, secret_in
-from tracker_raft.identity.own_clusters import own_name
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.protocol.access import TOKEN_TTL_MAX_MS, AccessRole
 from tracker_raft.protocol.rollover import RotateMode
-from tracker_raft.settings import joined_identity
 from tracker_raft.support.net.own_addresses import says_loopback
 from tracker_raft.support.output.hints import command_line
 from tracker_raft.support.output.printing import echo, print_table
 from tracker_raft.support.output.units import duration
 from tracker_raft.support.system import arguments
-from tracker_raft.support.system.user_dirs import NO_HOME
 from tracker_raft.support.values import decoded
 
 MAY = {
@@ -144,7 +138,8 @@ def invite(
     if all(map(says_loopback, hosts)):
         echo(
             "the line has only loopback addresses, so it works only on this machine. For others, "
-            "the trackers must listen on the network, and --via names them there",
+            "the trackers must listen on the network, as with 'up --listen HOST', or --via must "
+            "name an address that leads to them",
             err=True,
         )
 
@@ -168,8 +163,9 @@ def _addresses_in(via: str) -> tuple[Address, ...]:
 
     This stores a key and a certificate in the user's configuration directory. All commands then
     find the cluster by themselves. To add a tracker, use 'node --join'. Joining the same cluster
-    again only renews an expired certificate, so a service may run it at every start. A key that
-    has lapsed keeps its namespaces, also the key in P2P_IDENTITY.
+    again only renews an expired certificate and learns of trackers that have moved, so a service
+    may run it at every start. A key that has lapsed keeps its namespaces, also the key in
+    P2P_IDENTITY.
 
     \b
     Examples:
@@ -188,36 +184,30 @@ def join(line: str, name: str | None, replace: bool) -> None:
     if line == "-":
         line = _typed_line()
     arguments.hide(secret_in(line))
-    place = joined_identity()
-    if place is None:
-        raise LocalError(f"{NO_HOME}; nothing was done")
     try:
         meant = JoinLine.parse(line)
-        name = own_name() if name is None else name
-        if not NODE_ID.fullmatch(name):
+        if name is not None and not NODE_ID.fullmatch(name):
             raise BadRequest(f"--name {name!r}: expected {ID_RULE}")
     except BadRequest as error:
         raise click.UsageError(str(error)) from None
-    if replace:
-        joined, how = join_cluster(meant, place, name), Joined.NEW
-    else:
-        try:
-            joined, how = _restored(meant) or ensure_joined(meant, place, name)
-        except Conflict as error:
-            raise click.UsageError(error.message) from None
-    remember_cluster(None)
+    try:
+        joined, how = join_as_user(meant, name, replace)
+    except Conflict as error:
+        raise click.UsageError(error.message) from None
     who = f"{joined.principal.name}, to {MAY[joined.principal.role]}"
     if how is Joined.ALREADY:
         echo(
             f"already joined as {who}; the line was not used. To change your role or name, or "
             f"after a revocation, add --replace"
         )
+    elif how is Joined.MOVED:
+        echo(f"already joined as {who}; saved the trackers' new addresses from the line")
     elif how is Joined.RENEWED:
         echo(f"renewed the certificate of {who}; the line was not used")
     elif how is Joined.RETURNED:
         echo(f"joined again as {who}; your key and your namespaces stay the same")
     else:
-        echo(f"joined as {who}; the certificate is in {place}")
+        echo(f"joined as {who}; the certificate is in {joined.directory}")
     if joined.signer_trust is not meant.trust:
         echo(
             f"this host keeps its trust setting '{joined.signer_trust}'; '{APP} trust "
@@ -228,15 +218,6 @@ def join(line: str, name: str | None, replace: bool) -> None:
         echo("this host accepts every publisher whom the cluster admits", err=True)
     if how is Joined.REPLACED:
         echo("the old key was revoked or forgotten, so its roles in namespaces are gone", err=True)
-
-
-def _restored(line: JoinLine) -> tuple[Credentials, Joined] | None:
-    """Restore the identity in ``P2P_IDENTITY`` if it has expired, as its commands advise."""
-    named = os.environ.get("P2P_IDENTITY")
-    given = Credentials.found(Path(named).expanduser()) if named else None
-    if given is None or not given.has_expired() or not given.is_of(line.authority):
-        return None
-    return None if (how := restore_key(line, given)) is None else (given, how)
 
 
 def _typed_line() -> str:

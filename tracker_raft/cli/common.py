@@ -20,7 +20,7 @@ from typing import Any
 import click
 from click.shell_completion import CompletionItem
 
-from tracker_raft.config import NODE_ID, Address
+from tracker_raft.config import ID_RULE, NODE_ID, Address
 from tracker_raft.errors import (
     BadRequest,
     Forbidden,
@@ -58,8 +58,6 @@ EXIT_REMOVED = 3
 EXIT_INTERRUPTED = 130
 """The exit status after Ctrl-C: 128 + SIGINT, as shells report it."""
 
-ID_RULE = "up to 63 letters, digits, '.', '_' and '-', beginning with a letter or digit"
-"""The rule for valid ids (:data:`NODE_ID`) in words, for error messages."""
 OF_NAMES = frozenset({"get", "peers", "place", "preheat", "rm", "share", "tag", "untag"})
 """Commands that take a published name."""
 OF_PEERS = frozenset({"agent", "follow", "get", "path", "publish", "push", "share"})

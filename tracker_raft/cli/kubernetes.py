@@ -20,7 +20,6 @@ from tracker_raft.admin.kubernetes.keeper import Keeper, KeptIdentity
 from tracker_raft.admin.kubernetes.labels import copy_labels, read_labels
 from tracker_raft.admin.kubernetes.servers import NodeServers, run_beside_server
 from tracker_raft.cli.common import APP, Guarded
-from tracker_raft.cli.selection import remember_cluster
 from tracker_raft.config import Address
 from tracker_raft.errors import Conflict, LocalError, Unavailable
 from tracker_raft.identity import credentials
@@ -28,7 +27,7 @@ from tracker_raft.identity.join_line import JoinLine
 from tracker_raft.identity.own_clusters import own_name
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.raft.startup.data_directory import cluster_in
-from tracker_raft.settings import joined_identity
+from tracker_raft.settings import joined_identity, record_joined
 from tracker_raft.support.output import log_format
 from tracker_raft.support.system.stopping import stopped_by_signals
 from tracker_raft.support.system.this_machine import host_name
@@ -198,7 +197,7 @@ def join(line: str, authorities: str) -> None:
         raise LocalError(f"{NO_HOME}; nothing was done")
     hashes = [*map(bytes.fromhex, authorities.split())]
     joined = admit_node(JoinLine.parse(line), hashes, place, own_name())
-    remember_cluster(None)
+    record_joined()
     log.info("this node is %s", joined.principal)
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 from collections.abc import Callable
 from pathlib import Path
@@ -16,7 +15,6 @@ from tracker_raft.cli.common import (
     DATA_DIR_USED,
     JSON_WANTED,
     OF_PEERS,
-    error_text,
     given_path,
 )
 from tracker_raft.cli.trackers_here import advice, command_for, trackers_here
@@ -30,17 +28,16 @@ from tracker_raft.identity import own_clusters
 from tracker_raft.identity.credentials import DIRECTORY, Credentials, are_in
 from tracker_raft.settings import (
     FILE_NAME,
-    LAST_NAME,
     NO_IDENTITY,
     TRACKERS_ENV,
     Settings,
     addresses_among,
     config_file,
     last_recorded,
+    record_last,
 )
 from tracker_raft.support.output.printing import echo
-from tracker_raft.support.system.own_files import make_directories, write_whole
-from tracker_raft.support.system.user_dirs import APP, NO_HOME, user_data, user_state
+from tracker_raft.support.system.user_dirs import APP, NO_HOME, user_data
 
 _FOUND = f"{__name__}.found"
 """The key in click's ``meta`` that caches the data directory of the only tracker on this machine
@@ -312,24 +309,11 @@ def default_data_dir() -> Path:
     return place
 
 
-def remember_cluster(data_dir: Path | None) -> None:
-    """Record ``data_dir`` as that of the cluster last started; None: this user has joined a cluster
-    since. Raises :class:`LocalError`."""
-    state = user_state()
-    if state is None:
-        raise LocalError(f"cannot record the cluster as the last one: {NO_HOME}")
-    path = state / LAST_NAME
-    if data_dir is None:
-        value = {**last_recorded(), "joined": True}
-    else:
-        layout = Layout.load(data_dir)
-        trackers = [] if layout is None else layout.endpoints
-        value = {"data_dir": str(data_dir.absolute()), "trackers": trackers}
-    try:
-        make_directories(path.parent)
-        write_whole(path, json.dumps(value).encode() + b"\n")
-    except OSError as error:
-        raise LocalError(f"cannot record the cluster in {path}: {error_text(error)}") from error
+def remember_cluster(data_dir: Path) -> None:
+    """Record ``data_dir`` as that of the cluster last started. Raises :class:`LocalError`."""
+    layout = Layout.load(data_dir)
+    trackers = [] if layout is None else layout.endpoints
+    record_last({"data_dir": str(data_dir.absolute()), "trackers": trackers})
 
 
 def last_cluster() -> Path | None:

@@ -16,7 +16,7 @@ from tracker_raft.cli.selection import default_data_dir, remember_cluster
 from tracker_raft.cli.status import live_page, print_nodes
 from tracker_raft.cli.trust_option import trust_option
 from tracker_raft.cli.value_types import Duration
-from tracker_raft.cluster import Cluster
+from tracker_raft.cluster import Cluster, listening
 from tracker_raft.cluster import status as cluster_status
 from tracker_raft.cluster.launch import LOG_LINES_SHOWN, POLL_S
 from tracker_raft.cluster.process import log_tail
@@ -48,6 +48,7 @@ is busy now."""
     Examples:
       p2p-cluster up
       p2p-cluster up 5
+      p2p-cluster up 3 --detach --listen 192.168.1.20
       p2p-cluster up 3 --detach --data-dir ./trackers --base-port 7000
       p2p-cluster up 3 --data-dir ./restored --restore trackers.backup
       p2p-cluster up 3 --supervise --log-format json --json
@@ -62,6 +63,12 @@ is busy now."""
     "Default: a directory in the user's data directory.",
 )
 @click.option("--detach", is_flag=True, help="Leave the trackers running in the background.")
+@click.option(
+    "--listen",
+    metavar="HOST",
+    help="Serve other machines at this address or name of this machine. Their users need a line "
+    "from 'invite'. Default: loopback for a new cluster; an existing cluster keeps its address.",
+)
 @click.option(
     "--base-port",
     type=int,
@@ -112,6 +119,7 @@ def up(
     n: int | None,
     data_dir: Path | None,
     detach: bool,
+    listen: str | None,
     base_port: int | None,
     backup_file: Path | None,
     authorities: Path | None,
@@ -134,6 +142,8 @@ def up(
     with stopped_by_signals():
         try:
             if backup_file is not None:
+                if listen is not None:  # a refusal must not leave a restored directory
+                    listening.checked_host(listen, secure)
                 restore_here(backup_file, directory, n, base_port, secure is not False, authorities)
             cluster = Cluster.up(
                 n,
@@ -144,6 +154,7 @@ def up(
                 election_timeout_s=election_timeout_ms and election_timeout_ms / 1000,
                 secure=secure,
                 trust=trust,
+                listen=listen,
             )
         except BadRequest as error:
             raise click.UsageError(str(error)) from None
@@ -191,6 +202,9 @@ def _announce(cluster: Cluster, as_json: bool, detach: bool) -> list[NodeReport]
     if page := live_page(reports, is_here=True):
         echo(page)
     echo(f"data in {cluster.data_dir}")
+    if host := listening.network_host(cluster.layout.nodes):
+        hint = f"'{APP} invite --as publisher' prints a line with which a user joins"
+        echo(with_typed_options(f"serving other machines at {host}; {hint}"))
     if detach:
         hint = f"see '{APP} status', stop with '{APP} down'"
         echo(with_typed_options(f"running in the background; {hint}"))

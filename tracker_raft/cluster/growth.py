@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable
 from dataclasses import replace
 
-from tracker_raft.cluster import ports, status
+from tracker_raft.cluster import listening, ports, status
 from tracker_raft.cluster.launch import POLL_S, NodeGroup, locked
 from tracker_raft.cluster.process import log_tail
 from tracker_raft.cluster.state import Layout, NodePlace
@@ -75,7 +75,8 @@ def _new_place(group: NodeGroup, node: str | None) -> NodePlace:
             f"{group.data_dir / node} exists; nothing was done. Choose another id, or remove that "
             f"directory"
         )
-    (free,) = group.launch.hosts.places(1)
+    host = listening.network_host(group.layout.nodes)
+    (free,) = listening.at_host(group.launch.hosts.places(1), host)
     return NodePlace(node, free.endpoint, free.raft, joined=True)
 
 

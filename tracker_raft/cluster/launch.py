@@ -16,12 +16,13 @@ import shutil
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
 from tracker_raft.client import TrackerClient
-from tracker_raft.cluster import identities, ports, status
+from tracker_raft.cluster import identities, listening, ports, status
 from tracker_raft.cluster.process import NEUTRAL, Processes, log_tail
 from tracker_raft.cluster.state import (
     LAUNCH_NAME,
@@ -76,6 +77,9 @@ class Launch:
     trust: SignerTrust | None = None
     """The rule for whose signatures the cluster's hosts accept. None means pinned signers in a new
     cluster, and no change in an existing one."""
+    listen: str | None = None
+    """The host at which the nodes serve clients. None means loopback for a new cluster, and no
+    change in an existing one."""
 
     def __post_init__(self) -> None:
         if self.trust is SignerTrust.CLUSTER and self.secure is False:
@@ -267,6 +271,8 @@ def _start_again(group: NodeGroup, until: float) -> NodeGroup:
     if running:
         dead = [node for node in group.layout.ids if node not in running]
         hint = f"; use 'restart' for {' and '.join(dead)}" if dead else ""
+        if group.launch.listen not in (None, group.layout.nodes[0].endpoint.host):
+            hint = "; to change its address, stop it first with 'down'"
         raise LocalError(
             f"the cluster in {group.data_dir} is up already ({', '.join(running)} running); "
             f"nothing was done{hint}"
@@ -281,11 +287,22 @@ def _start_again(group: NodeGroup, until: float) -> NodeGroup:
             f"the cluster in {group.data_dir} has no identity, so it signs nothing; nothing was "
             f"done. Add --secure, or omit --trust"
         )
+    before = group.layout
+    group.layout = replace(before, nodes=listening.at_host(before.nodes, group.launch.listen))
+    if listening.network_host(group.layout.nodes) and not (group.launch.secure or group.identity):
+        raise BadRequest(
+            f"the cluster in {group.data_dir} has no identity, so anybody on the network could "
+            f"change it; nothing was done. Add --secure to --listen"
+        )
+    listening.require_still_here(group.layout.nodes)
     ports.require_free(group.launch.hosts, group.layout.nodes)
     if group.launch.secure:
         identities.complete(group.data_dir, group.layout.ids)
     identities.choose_trust(group.data_dir, group.launch.trust)
     group.launch.remember(group.data_dir)
+    if group.layout != before:
+        with _usable(group.data_dir):
+            group.layout.save(group.data_dir)
     try:
         group.start_all(until)
     except BaseException:
@@ -305,7 +322,8 @@ def _start_new(
         )
     for attempts_left in reversed(range(START_ATTEMPTS)):
         created = datetime.now(UTC).isoformat(timespec="seconds")
-        layout = Layout(new_name(), created, launch.hosts.places(nodes, base_port))
+        places = listening.at_host(launch.hosts.places(nodes, base_port), launch.listen)
+        layout = Layout(new_name(), created, places)
         group = NodeGroup(directory, layout, launch)
         try:
             with _usable(directory):

@@ -22,7 +22,7 @@ from types import TracebackType
 from typing import Any, ParamSpec, Self, TypeVar
 
 from tracker_raft.client.calls.membership import CHANGE_S
-from tracker_raft.cluster import growth, ports, status, targets
+from tracker_raft.cluster import growth, listening, ports, status, targets
 from tracker_raft.cluster.launch import (
     NODE_COMMAND,
     POLL_S,
@@ -143,6 +143,7 @@ class Cluster:
         election_timeout_s: Duration | None = None,
         secure: bool | None = None,
         trust: SignerTrust | str | None = None,
+        listen: str | None = None,
     ) -> Cluster:
         """Start trackers on this machine, and wait until they serve.
 
@@ -169,6 +170,9 @@ class Cluster:
             trust: Whose signatures the operator and joining hosts accept. ``"pinned"`` accepts the
                 first signer of each name, and ``"cluster"`` accepts every publisher. None means
                 ``"pinned"`` for a new cluster, and leaves an existing cluster as it is.
+            listen: Serve clients on other machines too, at this address or name of this machine.
+                They need a join line. None means loopback for a new cluster, and leaves an
+                existing cluster as it is.
 
         Returns:
             The cluster. Use it in a ``with`` statement, or call :meth:`down`.
@@ -195,6 +199,7 @@ class Cluster:
             election_timeout_s,
             secure=secure,
             trust=choice,
+            listen=None if listen is None else listening.checked_host(listen, secure),
         )
         until = time.monotonic() + deadline_s
         if data_dir is not None:

@@ -10,8 +10,8 @@
 
 Rules
 -----
-* ``cluster.json`` has the address of every node. Addresses never change, so a restarted cluster is
-  reachable for its clients.
+* ``cluster.json`` has the address of every node. Only ``up --listen`` changes one, so a restarted
+  cluster is reachable for its clients.
 * The system reuses process ids. So a process is signalled only if its start time is the recorded
   one.
 * Every file is written completely or not at all (to a temporary file, which is renamed).

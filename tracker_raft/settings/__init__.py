@@ -36,8 +36,8 @@ from tracker_raft.support.arguments import (
     checked,
 )
 from tracker_raft.support.structs import dataclass
-from tracker_raft.support.system.own_files import read_own
-from tracker_raft.support.system.user_dirs import APP, user_config, user_state
+from tracker_raft.support.system.own_files import make_directories, read_own, write_whole
+from tracker_raft.support.system.user_dirs import APP, NO_HOME, user_config, user_state
 from tracker_raft.support.values import decoded, rate_of, switch_of, text_of
 
 TRACKERS_ENV: Final = "P2P_TRACKERS"
@@ -164,9 +164,14 @@ class Settings:
         if self.identity == NO_IDENTITY:
             return None
         found = self.credentials()
-        if found is not None and _are_for(found, trackers):
-            return found
-        return own_clusters.operator_for(trackers)
+        if found is None or not _are_for(found, trackers):
+            return own_clusters.operator_for(trackers)
+        if self.identity is None and (listed := found.trackers()):
+            # The user's own cluster may listen on the network too.
+            unlisted = set(listed).isdisjoint(trackers)
+            beyond = [one for one in trackers if unlisted and not is_loopback(one.host)]
+            return own_clusters.operator_for(beyond) or found
+        return found
 
 
 def _are_for(found: Credentials, trackers: Sequence[Address]) -> bool:
@@ -199,6 +204,25 @@ def last_recorded() -> dict[str, Any]:
     except (OSError, ValueError, LocalError):
         return {}
     return found if isinstance(found, dict) else {}
+
+
+def record_last(value: Mapping[str, Any]) -> None:
+    """Replace the record that :func:`last_recorded` returns. Raises :class:`LocalError`."""
+    state = user_state()
+    if state is None:
+        raise LocalError(f"cannot record the cluster as the last one: {NO_HOME}")
+    path = state / LAST_NAME
+    try:
+        make_directories(state)
+        write_whole(path, json.dumps(value).encode() + b"\n")
+    except OSError as error:
+        why = error.strerror or error
+        raise LocalError(f"cannot record the cluster in {path}: {why}") from error
+
+
+def record_joined() -> None:
+    """Record that this user has joined a cluster since the last ``up``."""
+    record_last({**last_recorded(), "joined": True})
 
 
 def _last_started() -> list[str]:

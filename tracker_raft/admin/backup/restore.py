@@ -28,7 +28,7 @@ from tracker_raft.admin.backup.authorities import (
     read_authorities,
     require_matching,
 )
-from tracker_raft.cluster import identities, ports
+from tracker_raft.cluster import identities, listening, ports
 from tracker_raft.cluster.launch import check_nodes, new_name
 from tracker_raft.cluster.state import Layout, NodePlace, require_directory
 from tracker_raft.config import NODE_ID
@@ -252,7 +252,10 @@ def _places(
     places = ports.LOOPBACK.places(nodes, base_port)
     if saved is None or base_port is not None:
         return places
-    places = (*saved.places[:nodes], *places[len(saved.places) :])
+    if not saved.places:
+        return places
+    host = listening.network_host(saved.places)
+    places = listening.at_host((*saved.places[:nodes], *places[len(saved.places) :]), host)
     try:
         ports.require_free(ports.LOOPBACK, places)
     except LocalError as error:

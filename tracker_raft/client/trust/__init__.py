@@ -7,5 +7,5 @@
 * :mod:`.signed_writes` signs writes, and :mod:`.contention` repeats one that lost to another
   writer.
 * :mod:`.joining` gets a certificate, :mod:`.renewing` renews it, and :mod:`.addresses` saves the
-  addresses of the trackers beside it.
+  addresses of the trackers beside it. :mod:`.this_user` has :func:`~tracker_raft.join`.
 """

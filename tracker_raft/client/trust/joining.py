@@ -30,6 +30,7 @@ from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.connection import TrackerConnection
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.dial import ConnectionLost, PinnedTls, broken, dial
+from tracker_raft.client.transport.interruption import require_uninterrupted
 from tracker_raft.client.transport.requester import Requester
 from tracker_raft.client.trust.renewing import RENEW_S, renew_by_key
 from tracker_raft.config import Address, ClientConfig
@@ -44,7 +45,7 @@ from tracker_raft.errors import (
 )
 from tracker_raft.identity import credentials, signer_trust
 from tracker_raft.identity.credentials import Credentials, Trust
-from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.identity.join_line import ADDRESSES_MAX, JoinLine
 from tracker_raft.identity.locking import locked
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.identity.protection import offer
@@ -54,6 +55,8 @@ from tracker_raft.support.net import blocking_tls
 from tracker_raft.support.system import real_time as time
 
 JOIN_S = 20.0
+MOVED_S = 3.0
+"""The time in which trackers must answer at new addresses, for a user who has joined already."""
 PAUSE_S = 0.2
 
 
@@ -64,6 +67,8 @@ class Joined(Enum):
     ALREADY = auto()
     RENEWED = auto()
     """The certificate was renewed for the same key, and the join line was not used."""
+    MOVED = auto()
+    """The trackers have new addresses, which were saved. The join line was not used."""
     RETURNED = auto()
     """The key had lapsed, and the line admitted it again."""
     REPLACED = auto()
@@ -102,6 +107,20 @@ def ensure_joined(
             return before, how
         line = replace(line, trust=before.signer_trust)  # its owner may have changed it
         return join_cluster(line, directory, name, deadline_s=deadline_s), Joined.REPLACED
+
+
+def follow_line(line: JoinLine, own: Credentials) -> bool:
+    """Save the addresses of ``line`` if none of them is known, and its cluster answers there. The
+    trackers have moved then, and their members keep their keys. Returns whether it saved them."""
+    saved = own.trackers()
+    if not set(saved).isdisjoint(line.trackers):
+        return False
+    try:
+        _authority(line, Deadline(MOVED_S), ClientConfig())
+        own.keep_trackers(map(str, [*line.trackers, *saved][:ADDRESSES_MAX]))
+    except P2PError:  # a service may repeat an old line at every start
+        return False
+    return True
 
 
 def restore_key(line: JoinLine, own: Credentials, deadline_s: float = JOIN_S) -> Joined | None:
@@ -249,6 +268,7 @@ def _authority(line: JoinLine, deadline: Deadline, config: ClientConfig) -> byte
                 f"operator for a new line. Otherwise this is another cluster, or an attacker is "
                 f"impersonating it"
             )
+        require_uninterrupted()
         if deadline.left_s() <= PAUSE_S:
             story = "; ".join(said.values())
             raise NoTracker(

@@ -10,7 +10,7 @@ pytestmark = [pytest.mark.full, pytest.mark.cold]
 
 START = """
 import sys
-from tracker_raft.node.tracker_node import TrackerNode
+from tracker_raft import TrackerNode
 from tracker_raft.testing import placeholder
 
 def make():

@@ -22,12 +22,12 @@ from tracker_raft import (
     NoLeader,
     Removed,
     TrackerClient,
+    TrackerNode,
     Unsupported,
 )
 from tracker_raft.cluster.single_trackers import own_trackers
 from tracker_raft.identity.join_line import JoinLine
 from tracker_raft.node import tracker as composition
-from tracker_raft.node.tracker_node import TrackerNode
 from tracker_raft.settings import last_recorded
 from tracker_raft.testing import placeholder
 

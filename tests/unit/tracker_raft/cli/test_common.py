@@ -28,7 +28,7 @@ from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.issuer import Issuer
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.server.certificates import INVALID
-from tracker_raft.settings import Settings, trackers_meant
+from tracker_raft.settings import Settings, record_joined, trackers_meant
 
 
 @pytest.fixture(autouse=True)
@@ -252,7 +252,7 @@ def test_the_default_is_the_cluster_last_started_or_joined(
     assert resolve_trackers(None) == ["10.0.0.1:7000"]
     remember_cluster(up(tmp_path / "here", 8000))
     assert cluster_meant(None) == Settings(("127.0.0.1:8000",), identity="none")
-    remember_cluster(None)  # joined again
+    record_joined()
     assert cluster_meant(None) == Settings(("10.0.0.1:7000",))
     assert last_cluster() == tmp_path / "here"  # 'down' still finds it
     assert [*map(str, trackers_meant(None, Settings()))] == ["10.0.0.1:7000"]
