@@ -11,7 +11,8 @@ from tracker_raft.cli.program import Commands, Program, Task
 
 _ROWS: Final = (
     (Task.FILES, "peer.cli.push", "push"),
-    (Task.FILES, "peer.cli.transfer", "share get"),
+    (Task.FILES, "peer.cli.share", "share"),
+    (Task.FILES, "peer.cli.transfer", "get"),
     (Task.FILES, "peer.cli.path", "path"),
     (Task.FILES, "peer.cli.follow", "follow"),
     (Task.FILES, "peer.cli.origins", "publish"),

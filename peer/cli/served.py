@@ -5,12 +5,17 @@ from __future__ import annotations
 import threading
 from contextlib import suppress
 
-from tracker_raft.errors import LocalError
+from peer.node import Peer
+from tracker_raft.client.shortfalls import unserved
+from tracker_raft.errors import LocalError, P2PError
+from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.support.output.printing import echo
 
 LINGER_S = 2.0
 """A share without contents refuses peers for this long before it ends. That exceeds the interval at
 which a fetch asks the trackers (``PeerLimits.ask_interval_s``), so by then no peer connects."""
+LEAVING_S = 0.5
+"""The time limit for asking the trackers whether other peers have a copy, when ``share`` stops."""
 
 
 class ServedContents:
@@ -52,4 +57,19 @@ class ServedContents:
             f"the files are no longer served: {self._reasons[-1]}. Run 'share --replace' to "
             f"publish "
             f"them as a new version"
+        )
+
+
+def warn_of_only_copies(peer: Peer, records: list[FileRecord]) -> None:
+    contents = (one.content for one in records)
+    try:
+        alone = unserved(peer.trackers, contents, besides=peer.id, deadline_s=LEAVING_S)
+    except P2PError:
+        return  # trackers that do not answer must not delay the end
+    if names := [one.versioned for one in records if one.content in alone]:
+        more = f" and {len(names) - 1} more" if len(names) > 1 else ""
+        echo(
+            f"warning: this was the only copy of {names[0]}{more}, which nobody can fetch now. "
+            f"Use 'p2p-cluster push' to leave copies with agents",
+            err=True,
         )

@@ -417,8 +417,8 @@ def test_rm_warns_of_tags_and_placements(cluster, client):
 
 
 PATIENT_AT_THE_END = """
-import peer.__main__, peer.cli.transfer
-peer.cli.transfer.LEAVING_S = 60
+import peer.__main__, peer.cli.served
+peer.cli.served.LEAVING_S = 60
 peer.__main__.main()
 """
 

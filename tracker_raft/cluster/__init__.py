@@ -18,6 +18,7 @@ Modules, in reading order
 3. :mod:`.process` starts, finds and signals the processes. :mod:`.ports` decides where they listen,
    :mod:`.state` keeps the cluster's files, and :mod:`.identities` makes its certificates.
    :mod:`.import_path` lets the processes import the same libraries as their starter.
+   :mod:`.listening` opens their ports for clients to other machines.
 4. :mod:`.status` asks the nodes for their status, and summarises it.
 
 Three helpers stand beside them:
