@@ -90,6 +90,8 @@ class Refused(P2PError):
 
 
 class BadRequest(Refused):
+    """The request is malformed, or a value is out of range."""
+
     code = "bad_request"
 
 
@@ -101,26 +103,38 @@ class BadArgument(BadRequest, TypeError, ValueError, AttributeError):
 
 
 class UnknownOperation(BadRequest):
+    """The tracker does not know the operation, usually because its release is older."""
+
     code = "unknown_op"
 
 
 class TooLarge(BadRequest):
+    """A message or one of its fields is over its limit."""
+
     code = "too_large"
 
 
 class Unsupported(BadRequest):
+    """The cluster does not support the feature or the version of the protocol."""
+
     code = "unsupported"
 
 
 class Forbidden(Refused):
+    """The caller lacks a valid certificate or the role."""
+
     code = "forbidden"
 
 
 class NotFound(Refused):
+    """The name, version, content or lease does not exist."""
+
     code = "not_found"
 
 
 class Conflict(Refused):
+    """The request contradicts the state, as when a name already has other files."""
+
     code = "conflict"
 
 
@@ -132,6 +146,8 @@ class Outdated(Conflict):
 
 
 class LimitReached(Refused):
+    """A table of the trackers is full, or a quota is used up."""
+
     code = "limit_reached"
 
 
@@ -180,19 +196,27 @@ class Unavailable(P2PError):
 
 
 class Busy(Unavailable):
+    """The tracker is overloaded, or all sources of a fetch stayed busy."""
+
     code = "busy"
 
 
 class NoLeader(Unavailable):
+    """The tracker can reach no leader."""
+
     code = "no_leader"
 
 
 class ShuttingDown(Unavailable):
+    """The tracker is stopping."""
+
     code = "shutting_down"
     is_traced = False  # nothing to explain, and every client of a tracker gets it
 
 
 class NoTracker(Unavailable):
+    """No tracker answered."""
+
     code = "no_tracker"
 
 

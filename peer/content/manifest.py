@@ -50,6 +50,8 @@ _KEYS = ("format", "kind", "piece_bytes", "files", "directories", "links")
 
 
 class Kind(StrEnum):
+    """Whether a version is one file or a directory."""
+
     FILE = "file"
     TREE = "tree"
 

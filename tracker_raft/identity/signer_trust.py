@@ -16,6 +16,8 @@ FILE_NAME: Final = "trust.txt"
 
 
 class SignerTrust(StrEnum):
+    """Whose signatures a host accepts."""
+
     PINNED = "pinned"
     """The host accepts the first signer of each name, and the keys that its user has admitted."""
     CLUSTER = "cluster"

@@ -61,6 +61,8 @@ class FetchState(StrEnum):
 
 
 class AgentState(StrEnum):
+    """Whether an agent still has its lease."""
+
     LIVE = "live"
     GONE = "gone"
     """The agent's lease has ended."""

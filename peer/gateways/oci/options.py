@@ -13,6 +13,8 @@ DEFAULT_BIND: Final = Address("127.0.0.1", 7183)
 
 @dataclass(frozen=True, slots=True)
 class OciOptions:
+    """The settings of an agent's mirror for container images."""
+
     bind: Address = DEFAULT_BIND
     shared: Sequence[str] = ()
     """The repositories whose private layers hosts exchange, each given as ``HOST/PREFIX``."""
