@@ -16,7 +16,6 @@ import secrets
 import threading
 from collections.abc import Callable, Collection, Sequence
 from contextlib import closing, nullcontext
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, NoReturn, Self
 
@@ -45,6 +44,7 @@ from peer.transfer.announce.file_monitor import INTERVAL_S
 from peer.transfer.announce.lease import LEASE_S
 from peer.transfer.announce.other_seeders import COPIES_POLL_S, await_copies
 from peer.transfer.announce.publishing import (
+    Holding,
     Shared,
     publish_each,
     publish_one,
@@ -300,6 +300,8 @@ class Peer:
         exclude: str | Sequence[str] = (),
         progress: scan.HashProgress | None = None,
         on_withdrawn: Callable[[str], object] | None = None,
+        watch: bool = False,
+        on_published: Callable[[FileRecord], object] | None = None,
     ) -> Shared:
         """Publish a file or directory, and serve it until this peer closes.
 
@@ -320,14 +322,18 @@ class Peer:
             exclude: Leave out the matching files, in addition to those that ``.p2pignore`` names.
             progress: Receives the number of hashed bytes and the total.
             on_withdrawn: Receives the reason, in another thread, when a served file has changed and
-                this peer has stopped serving it.
+                this peer has stopped serving it. With ``watch``, only when the share has ended.
+            watch: Publish a new version whenever edits have settled, without the swap and lock
+                files of editors. The share ends if somebody else changes or places the name.
+            on_published: With ``watch``, receives each later version, in another thread.
 
         Returns:
             A :class:`Shared`. Its ``close()`` stops serving these files.
 
         Raises:
             BadRequest: An argument is invalid.
-            Conflict: The name has other files, and ``replace`` is not set.
+            Conflict: The name has other files, and ``replace`` is not set. Or ``watch`` is set, and
+                the name was pushed or placed.
             LocalError: The files cannot be read, or the peer cannot listen.
             Unavailable: No tracker answered, or the cluster has no leader.
             OutcomeUnknown: The reply was lost, so the change may have happened.
@@ -338,6 +344,12 @@ class Peer:
             ...     one.wait_for_copies(shared.content, 1, deadline_s="1s")
         """
         name = check_new_name(scan.share_name(path)) if name is None else reference_of(name)
+        if watch:
+            from peer.transfer.watching.watcher import Watcher  # most shares watch nothing
+
+            watcher = Watcher(self, self._service, name, tag, meta, on_withdrawn, on_published)
+            selection = Selection(include, exclude)
+            return watcher.start(path, follow_links, selection, replace, rehash, progress)
         version = version_meant(self.trackers, name)
         if meta:
             self.trackers.require_meta(meta)
@@ -357,7 +369,7 @@ class Peer:
             meta=meta,
             holder=holder,
         )
-        return Shared(record, Path(path), address, partial(self._service.release, holder=holder))
+        return Shared(record, Path(path), address, Holding(self._service, holder))
 
     def share_each(
         self,
@@ -425,9 +437,8 @@ class Peer:
             holder=holder,
         )
         inside = [Path(directory, record.name.removeprefix(prefix)) for record in records]
-        release = self._service.release
         return [
-            Shared(record, place, address, partial(release, holder=(holder, record.name)))
+            Shared(record, place, address, Holding(self._service, (holder, record.name)))
             for record, place in zip(records, inside, strict=True)
         ]
 

@@ -84,6 +84,7 @@ def share(
     rehash: bool = False,
     include: str | Sequence[str] = (),
     exclude: str | Sequence[str] = (),
+    watch: bool = False,
     **own: Unpack[PeerSettings],
 ) -> Iterator[Shared]:
     """Publish a file or directory, and serve it while the ``with`` block runs.
@@ -104,6 +105,8 @@ def share(
         include: Take only the matching files of a directory. One pattern or a list, such as
             ``"*.json"``.
         exclude: Leave out the matching files, in addition to those that ``.p2pignore`` names.
+        watch: Publish a new version whenever edits have settled, without the swap and lock files
+            of editors. The share ends if somebody else changes or places the name.
         **own: Settings of the :class:`Peer`: ``trackers``, ``settings``, ``identity``, ``bind``,
             ``advertise``, ``insecure``, ``zone``, ``up_bytes_s``, ``down_bytes_s``, ``pieces``,
             ``agent`` and ``origins``. The environment and ``p2p.toml`` supply the rest.
@@ -133,6 +136,7 @@ def share(
             rehash=rehash,
             include=include,
             exclude=exclude,
+            watch=watch,
         )
 
 

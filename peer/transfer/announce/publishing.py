@@ -6,10 +6,10 @@ is withdrawn.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterator, Mapping
+from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import field, replace
 from pathlib import Path
-from typing import Any, Self
+from typing import Any, Protocol, Self
 
 from peer.content.manifest import Kind, Manifest, content_id, piece_bytes_for
 from peer.files.scan import Scanned, scan
@@ -18,7 +18,7 @@ from peer.trackers import Trackers
 from peer.transfer.announce.service import SharingService, Withdrawn
 from peer.transfer.protocol.replies import checked_record
 from tracker_raft.config import Address
-from tracker_raft.errors import BadRequest, Conflict, P2PError
+from tracker_raft.errors import BadRequest, Conflict, NotFound, P2PError
 from tracker_raft.protocol.commands import (
     ContentId,
     FileRecord,
@@ -50,16 +50,38 @@ class _SharedContent(ContentId):
         return text == self.hex()
 
 
+class Holder(Protocol):
+    """What serves the content of a :class:`Shared`."""
+
+    def holds(self, content: bytes) -> bool: ...
+    def release(self, content: bytes) -> None: ...
+
+
+@dataclass(frozen=True, slots=True)
+class Holding:
+    """One holder of a :class:`SharingService`."""
+
+    service: SharingService
+    holder: Hashable
+
+    def holds(self, content: bytes) -> bool:
+        return self.service.holds(content, self.holder)
+
+    def release(self, content: bytes) -> None:
+        self.service.release(content, self.holder)
+
+
 @dataclass(frozen=True, slots=True)
 class Shared(AsyncClosing):
     """A content that is served and published. :meth:`close` withdraws it. Also a context
     manager. Under asyncio, use ``aclose`` or ``async with``."""
 
     record: FileRecord
+    """The version that was shared. With ``watch``, it is the one that was published last."""
     path: Path
     address: Address
     """The address to which other peers connect to fetch the content."""
-    _withdraw: Callable[[bytes], object] = field(repr=False, compare=False, default=lambda _: None)
+    _holder: Holder | None = field(repr=False, compare=False, default=None)
 
     @property
     def name(self) -> str:
@@ -80,10 +102,17 @@ class Shared(AsyncClosing):
         """The metadata of the version, as text."""
         return self.record.meta
 
+    @property
+    def is_serving(self) -> bool:
+        """Whether this share goes on. It ends when it or its peer is closed, or a file changes.
+        With ``watch`` it outlasts changes, and ends when somebody else takes the name."""
+        return self._holder is not None and self._holder.holds(self.record.content)
+
     def close(self) -> None:
         """End this share. The name stays published, and every other share of the peer stays served,
         even one with equal bytes. It is idempotent."""
-        self._withdraw(self.record.content)
+        if self._holder is not None:
+            self._holder.release(self.record.content)
 
     def to_dict(self) -> dict[str, Any]:
         """Return the share as plain values that ``json.dumps`` accepts."""
@@ -101,7 +130,7 @@ class Shared(AsyncClosing):
 
     def __reduce__(self) -> tuple[Any, ...]:
         # In another process there is nothing to close.
-        return type(self), (self.record, self.path, self.address)
+        return Shared, (self.record, self.path, self.address)
 
     def __enter__(self) -> Self:
         return self
@@ -120,7 +149,15 @@ def version_meant(trackers: Trackers, name: str) -> FileRecord | None:
         check_new_name(name)
         return None
     split_reference(name)
-    return checked_record(trackers.lookup(name), name)
+    try:
+        return checked_record(trackers.lookup(name), name)
+    except NotFound as error:
+        error.message += (
+            f"; nothing was shared. The '@' in {name!r} selects a version or tag that must exist. "
+            f"For a new name, leave the '@' out or replace it"
+        )
+        error.args = (error.message,)
+        raise
 
 
 def check_holds(version: FileRecord, scanned: Scanned) -> None:

@@ -340,6 +340,19 @@ class SharingService:
                 running.lease.join(content.id, complete=content.complete)
             yield
 
+    def holds(self, content: bytes, holder: Hashable) -> bool:
+        """Whether this process serves a content for ``holder``."""
+        return self.is_open and holder in self._holds.get(content, ())
+
+    @property
+    def is_open(self) -> bool:
+        """Whether this process can still serve: it has not closed, and is no forked child."""
+        return not self._closed and not self.is_inherited
+
+    def child_scope(self) -> Scope:
+        """Return a scope for tasks that end with this service at the latest."""
+        return self._scope.child()
+
     def release(self, content: bytes, holder: Hashable) -> None:
         """End the hold of ``holder``, and stop serving the content if that was the last one. It is
         idempotent. In a forked process it ends nothing of the parent."""
