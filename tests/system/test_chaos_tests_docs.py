@@ -67,8 +67,8 @@ def test_the_report_and_the_picture_are_those_of_the_command(
 
 @pytest.mark.full
 @pytest.mark.seconds(120)
-def test_the_example_with_agents_passes(tmp_path: Path) -> None:
-    (example,) = blocks("py")
-    imports = "import pytest\nimport peer\nfrom tracker_raft.testing import rot_store\n"
-    (tmp_path / "test_rot.py").write_text(imports + example, encoding="utf-8")
-    assert "1 passed" in run_pytest(cwd=tmp_path)
+def test_the_examples_with_asyncio_users_and_agents_pass(tmp_path: Path) -> None:
+    imports = "import pytest\nimport peer\nfrom tracker_raft import Forbidden\n"
+    imports += "from tracker_raft.testing import rot_store\n"
+    (tmp_path / "test_more.py").write_text("\n".join([imports, *blocks("py")]), encoding="utf-8")
+    assert "3 passed" in run_pytest(cwd=tmp_path)

@@ -32,6 +32,7 @@ from tracker_raft.testing.emptying import start_empty
 from tracker_raft.testing.isolation import Isolation, follow_members
 from tracker_raft.testing.namespaces import NamespaceNetwork
 from tracker_raft.testing.network import Network, ProxyNetwork
+from tracker_raft.testing.reserved_ports import ReservedPorts
 from tracker_raft.testing.switches import UNDISTURBED, Switches, path_of
 from tracker_raft.testing.users import Users
 
@@ -173,6 +174,8 @@ class ChaosCluster(Cluster):
 
     def _members_changed(self) -> None:
         follow_members(self)
+        if isinstance(hosts := self.network.hosts, ReservedPorts):
+            hosts.keep_only(self.layout.nodes)
 
     # -- other users ------------------------------------------------------------------------------
 

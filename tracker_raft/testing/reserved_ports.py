@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import random
 import socket
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import ExitStack
 
 from tracker_raft.cluster.ports import HOST, Loopback
@@ -28,7 +28,7 @@ class ReservedPorts(Loopback):
     """
 
     def __init__(self) -> None:
-        self._held = ExitStack()
+        self._held: dict[Address, ExitStack] = {}
 
     def places(self, nodes: int, base_port: int | None = None) -> tuple[NodePlace, ...]:
         """Return free addresses for the nodes n1, n2 and so on, and reserve them. Raises
@@ -62,13 +62,19 @@ class ReservedPorts(Loopback):
                 except OSError:
                     continue
                 if not self.busy([NodePlace("", address, address)]):
-                    self._held.enter_context(attempt.pop_all())
+                    self._held[address] = attempt.pop_all()
                     return address
         return None
 
+    def keep_only(self, places: Iterable[NodePlace]) -> None:
+        """End the reservations of all nodes but those at ``places``."""
+        kept = {address for place in places for address in (place.endpoint, place.raft)}
+        for address in self._held.keys() - kept:
+            self._held.pop(address).close()
+
     def close(self) -> None:
-        """End the reservations. A second call does nothing."""
-        self._held.close()
+        """End all reservations. A second call does nothing."""
+        self.keep_only(())
 
 
 def _candidates(ports: range) -> Iterator[int]:

@@ -120,7 +120,7 @@ def test_no_two_clusters_get_the_same_port(monkeypatch):
                     taken += place.endpoint.port, place.raft.port
         assert len(taken) == len(set(taken)) > 2
         with socket.create_server(("127.0.0.1", taken[1])):  # the tracker itself can listen
-            first.close()
+            first.keep_only([])
             assert second.places(1)
     finally:
         first.close()
