@@ -11,6 +11,7 @@ from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.support.output.printing import echo
 
+CURE = "Run 'share --replace' to publish them as a new version, with --watch for later edits too"
 LINGER_S = 2.0
 """A share without contents refuses peers for this long before it ends. That exceeds the interval at
 which a fetch asks the trackers (``PeerLimits.ask_interval_s``), so by then no peer connects."""
@@ -25,7 +26,8 @@ class ServedContents:
     of it gets a definite refusal, which a closed port is not.
     """
 
-    def __init__(self, count: int = 1) -> None:
+    def __init__(self, count: int = 1, cure: str = CURE) -> None:
+        self._cure = cure
         self._ended = threading.Event()
         self._never = threading.Event()
         self._reasons = list[str]()
@@ -53,11 +55,7 @@ class ServedContents:
             return False
         with suppress(KeyboardInterrupt):
             self._never.wait(LINGER_S)
-        raise LocalError(
-            f"the files are no longer served: {self._reasons[-1]}. Run 'share --replace' to "
-            f"publish "
-            f"them as a new version"
-        )
+        raise LocalError(f"the files are no longer served: {self._reasons[-1]}. {self._cure}")
 
 
 def warn_of_only_copies(peer: Peer, records: list[FileRecord]) -> None:

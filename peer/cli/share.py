@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import nullcontext
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -26,6 +27,7 @@ from peer.files.scan import share_name
 from peer.files.selection import Selection
 from peer.files.shareable import check_each
 from peer.transfer.announce.publishing import Shared
+from peer.transfer.watching.own_name import NotWatchable
 from tracker_raft.cli.common import (
     emit_json,
     given_path,
@@ -35,12 +37,17 @@ from tracker_raft.cli.common import (
 from tracker_raft.cli.selection import trackers_option
 from tracker_raft.client.trust.decision import KEY_CHARS_MIN
 from tracker_raft.errors import Conflict
-from tracker_raft.protocol.commands import BATCH_FILES_MAX, check_tag
+from tracker_raft.protocol.commands import BATCH_FILES_MAX, FileRecord, check_tag
 from tracker_raft.protocol.meta import Metadata
 from tracker_raft.protocol.signatures import Signature
 from tracker_raft.support.output.printing import echo
 from tracker_raft.support.output.units import size
 from tracker_raft.support.system.stopping import stopped_by_signals
+
+WATCH_CURE = (
+    "Your files are unchanged. Share them under another name, or look at the name with "
+    "'p2p-cluster ls' before you take it back with --replace"
+)
 
 
 @click.command(
@@ -51,11 +58,13 @@ from tracker_raft.support.system.stopping import stopped_by_signals
     Use 'share' to hand files over now, without agents. Use 'push' if the files must stay available
     after this command ends, and 'publish' if they are already at a URL.
 
-    If a file changes, the command stops serving it. It fails when nothing is left to serve.
+    If a file changes, the command stops serving it. It fails when nothing is left to serve. With
+    --watch, it publishes a new version instead.
 
     \b
     Examples:
       p2p-cluster share model.bin --name models/a
+      p2p-cluster share ./reports --name team/reports --watch
       p2p-cluster share ./dataset --listen 0.0.0.0:7100 --advertise 10.0.0.5 --insecure
       p2p-cluster share ./project --exclude .venv --dry-run
       p2p-cluster share release.tar --copies 3
@@ -72,6 +81,12 @@ from tracker_raft.support.system.stopping import stopped_by_signals
     "version again, if PATH has the same files.",
 )
 @click.option("--replace", is_flag=True, help="Publish a new version if NAME already exists.")
+@click.option(
+    "--watch",
+    is_flag=True,
+    help="Publish a new version whenever edits have settled. Leaves out the swap and lock files "
+    "of editors, refuses pushed or placed names, and fails once somebody else publishes NAME.",
+)
 @click.option(
     "--tag", metavar="TAG", callback=checked(check_tag), help="Move this tag to the version."
 )
@@ -108,6 +123,7 @@ def share(
     each: bool,
     prefix: str,
     replace: bool,
+    watch: bool,
     tag: str | None,
     meta: Metadata,
     follow_links: bool,
@@ -123,14 +139,23 @@ def share(
     _check_each(path, name, each, prefix, copies)
     if each and tag is not None:
         raise click.UsageError("--each publishes many files; --tag is for a single one")
+    if watch and (each or copies is not None):
+        raise click.UsageError(f"--watch and {'--each' if each else '--copies'} cannot be combined")
     if dry_run:
-        listing = list_path(path, follow_links, Selection(include, exclude))
+        selection = Selection(include, exclude)
+        if watch:
+            from peer.transfer.watching.watcher import watched_selection  # few commands need it
+
+            selection = watched_selection(path, selection)
+        listing = list_path(path, follow_links, selection)
         if each:
             check_each(prefix, listing.kind, listing.files, listing.links)
             listing.directories.clear()
         print_listing(listing, as_json, prefix)
         return
     served = ServedContents(BATCH_FILES_MAX + 1)  # until the number of shared files is known
+    if watch:
+        served = ServedContents(cure=WATCH_CURE)
     with stopped_by_signals(), make_peer(trackers, **settings) as peer:
         with (
             announcing_dropped(peer.client, name or share_name(path))
@@ -150,13 +175,15 @@ def share(
                 ),
                 "on_withdrawn": served.withdrawn,
             }
+            if watch:
+                options |= {"watch": True, "on_published": partial(_print_version, as_json)}
             try:
                 if each:
                     shared = peer.share_each(path, prefix, **options)
                 else:
                     shared = [peer.share(path, name, tag=tag, **options)]
             except Conflict as error:
-                if name is not None and "@" in name:
+                if (name is not None and "@" in name) or isinstance(error, NotWatchable):
                     raise
                 # The message of the tracker is for every client; this command can name its option.
                 raise Conflict(f"{error} (share --replace)") from error
@@ -164,7 +191,7 @@ def share(
             announce_retention(peer.client, [one.record for one in shared])
         served.expect(len(shared))
         try:
-            _print_shared(shared, peer.id, as_json, each=each)
+            _print_shared(shared, peer.id, as_json, each=each, watch=watch)
             if copies is None:
                 served.wait()
             else:
@@ -192,7 +219,9 @@ def _check_each(path: Path, name: str | None, each: bool, prefix: str, copies: i
         )
 
 
-def _print_shared(all_shared: list[Shared], peer: str, as_json: bool, *, each: bool) -> None:
+def _print_shared(
+    all_shared: list[Shared], peer: str, as_json: bool, *, each: bool, watch: bool
+) -> None:
     for shared in all_shared:
         if as_json:
             place = {"path": shared.path, "address": shared.address, "peer": peer}
@@ -208,7 +237,14 @@ def _print_shared(all_shared: list[Shared], peer: str, as_json: bool, *, each: b
     if as_json:
         return
     echo(f"address  {all_shared[0].address}")
-    echo("serving; Ctrl-C stops")
+    echo(f"serving{', and watching for edits' if watch else ''}; Ctrl-C stops")
+
+
+def _print_version(as_json: bool, record: FileRecord) -> None:
+    if as_json:
+        emit_json({"event": "published", **record.to_dict()})
+    else:
+        echo(f"published {record.versioned}, {size(record.size)}")
 
 
 def _print_copies(copies: int, as_json: bool) -> None:

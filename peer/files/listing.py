@@ -107,6 +107,8 @@ class Listing:
     directories: list[str] = field(default_factory=list)
     """The paths of the empty directories."""
     links: list[Symlink] = field(default_factory=list)
+    entered: list[str] = field(default_factory=list)
+    """The directories that were read, by their paths on this machine."""
     left_out: int = 0
     """The number of entries that are not selected. A directory counts once."""
     incomplete: list[str] = field(default_factory=list)
@@ -220,6 +222,7 @@ def _read(found: Listing, directory: _Directory) -> Iterator[_Directory]:
         ignore_files = (IgnoreFile(f"{place}/{IGNORE_FILE}", inside), *ignore_files)
     filters = selection if selection and (ignore_files or selection.has_patterns) else None
     empty = True
+    found.entered.append(place)
     with os.scandir(place) as entries:
         for entry in entries:
             if entry.name in mistakes.SIGNS:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -164,3 +165,9 @@ def _record_of(file: NewFile, version: object, meta: Meta, about: dict[str, Any]
         key: about[key] for key in ("published_ms", "publisher") if key in about
     }
     return FileRecord.from_wire({**file._asdict(), "version": version, "meta": meta, **said})
+
+
+def publish_after(client: PublishingCalls, operation: commands.Publish, newest: int) -> Published:
+    """Run ``operation`` only while ``newest`` is the name's newest version, or else raise
+    :class:`Conflict`. It needs cluster version 7."""
+    return client._publish(dataclasses.replace(operation, expected_newest=newest), None)

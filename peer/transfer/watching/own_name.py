@@ -1,0 +1,113 @@
+"""Publishes the next version of a watched name, unless the name has become somebody else's.
+
+Each version makes retention drop an old one, and a watched share publishes without being asked. So
+it builds only on its own last version, which the trackers check in the write itself. It stays away
+from names that agents keep, because an edit would then release to a fleet, or cost it a version.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Any
+
+from peer.files.shared_files import Content
+from tracker_raft.client import TrackerClient
+from tracker_raft.client.calls.publishing import publish_after
+from tracker_raft.client.features import Feature, supports
+from tracker_raft.errors import Conflict, NotFound, Unsupported
+from tracker_raft.protocol import commands
+from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.meta import checked_meta, meta_text
+
+
+class NotWatchable(Conflict):
+    """The name cannot be watched, and ``replace`` would not help."""
+
+
+class NameLost(Conflict):
+    """Somebody else has changed the name, so the share must end."""
+
+
+def require_free(client: TrackerClient, name: str) -> None:
+    """Raise :class:`Conflict` if ``name`` is pushed or placed, and :class:`Unsupported` if the
+    trackers cannot guard a write."""
+    if not supports(client, Feature.META):
+        raise Unsupported(
+            "watching needs cluster version 7, or it could replace another's version; nothing was "
+            "shared. Upgrade the trackers, or share without watching"
+        )
+    if why := _why_kept(client, name):
+        raise NotWatchable(f"{why}; nothing was shared. Watch the files under another name")
+
+
+def _why_kept(client: TrackerClient, name: str) -> str:
+    for placement in client.placements(name):
+        if placement.name.partition("@")[0] == name:
+            return f"{placement.name} is placed on hosts, so each edit could change what they run"
+    versions: tuple[FileRecord, ...] = ()
+    with suppress(NotFound):
+        versions = tuple(client.versions(name))
+    for one in reversed(versions):
+        with suppress(NotFound):
+            if client.copies(one.versioned).wanted:
+                return f"{one.versioned} was pushed, and new versions would make agents drop it"
+    return ""
+
+
+class OwnName:
+    """The name of a watched share. ``record`` is the version that it has published last."""
+
+    def __init__(
+        self,
+        client: TrackerClient,
+        record: FileRecord,
+        tag: str | None,
+        meta: Mapping[str, Any] | None,
+    ) -> None:
+        self.record = record
+        self._client = client
+        self._tag, self._tagged = tag, record.version
+        self._meta = meta_text(checked_meta(meta)) if meta else ""
+        self._sent: set[bytes] = set()
+        """The contents of the writes whose outcome is unknown. At most one of them can happen."""
+
+    def check(self, deadline_s: float | None = None) -> None:
+        """Raise :class:`NameLost` unless the newest version is this share's. Errors of the trackers
+        pass through."""
+        own = self.record
+        try:
+            newest = self._client.lookup(own.name, deadline_s=deadline_s)
+        except NotFound:
+            raise NameLost(f"somebody has removed {own.name}") from None
+        if newest.version > own.version and newest.content in self._sent:
+            self._published(newest)
+        elif newest.version < own.version:
+            raise NameLost(f"{own.versioned} was removed, so {newest.versioned} is the newest")
+        elif (newest.version, newest.content) != (own.version, own.content):
+            raise NameLost(f"{newest.publisher or 'somebody'} has published {newest.versioned}")
+
+    def publish(self, content: Content) -> None:
+        """Make ``content`` the newest version, and move the tag to it. After an error of the
+        trackers, the same call continues. Raises :class:`NameLost`."""
+        self.check()
+        name, manifest = self.record.name, content.manifest
+        is_new = content.id != self.record.content
+        is_untagged = self._tagged != self.record.version and self._tag is not None
+        if (is_new or is_untagged) and (why := _why_kept(self._client, name)):
+            raise NameLost(why)
+        if is_new:
+            self._sent.add(content.id)
+            operation = commands.Publish(
+                *(name, content.id, manifest.size, len(content.encoded), manifest.piece_bytes),
+                replace=True,
+                meta=self._meta,
+            )
+            self._published(publish_after(self._client, operation, self.record.version).file)
+        if self._tag is not None and self._tagged != self.record.version:
+            self._client.tag(name, self._tag, self.record.version)
+            self._tagged = self.record.version
+
+    def _published(self, record: FileRecord) -> None:
+        self.record = record
+        self._sent.clear()

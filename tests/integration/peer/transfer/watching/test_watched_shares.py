@@ -1,0 +1,215 @@
+"""A share that watches its path, with a real tracker."""
+
+import asyncio
+import os
+import shutil
+from queue import SimpleQueue
+
+import pytest
+from waiting import LIMIT_S, wait_until
+
+import peer
+from peer.transfer.watching import own_name, settling, watcher
+from tracker_raft import BadRequest, Conflict, OutcomeUnknown, TrackerClient
+from tracker_raft.support.system.directory_watch import DirectoryWatch
+from tracker_raft.support.system.inotify import Inotify
+from tracker_raft.testing import kill, placeholder
+
+pytestmark = [pytest.mark.full, pytest.mark.tracker_cluster(nodes=1)]
+NEVER = 10**6
+
+
+@pytest.fixture(autouse=True)
+def _short_waits(monkeypatch):
+    """Only a notification makes the share look, unless a test says otherwise."""
+    for name in ("QUIET_S", "AFTER_DELETION_S"):
+        monkeypatch.setattr(settling, name, 0.05)
+    for name, value in {"AFTER_EVENT": (0.01, 0), "UNNOTIFIED": (0.05, 0)}.items():
+        monkeypatch.setattr(watcher, name, value)
+    monkeypatch.setattr(watcher, "NOTIFIED", (NEVER, 0))
+    monkeypatch.setattr(watcher, "NAME_S", NEVER)
+    monkeypatch.setattr(watcher, "RETRY_S", (0.05, 0.05))
+
+
+@pytest.fixture
+def docs(tmp_path):
+    (tmp_path / "docs/sub").mkdir(parents=True)
+    (tmp_path / "docs/sub/report").write_text("one")
+    return tmp_path / "docs"
+
+
+@pytest.fixture
+def ann(tracker_cluster):
+    with peer.Peer(watch_s=0.05) as one:
+        yield one
+
+
+def save(path, text):
+    """Save as an editor does. The new file is made outside, so that no test publishes it."""
+    new = next(one for one in path.parents if one.name == "docs").with_name("saved")
+    new.write_text(text)
+    new.replace(path)
+
+
+def files(ann, reference="docs"):
+    return {one.path for one in ann.list_files(reference).files}
+
+
+def test_each_save_makes_a_version_that_others_fetch(ann, docs, tmp_path):
+    published = SimpleQueue()
+    options = {"exclude": "*.log", "tag": "live", "meta": {"by": "ann"}}
+    shared = ann.share(docs, watch=True, on_published=published.put, **options)
+    shares = {shared}
+    for name in ("build.log", "sub/.report.swp"):
+        (docs / name).write_text("no part of a version")
+    save(docs / "sub/report", "two")
+    assert published.get(timeout=LIMIT_S).version == shared.version == 2
+    copy = peer.fetch("docs@live", tmp_path / "copy")
+    assert (copy.version, copy.meta, files(ann)) == (2, {"by": "ann"}, {"sub/report"})
+    assert (copy.path / "sub/report").read_text() == "two"
+
+    (docs / "new/deep").mkdir(parents=True)
+    save(docs / "new/deep/a", "a")
+    wait_until(lambda: files(ann) == {"sub/report", "new/deep/a"}, "the new directory")
+    save(docs / ".p2pignore", "new\n")
+    wait_until(lambda: files(ann) == {"sub/report", ".p2pignore"}, "the new exclusion")
+    assert shared in shares and shared.is_serving
+    shared.close()
+    assert not shared.is_serving and not ann._service.contents
+
+
+def test_a_single_file_is_watched_without_notifications_too(ann, docs, monkeypatch):
+    monkeypatch.setattr(Inotify, "add", lambda *_: -1)
+    shared = ann.share(docs / "sub/report", watch=True)
+    save(docs / "sub/report", "longer")
+    wait_until(lambda: shared.record.size == 6, "the new version")
+
+
+@pytest.mark.parametrize("how", ["moved", "emptied"])
+def test_a_vanished_folder_is_not_published_and_is_served_again(ann, docs, caplog, how):
+    shared = ann.share(docs, watch=True)
+    docs.rename(away := docs.with_name("away"))
+    if how == "emptied":
+        docs.mkdir()
+    wait_until(lambda: "waits until" in caplog.text, "the warning")
+    wait_until(lambda: not ann.client.peers("docs").total, "the withdrawal")
+    assert shared.is_serving
+    away.rename(docs)
+    wait_until(lambda: ann.client.peers("docs").total, "the folder is served again")
+    assert ann.client.lookup("docs").version == 1
+
+    shared.close()
+    shutil.rmtree(docs / "sub")
+    with pytest.raises(Conflict, match="disk is mounted"):
+        ann.share(docs, watch=True, replace=True)
+
+
+def test_an_edit_during_an_outage_is_published_afterwards(tracker_cluster, docs, caplog):
+    with TrackerClient(deadline_s=LIMIT_S) as client, peer.Peer(client=client) as ann:
+        shared = ann.share(docs, watch=True)
+        client.config = type(client.config)(deadline_s=0.2)
+        with kill(tracker_cluster, "all"):
+            save(docs / "sub/report", "two")
+            wait_until(lambda: "not published yet" in caplog.text, "the warning")
+            client.config = type(client.config)(deadline_s=LIMIT_S)
+        wait_until(lambda: shared.version == 2, "the new version")
+
+
+def test_a_write_whose_reply_was_lost_is_not_taken_for_anothers(ann, docs, monkeypatch):
+    def without_reply(*arguments):
+        publish_after(*arguments)
+        raise OutcomeUnknown("lost")
+
+    publish_after = own_name.publish_after
+    monkeypatch.setattr(own_name, "publish_after", without_reply)
+    shared = ann.share(docs, watch=True, tag="live")
+    save(docs / "sub/report", "two")
+    wait_until(lambda: ann.client.lookup("docs@live").version == 2, "the tag")
+    assert shared.is_serving and len(ann.client.versions("docs")) == 2
+
+
+def publishes(client):
+    client.publish("docs", replace=True, **placeholder("theirs"))
+
+
+@pytest.mark.parametrize(
+    ("other", "reason"),
+    [
+        (publishes, "has published docs@v2"),
+        (lambda client: client.remove("docs"), "has removed docs"),
+        (lambda client: client.place("docs"), "is placed"),
+        (lambda client: client.keep("docs"), "was pushed"),
+    ],
+)
+def test_it_ends_when_another_takes_the_name_just_before_its_write(
+    ann, docs, monkeypatch, other, reason
+):
+    def late(name, *arguments):
+        check(name, *arguments)
+        monkeypatch.setattr(own_name.OwnName, "check", check)
+        other(ann.client)
+
+    check, ended = own_name.OwnName.check, SimpleQueue()
+    monkeypatch.setattr(own_name.OwnName, "check", late)
+    shared = ann.share(docs, watch=True, on_withdrawn=ended.put)
+    save(docs / "sub/report", "a text of 18 bytes")
+    assert reason in ended.get(timeout=LIMIT_S)
+    assert not shared.is_serving and not ann._service.contents
+    assert 18 not in [one.size for one in ann.client.files()]
+
+
+def test_an_idle_share_notices_anothers_version(ann, docs, monkeypatch, caplog):
+    monkeypatch.setattr(watcher, "NAME_S", 0.05)
+    shared = ann.share(docs, watch=True)
+    publishes(ann.client)
+    wait_until(lambda: "is no longer shared" in caplog.text, "the end")
+    assert not shared.is_serving
+
+
+def test_it_refuses_the_names_of_others_and_accepts_their_neighbours(ann, docs):
+    for name in ("taken", "pushed", "placed", "docs-2"):
+        ann.client.publish(name, **placeholder(name))
+    ann.client.keep("pushed")
+    ann.client.publish("pushed", replace=True, **placeholder("shared since"))
+    ann.client.place("placed@v1")
+    ann.client.place("docs-2")
+    for name, replace in (("taken", False), ("pushed", True), ("placed", True)):
+        with pytest.raises(Conflict):
+            ann.share(docs, name, watch=True, replace=replace)
+    with pytest.raises(BadRequest, match="'@'"):
+        ann.share(docs, "taken@v1", watch=True)
+    assert not ann._service.contents
+    assert ann.share(docs, "taken", watch=True, replace=True).version == 2
+    assert ann.share(docs, watch=True).version == 1
+
+
+def test_it_outlives_a_failing_callback_under_asyncio_and_ends_with_its_peer(tracker_cluster, docs):
+    async def main():
+        async with peer.AsyncPeer() as one:
+            async with one.share(docs, watch=True, on_published=lambda _: 1 / 0) as shared:
+                for version in (2, 3):
+                    save(docs / "sub/report", f"version {version}")
+                    wait_until(lambda v=version: shared.version == v, "the new version")
+            assert not shared.is_serving
+            return await one.share(docs, watch=True)
+
+    assert not asyncio.run(main()).is_serving
+
+
+def test_a_plain_share_says_whether_it_serves(ann, docs):
+    first, second = ann.share(docs), ann.share(docs, "same")
+    first.close()
+    assert not first.is_serving and second.is_serving
+    save(docs / "sub/report", "two")
+    wait_until(lambda: not second.is_serving, "the withdrawal")
+
+
+def test_a_watch_knows_the_files_that_are_still_being_written(tmp_path):
+    watch = DirectoryWatch()
+    assert watch.watch([str(tmp_path)]) and not watch.wait(0)
+    with open(tmp_path / "a", "wb", buffering=0) as file:
+        file.write(b"half")
+        assert watch.wait(LIMIT_S) and watch.being_written == {os.fspath(tmp_path / "a")}
+    assert watch.wait(LIMIT_S) and not watch.being_written
+    assert not watch.watch([str(tmp_path / "missing")])
+    watch.close()

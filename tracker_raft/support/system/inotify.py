@@ -1,0 +1,62 @@
+"""Linux's notifications of changed files. On another system no watch can be added."""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import struct
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Final
+
+from tracker_raft.support.system import forks
+
+MODIFY: Final = 0x2
+ATTRIB: Final = 0x4
+CLOSE_WRITE: Final = 0x8
+MOVED_FROM: Final = 0x40
+MOVED_TO: Final = 0x80
+CREATE: Final = 0x100
+DELETE: Final = 0x200
+DELETE_SELF: Final = 0x400
+MOVE_SELF: Final = 0x800
+OVERFLOW: Final = 0x4000
+
+_EVENT: Final = struct.Struct("iIII")
+"""The head of an event: watch, mask, cookie, and the length of the name that follows."""
+_READ_BYTES: Final = 64 * 1024
+
+
+class Inotify:
+    """One queue of events, opened by the first :meth:`add`. One thread may use it at a time."""
+
+    def __init__(self) -> None:
+        self.fd = -1
+        self._library = ctypes.CDLL(None)
+
+    def add(self, path: bytes, mask: int) -> int:
+        """Watch ``path``, and return the number of the watch. Return -1 if the path is gone, the
+        system cannot watch it, or the user has too many watches."""
+        if self.fd < 0 and hasattr(self._library, "inotify_init1"):
+            self.fd = self._library.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
+            if self.fd >= 0:
+                forks.register(self.fd)
+        return -1 if self.fd < 0 else int(self._library.inotify_add_watch(self.fd, path, mask))
+
+    def remove(self, watch: int) -> None:
+        self._library.inotify_rm_watch(self.fd, watch)
+
+    def events(self) -> Iterator[tuple[int, int, bytes]]:
+        """Yield the watch, the mask and the name of each event that waits."""
+        with suppress(BlockingIOError):
+            while self.fd >= 0 and (data := os.read(self.fd, _READ_BYTES)):
+                at = 0
+                while at < len(data):
+                    watch, mask, _, length = _EVENT.unpack_from(data, at)
+                    at += _EVENT.size + length
+                    yield watch, mask, data[at - length : at].rstrip(b"\0")
+
+    def close(self) -> None:
+        if self.fd >= 0:
+            fd, self.fd = self.fd, -1
+            forks.close(fd)
