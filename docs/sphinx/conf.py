@@ -14,13 +14,7 @@ from tracker_raft import __version__  # noqa: E402
 
 project = "tracker-raft"
 release = __version__
-extensions = [
-    "myst_parser",
-    "sphinx.ext.autodoc",
-    "sphinx.ext.napoleon",
-    "navigation",
-    "references",
-]
+extensions = ["myst_parser", "navigation", "references", "links"]
 
 root_doc = "README"
 include_patterns = ["*.md", "docs/**", "bench/*.md", "tests/defects/README.md"]
@@ -29,7 +23,6 @@ myst_heading_anchors = 4
 smartquotes = False  # it would turn the hyphens of an option into a dash
 highlight_language = "none"
 
-autodoc_member_order = "bysource"
 python_maximum_signature_line_length = 88
 python_use_unqualified_type_names = True
 toc_object_entries_show_parents = "hide"

@@ -10,6 +10,10 @@ from sphinx.application import Sphinx
 CONTENTS = "docs/README.md"
 
 
+def heading(title: str, line: str = "=") -> str:
+    return f"{title}\n{line * len(title)}"
+
+
 def toctree(entries: Iterable[str], *options: str) -> str:
     return "\n".join(["", "```{toctree}", *options, "", *entries, "```", ""])
 

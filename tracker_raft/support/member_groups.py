@@ -40,8 +40,8 @@ class Members:
     def __init__(
         self, cls: type, groups: Mapping[str, str], internal: str, twin: type | None
     ) -> None:
-        self._cls, self._text, self._groups, self._twin = cls, cls.__doc__, groups, twin
-        self.internal = internal.split()
+        self._cls, self._text, self._groups = cls, cls.__doc__, groups
+        self.internal, self.twin = internal.split(), twin
 
     @property
     def description(self) -> str:
@@ -50,7 +50,7 @@ class Members:
 
     def everyday(self) -> list[tuple[str, str, str]]:
         """Return the name, the main arguments and the purpose of each everyday call."""
-        if self._twin and (theirs := members_of(self._twin)):
+        if theirs := members_of(self.twin):
             return [row for row in theirs.everyday() if hasattr(self._cls, row[0])]
         table = re.search(_TABLE, inspect.cleandoc(self._text or ""))
         return re.findall(r"(?m)^ +(\w+)(\(.*?\))  +(.+)", table[1]) if table else []
@@ -58,7 +58,7 @@ class Members:
     def groups(self) -> dict[str, list[str]]:
         """Return the names of the members that are not internal, by the title of their group."""
         found = {EVERYDAY: [row[0] for row in self.everyday()]}
-        if self._twin and (theirs := members_of(self._twin)):
+        if theirs := members_of(self.twin):
             for title, names in theirs.groups().items():
                 found[title] = [name for name in names if hasattr(self._cls, name)]
         for title, text in self._groups.items():
