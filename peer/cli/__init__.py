@@ -1,6 +1,7 @@
 """The peer commands of ``p2p-cluster``.
 
 * :mod:`group`: lists all commands. :mod:`names`: ``ls``, ``peers`` and ``rm``.
+  :mod:`search`: ``ls --match``.
 * :mod:`share`. :mod:`transfer`: ``get`` and ``downloads``. :mod:`follow`. :mod:`agent`.
   :mod:`background`: ``agent --detach`` and ``--stop``. :mod:`uninstalling`. :mod:`demo`.
 * :mod:`doctor`: adds the checks of this host's agent to ``doctor``.

@@ -13,6 +13,7 @@ import click
 
 from peer.cli.checks import check_name_or_id, checked
 from peer.cli.origins import bound_names, origin_json, origin_row, unbound
+from peer.cli.search import matching, nothing_found, pattern_option
 from tracker_raft.cli.common import check_no_path, emit_json, json_option, prefix_argument
 from tracker_raft.cli.history import release_json
 from tracker_raft.cli.selection import cluster_meant, trackers_option
@@ -53,21 +54,32 @@ def _prefix_or_reference(ctx: click.Context, param: click.Parameter, value: str)
 
 
 @click.command(
-    short_help="List what is published.",
+    short_help="List or search what is published.",
     help="""\
     List the newest version of each name that starts with PREFIX, with its tags. The notes say
     'no copy' if no peer has it, and '1 of 2 copies' if a pushed or placed version lacks copies.
     With 'retention' set, they say how long no peer has served it. Names whose files are still at
     their origin come last. NAME@TAG and NAME@vN show that one version.
 
+    --match searches the names, ignoring case. A plain word may be anywhere in a name. A pattern
+    with *, ? or [...] must match the whole name, and * also matches '/'.
+
     \b
     Examples:
       p2p-cluster ls models/
+      p2p-cluster ls --match report
+      p2p-cluster ls team/ --match '*.pdf'
       p2p-cluster ls models/a --versions
       p2p-cluster ls models/a@stable
     """,
 )
 @click.argument("prefix", default="", callback=_prefix_or_reference)
+@click.option(
+    "--match",
+    metavar="PATTERN",
+    callback=pattern_option,
+    help="List only names that contain this word, or match this pattern: report, '*.pdf'.",
+)
 @click.option(
     "--versions",
     is_flag=True,
@@ -77,15 +89,18 @@ def _prefix_or_reference(ctx: click.Context, param: click.Parameter, value: str)
 @trackers_option
 @level_option
 @json_option
-def ls(prefix: str, versions: bool, trackers: str | None, level: Level, as_json: bool) -> None:
+def ls(
+    prefix: str, match: str, versions: bool, trackers: str | None, level: Level, as_json: bool
+) -> None:
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         if "@" in prefix:
             records, bound = [client.lookup(prefix, level=level)], []
             prefix, versions = records[0].name, True
+            records = matching(records, match)
         else:
             records, bound = (
-                [*client.files(prefix, level=level)],
-                bound_names(client, prefix, level),
+                [*client.files(prefix, match=match, level=level)],
+                matching(bound_names(client, prefix, level), match),
             )
             if versions:
                 records = [one for file in records for one in _versions(client, file.name, level)]
@@ -95,8 +110,8 @@ def ls(prefix: str, versions: bool, trackers: str | None, level: Level, as_json:
         found = [{**one.to_dict(), **copies.json(one), **releases.json(one)} for one in records]
         emit_json([*found, *map(origin_json, bound)])
         return
-    if prefix and not records and not bound:
-        echo(f"no name starts with {prefix!a}", err=True)
+    if (prefix or match) and not records and not bound:
+        echo(nothing_found(prefix, match), err=True)
         return
     rows: list[tuple[str, ...]] = [
         (record.name, f"v{record.version}", size(record.size), record.content.hex()[:16])

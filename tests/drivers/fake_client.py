@@ -9,6 +9,7 @@ from typing import Any
 
 from tracker_raft.errors import Conflict, NotFound, NoTracker
 from tracker_raft.protocol.commands import FileRecord, Level, NewFile, PeerRecord, split_version
+from tracker_raft.protocol.name_patterns import NamePattern
 
 
 @dataclass(frozen=True)
@@ -104,12 +105,15 @@ class FakeClient:
                         return record
         raise NotFound(f"no file {name_or_content!r}")
 
-    def files(self, prefix: str = "", *, level: Level = Level.LINEARIZABLE) -> Iterator[FileRecord]:
+    def files(
+        self, prefix: str = "", *, match: str | None = None, level: Level = Level.LINEARIZABLE
+    ) -> Iterator[FileRecord]:
         self._here()
         self.levels.append(level)
         with self._lock:
             names = [name for name in sorted(self.records) if name.startswith(prefix)]
-            return iter([self.records[name][-1] for name in names])
+            found = filter(NamePattern(match or "").matches, names)
+            return iter([self.records[name][-1] for name in found])
 
     def versions(
         self, name: str, *, level: Level = Level.LINEARIZABLE, deadline_s: float | None = None

@@ -27,6 +27,7 @@ LATER_FIELDS = {
     "note_backup": " index=0",
     "report_agent": " codes=()",
     "versions": " before=0",
+    "list": " match=''",
     "place": " ahead=False at_once=0 at_once_percent=0 soak_ms=None",
     "agents": " with_keys=False",
     "publish": " meta='' clear_meta=False expected_newest=0 gives_up=0",

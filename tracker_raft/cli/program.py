@@ -39,7 +39,8 @@ _ELSEWHERE: Final = {
     "pull fetch download clone cp": "get NAME",
     "put upload add release": "push PATH",
     "serve seed": "share PATH",
-    "list dir find search": "ls",
+    "list dir": "ls",
+    "find search": "ls --match WORD",
     "versions history tags": "ls NAME --versions",
     "remove delete del unpublish": "rm NAME",
     "sync mirror": "follow NAME",
@@ -61,6 +62,7 @@ _NOTES: Final = {
 }
 _FORMS: Final = {
     "invite": f"The role follows --as, as in: {APP} invite --as publisher",
+    "ls": f"Quote a pattern, so that the shell leaves it alone, as in: {APP} ls --match '*.pdf'",
     "place": f"--on selects the hosts, as in: {APP} place NAME --on host=worker-7",
     "preheat": f"--on selects the hosts, as in: {APP} preheat NAME --on host=worker-7",
     "tag": f"Give the version, then the tag, as in: {APP} tag NAME@v3 stable",

@@ -60,7 +60,7 @@ from tracker_raft.client.calls.introduction import IntroductionCalls
 from tracker_raft.client.calls.invitations import InvitingCalls
 from tracker_raft.client.calls.membership import MemberCalls
 from tracker_raft.client.calls.origins import OriginCalls
-from tracker_raft.client.calls.pages import pages
+from tracker_raft.client.calls.pages import name_cursor, pages
 from tracker_raft.client.calls.publishing import PublishingCalls
 from tracker_raft.client.calls.releases import ReleaseCalls
 from tracker_raft.client.calls.retention import RetentionCalls
@@ -88,6 +88,7 @@ from tracker_raft.protocol import commands
 from tracker_raft.protocol.changes import place_of
 from tracker_raft.protocol.commands import FileRecord, Level, Operation, content_bytes
 from tracker_raft.protocol.fields import parse_content_hex
+from tracker_raft.protocol.name_patterns import NamePattern
 from tracker_raft.settings import NO_IDENTITY, Settings, addresses_among, trackers_meant
 from tracker_raft.support.arguments import (
     Duration,
@@ -190,7 +191,7 @@ class TrackerClient(
 
         lookup(reference)            find NAME, NAME@TAG, NAME@vN or a content id
         versions(name)               list the versions of a name
-        files(prefix)                iterate over all names
+        files(prefix)                iterate over all names, or search them
         tag(reference, tag)          point a tag at a version
         untag(reference)             remove a tag
         remove(name)                 remove a name or one version
@@ -403,16 +404,20 @@ class TrackerClient(
         self,
         prefix: str = "",
         *,
+        match: str | None = None,
         level: LevelOrWord = Level.LINEARIZABLE,
         deadline_s: Duration | None = None,
     ) -> Iterator[FileRecord]:
-        """Iterate over all names that start with a prefix.
+        """Iterate over all names that start with a prefix, or search among them.
 
         A name that exists during the whole iteration appears exactly once. A name that is published
         meanwhile may be missing.
 
         Args:
             prefix: Take only names that start with this text.
+            match: Take only names that contain this text, ignoring case. With the wildcards ``*``,
+                ``?`` or ``[...]`` it must match the whole name, and ``*`` also matches ``/``. None
+                and ``""`` take all names.
             level: How fresh the answer must be: ``"linearizable"``, ``"session"`` or ``"local"``.
             deadline_s: The time for each page of the answer. None uses the default of the client.
 
@@ -425,13 +430,16 @@ class TrackerClient(
 
         Example:
             >>> names = [file.name for file in client.files("models/")]
+            >>> reports = [file.name for file in client.files(match="*report*.pdf")]
         """
         check_prefix(prefix)
         call = partial(self.call, level=level, deadline_s=deadline_s)
-        make = partial(commands.List, prefix, limit=FILES_PAGE)
+        make = partial(commands.List, prefix, limit=FILES_PAGE, match=match or "")
+        pattern = NamePattern(make().match) if match else None  # the operation checks the text
         read = FileRecord.from_wire
-        for _, page in pages(call, make, "files", read, lambda one: (one.name,)):
-            yield from page
+        for _, page in pages(call, make, "files", read, lambda one: (one.name,), name_cursor):
+            # Any page may come from an older tracker, which ignores the pattern.
+            yield from (one for one in page if pattern.matches(one.name)) if pattern else page
 
     def remove(
         self, name: Reference, *, deadline_s: Duration | None = None

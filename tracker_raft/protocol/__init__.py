@@ -48,6 +48,7 @@ The rest are formats and phrases that both sides must agree on:
 * :mod:`.hashed_files` and :mod:`.placed_repos` derive the names of files that are bound by hash,
   and of placed repositories and images. :mod:`.image_names` has the grammar of images.
   :mod:`.wide_tags` handles the tags that older releases cannot read.
+* :mod:`.name_patterns` says which names a search finds.
 * :mod:`.plain_words` names each operation for error messages. :mod:`.revocation` recognises the
   refusal of a revoked certificate.
 * :mod:`.failure_codes` says why an agent has failed. Older releases use :mod:`.failure_phrases`.

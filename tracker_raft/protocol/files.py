@@ -263,13 +263,20 @@ class List(Operation):
     Reply: ``{"files": [FileRecord...], "more": bool}``. The next page has ``after`` = the last name
     of this one. A page may have fewer than ``limit`` files if they have many versions or long tags,
     or if the tracker is busy.
+
+    With ``match``, a page also ends after a bounded amount of work, and so may be empty. If there
+    is more, the reply has ``"after"``: the last name examined, which the next request sends.
     """
 
     prefix: str = ""
     after: str = ""
     limit: int = 100
+    match: str = ""
+    """Only the names that match this pattern (:mod:`tracker_raft.protocol.name_patterns`). Releases
+    before 0.9.0 ignore it, so the client must filter each page too."""
 
     def __post_init__(self) -> None:
+        check_text("match", self.match, NAME_BYTES_MAX)
         check_text("prefix", self.prefix, NAME_BYTES_MAX)
         check_text("after", self.after, NAME_BYTES_MAX)
         check_int("limit", self.limit, 1, 1_000)

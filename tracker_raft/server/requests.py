@@ -560,7 +560,8 @@ class Requests:
             if isinstance(operation, commands.List) and self._rounds.crowded:
                 operation = replace(operation, limit=min(operation.limit, SHORT_PAGE))
             found = machine.query(operation, actor, self._replica.time_ms())
-            if len(found.get("files", ())) >= SHORT_PAGE:
+            is_long_search = isinstance(operation, commands.List) and "after" in found
+            if is_long_search or len(found.get("files", ())) >= SHORT_PAGE:
                 self._rounds.note_long()
             if isinstance(operation, commands.Peers):
                 found |= self._ticket(operation, actor)

@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 from tracker_raft.client.calls.decode import flag_of, read_reply
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.errors import BadRequest
-from tracker_raft.protocol.commands import Operation
+from tracker_raft.protocol.commands import Operation, check_name
 
 T = TypeVar("T")
 
@@ -19,24 +19,32 @@ def pages(
     what: str,
     read: Callable[[dict[str, Any]], T],
     key: Callable[[T], tuple[str, ...]],
+    cursor: Callable[[dict[str, Any]], tuple[str, ...]] = lambda body: (),
 ) -> Iterator[tuple[Reply, list[T]]]:
     """Read a listing page by page, and yield each reply with its decoded rows.
 
     ``make`` builds the operation for the rows after a key, which is that of the last row so far.
-    ``what`` names the rows in the reply. Raises :class:`BadRequest` for a page that does not go on
-    after the one before.
+    ``cursor`` reads a later key from a reply that has one, and such a page may be empty. ``what``
+    names the rows in the reply. Raises :class:`BadRequest` for a page that does not go on after the
+    one before.
     """
     after: tuple[str, ...] = ()
     while True:
         operation = make(*after)
         reply = call(operation)
         page = read_reply(operation, reply, lambda body: [*map(read, body[what])])
-        if page:
-            before, after = after, key(page[-1])
+        end = max(read_reply(operation, reply, cursor), key(page[-1]) if page else ())
+        if end:
+            before, after = after, end
             check_advance(operation, reply, before, after)
         yield reply, page
-        if not page or not read_reply(operation, reply, lambda body: flag_of(body, "more")):
+        if not end or not read_reply(operation, reply, lambda body: flag_of(body, "more")):
             return
+
+
+def name_cursor(body: dict[str, Any]) -> tuple[str, ...]:
+    """Return the last name that a page of a search has examined. An older tracker sends none."""
+    return (check_name(body["after"]),) if "after" in body else ()
 
 
 def check_advance(

@@ -83,6 +83,7 @@ from tracker_raft.protocol.commands import (
     split_reference,
     split_version,
 )
+from tracker_raft.protocol.name_patterns import NamePattern
 from tracker_raft.protocol.reasons import Pressure, Reason, standing
 from tracker_raft.protocol.records import TAGS_MAX
 from tracker_raft.protocol.signatures import are_for_first_versions, time_of
@@ -107,6 +108,11 @@ _TAG_BYTES: Final = 8
 HISTORY_BYTES_PAGE_MAX: Final = 256 * 1024
 """Size of the records decoded for a page of ``list``, so that a page takes a few milliseconds. That
 is 1,000 names with two versions each, fewer with sixteen."""
+SEARCH_WORK_PER_ROW: Final = 50
+"""The work (:attr:`NamePattern.work`) that a page of a search may do for each row of its ``limit``.
+It then takes about as long as a full page of a plain listing, and shrinks with it under load."""
+SEARCH_ROWS_MIN: Final = 100
+"""A smaller ``limit`` allows as much work as this one."""
 
 
 class Registry(StatePart):
@@ -802,16 +808,25 @@ class Registry(StatePart):
                 names = self._names.after(namespace_of(name) + _AFTER_SLASH, inclusive=True)
 
     def page(self, wanted: List, sees: View | None = None) -> dict[str, Any]:
-        """Return one page of the names with a prefix, each with its newest version."""
+        """Return one page of the names with a prefix, each with its newest version.
+
+        Hidden names add no work to a search and never become its cursor, so the reply is the same
+        as if they did not exist.
+        """
         start = max(wanted.prefix, wanted.after)
         files: list[dict[str, Any]] = []
         tag_bytes = read_bytes = 0
+        pattern, examined = NamePattern(wanted.match) if wanted.match else None, ""
+        work_max = SEARCH_WORK_PER_ROW * max(wanted.limit, SEARCH_ROWS_MIN)
         for name in self._seen_after(start, inclusive=start != wanted.after, sees=sees):
             if not name.startswith(wanted.prefix):
                 break
             full = tag_bytes > TAG_BYTES_PAGE_MAX or read_bytes > HISTORY_BYTES_PAGE_MAX
-            if full or len(files) == wanted.limit:
-                return {"files": files, "more": True}
+            if full or len(files) == wanted.limit or (pattern and pattern.work >= work_max):
+                return {"files": files, "more": True, **({"after": examined} if pattern else {})}
+            examined = name
+            if pattern and not pattern.matches(name):
+                continue
             packed = self._files[name]
             read_bytes += len(packed)
             record = naming.newest_to_wire(name, packed)

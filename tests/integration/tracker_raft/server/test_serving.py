@@ -95,6 +95,7 @@ GOOD: Final[dict[str, Any]] = {
     "low": 1,
     "made_s": 1,
     "manifest_bytes": 1,
+    "match": "*a*",
     "message": "m",
     "meta": "",
     "mode": "begin",

@@ -202,6 +202,8 @@ READS = (
     List("models/"),
     List(limit=2),
     List(after="models/a"),
+    List(match="A"),
+    List(match="*", limit=2),
     Lookup("models/a"),
     Lookup("models/a@v1"),
     Lookup("models/a@stable"),
