@@ -44,10 +44,10 @@ from peer.transfer.announce.file_monitor import INTERVAL_S
 from peer.transfer.announce.lease import LEASE_S
 from peer.transfer.announce.other_seeders import COPIES_POLL_S, await_copies
 from peer.transfer.announce.publishing import (
-    Holding,
     Shared,
     publish_each,
     publish_one,
+    shared_by,
     version_meant,
 )
 from peer.transfer.announce.service import SharingService
@@ -369,7 +369,7 @@ class Peer:
             meta=meta,
             holder=holder,
         )
-        return Shared(record, Path(path), address, Holding(self._service, holder))
+        return shared_by(self._service, holder, record, Path(path), address)
 
     def share_each(
         self,
@@ -438,7 +438,7 @@ class Peer:
         )
         inside = [Path(directory, record.name.removeprefix(prefix)) for record in records]
         return [
-            Shared(record, place, address, Holding(self._service, (holder, record.name)))
+            shared_by(self._service, (holder, record.name), record, place, address)
             for record, place in zip(records, inside, strict=True)
         ]
 

@@ -30,7 +30,7 @@ VARIABLES = {
 }
 """The class that each usual variable of the guides stands for."""
 MAIN_CLASSES = "peer.Peer", "tracker_raft.TrackerClient"
-ONLY_PYTHON = "docs/library", "docs/python"
+ONLY_PYTHON = "docs/embedding", "docs/library", "docs/python"
 """On these pages, a word such as ``push`` is a call of a main class. Elsewhere it is a command."""
 
 _log = logging.getLogger(__name__)

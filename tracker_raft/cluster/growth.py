@@ -21,7 +21,7 @@ from tracker_raft.support.system import real_time as time
 LOCK_S = 10.0
 STOPS_S = 15.0
 """Time for a removed node to stop by itself; it usually stops at once."""
-Progress = Callable[[str], None]
+Progress = Callable[[str], object]
 
 
 def reload(group: NodeGroup) -> None:

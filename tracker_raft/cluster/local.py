@@ -398,7 +398,7 @@ class Cluster:
         node: str | None = None,
         *,
         deadline_s: Duration = CHANGE_S,
-        progress: Callable[[str], None] = lambda text: None,
+        progress: Callable[[str], object] = lambda text: None,
     ) -> str:
         """Start another node with this id, or the next free one. Returns its id once it votes.
 
@@ -416,7 +416,7 @@ class Cluster:
         node: str,
         *,
         deadline_s: Duration = CHANGE_S,
-        progress: Callable[[str], None] = lambda text: None,
+        progress: Callable[[str], object] = lambda text: None,
     ) -> str:
         """Remove ``node`` from the cluster. Returns its id when it has stopped. Its data stays.
 
@@ -436,7 +436,7 @@ class Cluster:
         new: str | None = None,
         *,
         deadline_s: Duration = CHANGE_S,
-        progress: Callable[[str], None] = lambda text: None,
+        progress: Callable[[str], object] = lambda text: None,
     ) -> str:
         """Add a node as :meth:`add_node`, then remove ``node``. Returns the id of the new node."""
         deadline_s = in_seconds(deadline_s)

@@ -90,7 +90,7 @@ class Chaos:
         nemeses: Sequence[FaultName | str | Callable[..., AbstractContextManager[Any]]] = (),
         duration_s: Duration | None = None,
         history: History | None = None,
-        progress: Callable[[str], None] = lambda text: None,
+        progress: Callable[[str], object] = lambda text: None,
     ) -> None:
         """Prepare the faults, which begin when the block is entered.
 

@@ -6,10 +6,11 @@ is withdrawn.
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterator, Mapping
 from dataclasses import field, replace
+from functools import partial
 from pathlib import Path
-from typing import Any, Protocol, Self
+from typing import Any, Self
 
 from peer.content.manifest import Kind, Manifest, content_id, piece_bytes_for
 from peer.files.scan import Scanned, scan
@@ -50,27 +51,6 @@ class _SharedContent(ContentId):
         return text == self.hex()
 
 
-class Holder(Protocol):
-    """What serves the content of a :class:`Shared`."""
-
-    def holds(self, content: bytes) -> bool: ...
-    def release(self, content: bytes) -> None: ...
-
-
-@dataclass(frozen=True, slots=True)
-class Holding:
-    """One holder of a :class:`SharingService`."""
-
-    service: SharingService
-    holder: Hashable
-
-    def holds(self, content: bytes) -> bool:
-        return self.service.holds(content, self.holder)
-
-    def release(self, content: bytes) -> None:
-        self.service.release(content, self.holder)
-
-
 @dataclass(frozen=True, slots=True)
 class Shared(AsyncClosing):
     """A content that is served and published. :meth:`close` withdraws it. Also a context
@@ -81,7 +61,8 @@ class Shared(AsyncClosing):
     path: Path
     address: Address
     """The address to which other peers connect to fetch the content."""
-    _holder: Holder | None = field(repr=False, compare=False, default=None)
+    _withdraw: Callable[[bytes], object] = field(repr=False, compare=False, default=lambda _: None)
+    _serves: Callable[[bytes], bool] = field(repr=False, compare=False, default=lambda _: False)
 
     @property
     def name(self) -> str:
@@ -106,13 +87,12 @@ class Shared(AsyncClosing):
     def is_serving(self) -> bool:
         """Whether this share goes on. It ends when it or its peer is closed, or a file changes.
         With ``watch`` it outlasts changes, and ends when somebody else takes the name."""
-        return self._holder is not None and self._holder.holds(self.record.content)
+        return self._serves(self.record.content)
 
     def close(self) -> None:
         """End this share. The name stays published, and every other share of the peer stays served,
         even one with equal bytes. It is idempotent."""
-        if self._holder is not None:
-            self._holder.release(self.record.content)
+        self._withdraw(self.record.content)
 
     def to_dict(self) -> dict[str, Any]:
         """Return the share as plain values that ``json.dumps`` accepts."""
@@ -137,6 +117,14 @@ class Shared(AsyncClosing):
 
     def __exit__(self, *exc_info: object) -> None:
         self.close()
+
+
+def shared_by(
+    serving: SharingService, holder: Hashable, record: FileRecord, path: Path, address: Address
+) -> Shared:
+    """Return the share whose content ``serving`` serves for ``holder``."""
+    release, holds = partial(serving.release, holder=holder), partial(serving.holds, holder=holder)
+    return Shared(record, path, address, release, holds)
 
 
 def version_meant(trackers: Trackers, name: str) -> FileRecord | None:

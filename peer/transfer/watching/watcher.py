@@ -128,10 +128,11 @@ class Watcher:
             self._settled: bytes = record.content
             self._held[record.content] = time.monotonic()
             self._own = OwnName(self._client, record, self._tag, self._meta)
-            self._shared = _Watched(record, Path(path), address, self)
+            ends = (lambda _: self.close()), (lambda _: self.is_running)
+            self._shared = _Watched(record, Path(path), address, *ends)
             self._scope.spawn("peer-share-watch", self._run)
         except BaseException:
-            self.release(b"")
+            self.close()
             self._events.close()
             raise
         return self._shared
@@ -148,10 +149,11 @@ class Watcher:
 
     # -- for Shared -------------------------------------------------------------------------------
 
-    def holds(self, content: bytes) -> bool:
+    @property
+    def is_running(self) -> bool:
         return self._service.is_open and not self._scope.cancel.is_set()
 
-    def release(self, content: bytes) -> None:
+    def close(self) -> None:
         """Stop watching, and serve none of this share's versions any more."""
         if self._service.is_inherited:
             return
@@ -170,7 +172,7 @@ class Watcher:
                 self._watch()
         except (NameLost, Forbidden) as error:
             if not cancel.is_set():
-                self.release(b"")
+                self.close()
                 if self._on_withdrawn is None:
                     _log.warning("%s is no longer shared: %s", self._walked[0], error)
                 self._call(self._on_withdrawn, str(error))
@@ -279,7 +281,7 @@ class Watcher:
     def _warn(self, text: str, error: P2PError | None = None) -> None:
         """Log each kind of trouble once, until the next version is published."""
         kind = text if error is None else type(error).__name__
-        if text and kind != self._warning and self.holds(b""):
+        if text and kind != self._warning and self.is_running:
             self._warning = kind
             _log.warning("%s", text)
 

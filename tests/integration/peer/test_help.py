@@ -125,11 +125,10 @@ def test_the_types_of_agents_are_exported_but_not_listed():
 
 def test_a_callback_may_return_a_value():
     """Broken: type checkers refuse a callback such as a stream's ``write``."""
-    ours = ("peer.", "Peer.", "TrackerClient.")
     found = []
     for name, function in (FUNCTIONS | METHODS).items():
         scope = inspect.unwrap(function).__globals__
-        for one in parameters(function) if name.startswith(ours) else ():
+        for one in parameters(function):
             with suppress(NameError):  # the class is imported for type checkers only
                 hint = eval(one.annotation, scope)  # noqa: S307
                 if re.search(r"Callable\[\[.*\], None\]", str(hint)):
@@ -155,6 +154,9 @@ def test_the_examples_of_the_functions_run(tmp_path, monkeypatch):
             given = {"client": client, "load": load, "registry": registry.host}
             monkeypatch.setenv("P2P_AGENT", str(directory / "s"))
             peer.push("model.bin", "models/a", deadline_s="1m")
+            given["line"] = client.join_line("operator")
+            monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))  # for the join
+            monkeypatch.setenv("P2P_STATE_DIR", str(tmp_path / "state"))
             for function in FUNCTIONS.values():
                 if "cluster" not in inspect.signature(function).parameters:  # not a fault
                     exec(example_of(function), NAMES | given)
