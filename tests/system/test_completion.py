@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import pty
 import shutil
 import subprocess
 import sys
@@ -10,6 +11,9 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
+from fake_tracker import FakeTracker
+from quick_client import client, publish
+from waiting import LIMIT_S
 
 from peer.cli.group import main
 
@@ -53,6 +57,44 @@ def test_a_new_shell_completes(shell: str, tmp_path: Path, monkeypatch: pytest.M
         [shell, "-c", ASKED[shell]], cwd=tmp_path, capture_output=True, text=True, timeout=60
     )
     assert [line.split("\t")[0] for line in done.stdout.splitlines()] == SAID[shell], done.stderr
+
+
+PATIENT = f"""#!{sys.executable}
+from tracker_raft.cli.tab import sources
+sources.ASK_S = {LIMIT_S}
+from peer.__main__ import main
+main()
+"""
+KEYS = {
+    "te\tR\t": "team/Reports 1:2",
+    "a\t": 'a $(touch ran) `touch ran`; it\'s \\ "!!" * é,',
+    '"b$\t': "b$(touch ran) it's",
+    "c:\t": "c:d=e f",
+}
+"""The keys that complete each name."""
+
+
+@pytest.mark.full
+def test_bash_inserts_any_name_as_one_word(tmp_path: Path) -> None:
+    """Broken: a name that somebody has published runs a command, or is cut into several words."""
+    (tmp_path / "p2p-cluster").write_text(PATIENT)
+    (tmp_path / "p2p-cluster").chmod(0o755)
+    script = CliRunner().invoke(main, ["completion", "bash", "--print"]).stdout
+    (tmp_path / "rc").write_text(script + "p2p-cluster() { printf '%s\\n' \"${@:4}\" >>words; }\n")
+    env = {"HOME": str(tmp_path), "PATH": f"{tmp_path}:{os.environ['PATH']}", "TERM": "dumb"}
+    env |= {"LC_ALL": "C.UTF-8", "INPUTRC": os.devnull}
+    keyboard, terminal = pty.openpty()
+    with FakeTracker() as tracker, client(tracker) as publisher, open(keyboard, "wb", 0) as keys:
+        for name in KEYS.values():
+            publish(publisher, name)
+        lines = (f"p2p-cluster watch --trackers {tracker.address} {one}\n" for one in KEYS)
+        keys.write("".join([*lines, "exit\n"]).encode())
+        with open(terminal, "rb", 0) as typed:
+            shell = ["bash", "--rcfile", "rc", "-i"]
+            streams = {"stdin": typed, "capture_output": True, "start_new_session": True}
+            subprocess.run(shell, cwd=tmp_path, env=env, timeout=LIMIT_S, **streams)
+    assert (tmp_path / "words").read_text().splitlines() == [*KEYS.values()]
+    assert not (tmp_path / "ran").exists()
 
 
 def test_without_a_home_nothing_is_done(monkeypatch: pytest.MonkeyPatch) -> None:

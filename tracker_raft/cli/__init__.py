@@ -11,5 +11,6 @@ a few; :mod:`group` lists them all.
 :mod:`trust_option` has the option ``--trust`` of ``node`` and ``up``.
 :mod:`host_keys` finds the key of a host, for ``revoke``.
 :mod:`kubernetes` has the commands of the chart's containers.
+:mod:`completion` installs Tab completion, and :mod:`tab` answers the shell.
 :mod:`value_types` has the types of options for sizes, rates and times.
 """

@@ -1,4 +1,4 @@
-"""The command ``completion``: Tab completion of commands, options and paths."""
+"""The command ``completion``: installs the script that asks :mod:`tracker_raft.cli.tab`."""
 
 from __future__ import annotations
 
@@ -10,13 +10,12 @@ import click
 from click.shell_completion import get_completion_class
 
 from tracker_raft.cli.common import APP
+from tracker_raft.cli.program import TAB_VARIABLE
 from tracker_raft.errors import LocalError
 from tracker_raft.support.output.printing import echo, echo_part
 from tracker_raft.support.system.own_files import write_whole
 from tracker_raft.support.system.user_dirs import NO_HOME, user_config
 
-VARIABLE = "_P2P_CLUSTER_COMPLETE"
-"""The environment variable by which click requests completions."""
 COMPINIT = "(( $+functions[compdef] )) || { autoload -Uz compinit && compinit -i }; "
 """Initialises completion in zsh, unless the user's configuration has."""
 
@@ -24,7 +23,8 @@ COMPINIT = "(( $+functions[compdef] )) || { autoload -Uz compinit && compinit -i
 @click.command(
     short_help="Install Tab completion.",
     help="""\
-    Install Tab completion for commands, options and paths, for each new shell.
+    Install Tab completion for each new shell. Tab completes commands, options, paths, nodes,
+    faults, and published names with their tags and versions.
 
     For bash and zsh, this writes a script to the user's configuration directory and adds one line
     to ~/.bashrc or ~/.zshrc that reads it. fish finds the script by itself.
@@ -39,10 +39,13 @@ COMPINIT = "(( $+functions[compdef] )) || { autoload -Uz compinit && compinit -i
 @click.option("--print", "only_print", is_flag=True, help="Only print the script.")
 @click.pass_context
 def completion(context: click.Context, shell: str, only_print: bool) -> None:
+    from tracker_raft.cli.tab.shells import register  # 'uninstall' and '--help' do not need it
+
+    register()
     maker = get_completion_class(shell)
     if maker is None:
         raise LocalError(f"the installed click does not support {shell}; nothing was done")
-    script = maker(context.find_root().command, {}, APP, VARIABLE).source()
+    script = maker(context.find_root().command, {}, APP, TAB_VARIABLE).source()
     if only_print:
         echo_part(script.rstrip("\n") + "\n")
         return

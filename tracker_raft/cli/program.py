@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterable, Iterator, MutableMapping
 from enum import StrEnum
 from importlib import import_module
@@ -72,6 +73,8 @@ _FORMS: Final = {
 guess."""
 _OF_REFERENCES: Final = OF_NAMES - {"share"} | {"path", "rollout", "store", "unplace"}
 _TYPED: Final = f"{__name__}.typed"
+TAB_VARIABLE: Final = "_P2P_CLUSTER_COMPLETE"
+"""The environment variable by which a shell requests completions."""
 
 
 class Commands(MutableMapping[str, click.Command]):
@@ -127,6 +130,13 @@ class Program(Guarded):
         super().__init__(*args, **kwargs)
         add_help_all(self)
 
+    def main(self, *args: Any, **kwargs: Any) -> Any:
+        if os.environ.get(TAB_VARIABLE):
+            from tracker_raft.cli.tab.shells import register  # only Tab needs it
+
+            register()
+        return super().main(*args, **kwargs)
+
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         sections = self._sections(whole=shows_all(ctx))
         width = max(len(name) for names in sections.values() for name in names)
@@ -161,6 +171,10 @@ class Program(Guarded):
         if command is not None and not ctx.resilient_parsing:
             ctx.meta[_TYPED] = check_typed(ctx, command, rest)
             ctx.meta[COMPLETER] = completer(ctx, name, ctx.meta[_TYPED])
+        elif command is not None:
+            from tracker_raft.cli.tab.parameters import add_completions  # only Tab needs it
+
+            add_completions(command, name)
         return found, command, rest
 
     def invoke(self, ctx: click.Context) -> Any:
