@@ -25,7 +25,8 @@ class Progress:
     peers: int
     """The number of connected peers."""
     rate_bytes_s: float
-    """The download rate, averaged over the last few seconds."""
+    """The rate at which bytes travel, averaged over the last few seconds. It leaves out those that
+    were here already, or are made here from an equal piece or a delta's base."""
     phase: str = "fetching"
     """The current stage of the fetch, which is usually ``fetching``.
 
@@ -39,6 +40,15 @@ class Progress:
     yet, or that the time is unknown."""
     reads_origin: bool = False
     """Whether this machine is reading from the name's origin URL."""
+
+
+@dataclass(frozen=True)
+class AgentProgress(Progress):
+    """The state of an agent's own download. The agent and the trackers judge by its rate when it
+    will end, so that rate includes the bytes that deltas and equal pieces save."""
+
+    travel_bytes_s: float = 0.0
+    """The rate for the programs that wait for the agent, as :class:`Progress` defines it."""
 
 
 @deprecated.keywords(taken="bytes_by_peer", kept="bytes_resumed")
@@ -112,8 +122,9 @@ class RateMeter:
         self._samples: deque[tuple[float, int]] = deque([(now_s, 0)])
 
     def update(self, now_s: float, bytes_done: int) -> float:
-        """Record ``bytes_done`` at ``now_s`` and return the rate."""
+        """Record ``bytes_done`` at ``now_s`` and return the rate. A count never falls."""
         samples = self._samples
+        bytes_done = max(bytes_done, samples[-1][1])
         samples.append((now_s, bytes_done))
         while len(samples) > 2 and samples[1][0] <= now_s - RATE_WINDOW_S:
             samples.popleft()

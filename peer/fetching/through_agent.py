@@ -85,6 +85,8 @@ class AgentFetch:
         self._patience_s = patience_s
         self._alive_at_s = time.monotonic()
         self._bytes_done = 0
+        self._first_bytes: int | None = None
+        """The bytes that the agent had at its first report."""
         self._reported_at_s = 0.0
         self._early_bytes: int | None = None
         """The size of the destination, if it was created while the agent fetched the files."""
@@ -110,7 +112,8 @@ class AgentFetch:
             self._check_link()
         store, done = (self._here, {}) if self._here else self._into_store_copying_early()
         if self._early_bytes is not None:
-            return _fetched(done, wanted, self._early_bytes, time.monotonic() - started_s)
+            return self._result(done, self._early_bytes, started_s, time.monotonic())
+        stored_s = time.monotonic()
 
         def deliver() -> tuple[int, float | None]:
             try:
@@ -133,8 +136,19 @@ class AgentFetch:
             ) from error
         if self._agent is None:  # the store already had every byte
             done = {"kept": size}
-        fetched = _fetched(done, wanted, size, time.monotonic() - started_s)
-        return replace(fetched, verified_s=verified_s)
+        return replace(self._result(done, size, started_s, stored_s), verified_s=verified_s)
+
+    def _result(
+        self, done: Mapping[str, Any], size: int, started_s: float, stored_s: float
+    ) -> Fetched:
+        """Build the result. If the agent's download began before this fetch, what it had by then
+        counts as resumed, because it did not travel in this fetch's time."""
+        fetched = _fetched(done, self._wanted, size, time.monotonic() - started_s)
+        took_s = done.get("seconds")
+        if not isinstance(took_s, float) or took_s <= stored_s - started_s + REPORT_S:
+            return fetched
+        before = min(self._first_bytes or 0, size) - fetched.holes - fetched.bytes_repeated
+        return replace(fetched, bytes_resumed=max(fetched.bytes_resumed, before))
 
     def _store_again(
         self, store: ContentStore, error: P2PError
@@ -279,6 +293,8 @@ class AgentFetch:
             elif moment.silent_s is not None:
                 self._alive_at_s = max(self._alive_at_s, now_s - moment.silent_s)
             self._bytes_done = moment.bytes_done
+            if self._first_bytes is None:
+                self._first_bytes = moment.bytes_done if moment.phase == "fetching" else 0
             if now_s - self._alive_at_s > self._patience_s:
                 raise self._silence()
             report(moment)

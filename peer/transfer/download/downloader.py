@@ -25,7 +25,7 @@ import random
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import asdict, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
@@ -40,7 +40,7 @@ from peer.files.store import PieceFiles
 from peer.files.writeback import STEP_BYTES, write_back
 from peer.files.written import WrittenVersions
 from peer.limits import PeerLimits
-from peer.progress import Fetched, Progress, RateMeter
+from peer.progress import AgentProgress, Fetched, Progress, RateMeter
 from peer.support.counters import DownloadCounts, FetchCounters
 from peer.tasks import Cancel, Scope
 from peer.tasks.scope import Closing
@@ -313,7 +313,7 @@ class Download:
             try:
                 with suppress(Closing):  # the download has failed, and _supervise raises why
                     self._search.start()
-                self._supervise(RateMeter(started_s))
+                self._supervise(RateMeter(started_s), RateMeter(started_s))
             finally:
                 with self.changed:
                     self._scope.cancel.set()
@@ -583,7 +583,7 @@ class Download:
 
     # -- the caller's thread ----------------------------------------------------------------------
 
-    def _supervise(self, meter: RateMeter) -> None:
+    def _supervise(self, gain: RateMeter, travel: RateMeter) -> None:
         """Start connections, report progress and check time limits until every needed piece is
         verified. Raises the error that ended the download."""
         alive_at_s = self._reported_at_s = turned_at_s = time.monotonic()
@@ -598,7 +598,7 @@ class Download:
                 if not self.swarm.done:
                     outlook = self._look_and_wait()
                 done = self.swarm.done and self._failure is None
-                moment = self._moment()
+                moment, (gained, travelled) = self._moment(), self._new_bytes()
                 now_payload_bytes = self._connections.payload_bytes
                 hopeless = self._is_hopeless(time.monotonic())
             self.pass_on()
@@ -614,8 +614,8 @@ class Download:
             turned_at_s = now_s
             if done or now_s - self._reported_at_s >= TICK_S:
                 self._reported_at_s = now_s
-                self._rate_bytes_s = meter.update(now_s, moment.bytes_done)
-                self._report(moment, self._rate_bytes_s)
+                self._rate_bytes_s = travel.update(now_s, travelled)
+                self._report(moment, self._rate_bytes_s, gain.update(now_s, gained))
             if done:
                 return
             if self.last_resort is not None:
@@ -691,7 +691,7 @@ class Download:
         self._reported_at_s = now_s
         with self.changed:
             moment = self._moment()
-        self._report(replace(moment, phase="verifying"), 0.0)
+        self._report(replace(moment, phase="verifying"), 0.0, 0.0)
         if self._failure is not None:
             raise self._failure
         self._check_deadline(now_s)
@@ -731,9 +731,22 @@ class Download:
             reads_origin=self.rereads or (self._source is not None and self._source.is_reading),
         )
 
-    def _report(self, moment: Progress, rate_bytes_s: float) -> None:
-        if self._progress is not None:
-            self._progress(replace(moment, rate_bytes_s=rate_bytes_s))
+    def _new_bytes(self) -> tuple[int, int]:
+        """Return the bytes that were verified since the start, and those of them that travelled."""
+        if (store := self.store) is None:
+            return 0, 0
+        gained = self.swarm.bytes_verified - store.bytes_at_start - store.zeros.made_bytes
+        copied = 0 if self._copies is None else self._copies.bytes
+        return gained, gained - copied - (0 if self.deltas is None else self.deltas.bytes_saved)
+
+    def _report(self, moment: Progress, travel_bytes_s: float, gain_bytes_s: float) -> None:
+        if self._progress is None:
+            return
+        if isinstance(self._options.local, RepairablePieces):  # the store of an agent
+            moment = AgentProgress(**asdict(moment), travel_bytes_s=travel_bytes_s)
+            self._progress(replace(moment, rate_bytes_s=gain_bytes_s))
+        else:
+            self._progress(replace(moment, rate_bytes_s=travel_bytes_s))
 
     def fail(self, error: P2PError) -> None:
         with self.changed:
