@@ -170,7 +170,8 @@ def fetch(
         name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. For a stored
             version, the first 16 digits of the id are enough.
         dest: Where to write. The default is the last segment of the name, in the current directory.
-            A path that ends with a slash is the parent directory.
+            A path that ends with a slash is the parent directory, and for a single file, so is an
+            existing directory.
         signed_by: The key or name of a publisher, or a list. One of them must have signed the
             version. The default is the first signer that this user saw for the name.
         fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the

@@ -133,8 +133,9 @@ def output_option(function: _Function) -> _Function:
         metavar="PATH",
         callback=given,
         shell_complete=given_path.shell_complete,
-        help="Where to write the file or directory. 'DIR/' puts it inside DIR. "
-        "Default: the last part of the name, in the current directory.",
+        help="Where to write the file or directory. 'DIR/' puts it inside DIR, and a single file "
+        "also goes into an existing DIR. Default: the last part of the name, in the current "
+        "directory.",
     )(function)
 
 

@@ -27,6 +27,7 @@ Modules, in reading order
   :mod:`hedged` asks the trackers when time is short, and :mod:`short_ids` completes a short id.
   :mod:`lapsed_links` decides whether the link of an ended agent still gives the answer.
 * :mod:`bound_names` is step 1 for a name that has only an origin.
+* :mod:`folders` decides whether a single file goes into a folder at the destination.
 * :mod:`sources` is step 2, and builds the download.
 * :mod:`through_agent` replaces steps 3 and 4 by a copy from the store, which the agent fills.
   :mod:`early_copy` lets the copy of many files keep pace with the agent.

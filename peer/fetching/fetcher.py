@@ -10,20 +10,23 @@ from __future__ import annotations
 
 import logging
 import os
+import shlex
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from peer.content.manifest import Kind, Manifest
+from peer.content.manifest import Kind, Manifest, piece_bytes_for
+from peer.fetching import folders
 from peer.fetching.bound_names import resolve_bound
 from peer.fetching.cancelling import reading_until
 from peer.fetching.followed import ASK_S, among_others, recognise_earlier
 from peer.fetching.resolver import Resolved, Resolver
 from peer.fetching.sources import NO_LINK, Sources
 from peer.fetching.through_agent import AgentFetch, NothingArrives
-from peer.files.destination import asked_name, explained, is_directory, is_vacant, place_for
+from peer.files.destination import Occupied, asked_name, explained, place_for
 from peer.files.keeping import recover
 from peer.files.local_copy import LocalCopy
 from peer.files.missing import NoSuchVersion
@@ -72,9 +75,6 @@ class Fetcher:
         if request.follows:
             request = replace(request, options=replace(request.options, update=True))
 
-        def place(_: bytes, record: FileRecord | None = None) -> Path:
-            return place_for(request.dest, request.name, record, update=request.options.update)
-
         by_itself = request.seed or request.options.include or request.options.sequential
         try:
             request, found = (
@@ -86,27 +86,25 @@ class Fetcher:
             if request.link and self._is_bound(request):
                 raise BadRequest(NO_LINK) from None
             reuses = not request.follows and not request.options.include
+            place = partial(self._place_of_draft, request)
             if (read := self.read_origin(request, place, reuses=reuses)) is not None:
                 if request.seed:
                     self._publish_read(request.name, read, read.scanned(), request.on_withdrawn)
                 return replace(read.fetched, record=self._published(request, read.fetched))
             request, found = self._resolve(request)  # it may be published by now
-        content, record = found.content, found.record
-        needs_name = request.dest is None or os.fspath(request.dest).endswith("/")
-        if needs_name and record is None and request.is_local and not request.offline:
-            record = self.resolver.record_of(request, content)
-        wanted = request.resolved(content, record, place(content, record))
-        if not needs_name and self._goes_inside(wanted):
-            inside, update = f"{wanted.destination}/", request.options.update
-            wanted = replace(
-                wanted, destination=place_for(inside, request.name, record, update=update)
-            )
-        files, fetched = self._follow(wanted) if request.follows else self._obtain(wanted)
+        wanted = self._with_destination(request, found)
+        try:
+            files, fetched = self._follow(wanted) if request.follows else self._obtain(wanted)
+        except Occupied as error:
+            if not folders.borrows_name(wanted):
+                raise
+            itself = f"-o {shlex.quote(str(wanted.destination))}"
+            raise Occupied(f"{error}. A content id also needs the path itself: {itself}") from None
         if request.seed and files is not None:
             self.sources.service.serve(files, request.on_withdrawn, will_move=request.will_move)
         self.sources.counters.found(already_there=fetched.already_there)
         return replace(
-            fetched, record=record, binding_age_s=found.age_s, tag_version=found.tag_version
+            fetched, record=wanted.record, binding_age_s=found.age_s, tag_version=found.tag_version
         )
 
     def _published(self, request: FetchRequest, read: Fetched) -> FileRecord | None:
@@ -117,21 +115,48 @@ class Fetcher:
                 return self.resolver.verified(record, request.name, request.signed_by)
         return None
 
-    def _goes_inside(self, request: ResolvedRequest) -> bool:
-        """Whether the version is a single file, and the destination a directory that takes it."""
-        place, name = request.destination, asked_name(request.name)
+    def _with_destination(self, request: FetchRequest, found: Resolved) -> ResolvedRequest:
+        """Return the request with its content and the path that gets it (:mod:`.folders`)."""
+        content, record = found.content, found.record
+        may_ask = record is None and request.is_local and not request.offline
+        if may_ask and folders.needs_name(request):
+            record = self.resolver.record_of(request, content)
+        place = place_for(request.dest, request.name, record, update=request.options.update)
+        wanted = request.resolved(content, record, place)
+        if not self._meets_folder(request, place) or not self._goes_inside(wanted):
+            return wanted
+        if may_ask and record is None:
+            wanted = replace(wanted, record=self.resolver.record_of(request, content))
+        return folders.into_folder(wanted)
+
+    def _place_of_draft(self, request: FetchRequest, _draft: bytes) -> Path:
+        """Return the destination of the files at an origin, which have been listed by now."""
+        place = place_for(request.dest, request.name, None, update=request.options.update)
+        if self._meets_folder(request, place):
+            state = self.sources.trackers.origin(request.name).origin
+            sizes = state.manifest_bytes, state.size, piece_bytes_for(state.size)
+            if folders.has_size_of_file(*sizes):
+                return folders.place_of_file(request, place, None)
+        return place
+
+    def _meets_folder(self, request: FetchRequest, place: Path) -> bool:
+        """Whether ``place`` is a directory, and not one that a follower has written."""
         if request.will_move or request.options.local is not None:
             return False  # an agent always passes the exact destination
-        if name is None and request.record is not None:
-            name = asked_name(request.record.name)
-        if request.follows:
-            takes = is_directory(place) and not self._written(place).manifests
-        else:
-            takes = is_vacant(place, but=name or "")
-        if not takes:
-            return False
-        if request.follows and name and self._written(place / name).manifests:
-            return True
+        return os.path.isdir(place) and not (request.follows and self._written(place).manifests)  # noqa: PTH112
+
+    def _goes_inside(self, request: ResolvedRequest) -> bool:
+        """Whether the version is a single file, which the folder at its destination must take."""
+        place, record = request.destination, request.record
+        if request.follows and not folders.needs_name(request):
+            name = asked_name(request.name if record is None else record.name)
+            if name and self._written(place / name).manifests:
+                return True
+        if (kind := folders.kind_of(record)) is not None:
+            return kind is Kind.FILE
+        copy = LocalCopy(place, request.content, record, request.stopped, request.progress)
+        if self.sources.host.store_with(request.content) is None and copy.find() is not None:
+            return False  # the folder is the version, so no peer is needed
         return self._manifest(request).kind is Kind.FILE
 
     def _written(self, place: Path) -> WrittenVersions:

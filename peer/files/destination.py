@@ -25,6 +25,7 @@ import contextlib
 import errno
 import os
 import re
+import shlex
 import stat
 import sys
 import tempfile
@@ -47,11 +48,15 @@ _PARTIAL = re.compile(r"\..*\.[0-9a-f]{8}\.part(\.old)?", re.DOTALL)
 
 FreeBytes = Callable[[Path], int]
 
-_INTO = "To write below it, under the version's name: end the path with '/'. "
+_INTO = "To write below it, under the version's name: end the path with '/'"
 
 
 class NoSpace(LocalError):
     """The files of a fetch do not fit on the disk of its destination."""
+
+
+class Occupied(LocalError):
+    """The destination has other files, which only ``update`` replaces."""
 
 
 def free_bytes(directory: Path) -> int:
@@ -142,14 +147,13 @@ def _make_parents(place: Path) -> None:
         raise LocalError(f"cannot make {place.parent}: {reason}; nothing was fetched") from error
 
 
-def is_vacant(path: Path, but: str = "") -> bool:
-    """Return whether this is a directory that holds only partials, ``lost+found`` and the name
-    ``but``."""
+def is_vacant(path: Path) -> bool:
+    """Return whether this is a directory that holds only partials and ``lost+found``."""
     with contextlib.suppress(OSError, UnicodeEncodeError):
         if is_directory(path):
             with os.scandir(path) as entries:
                 return all(
-                    one.name in (but, "lost+found") or is_left_by_fetch(one.path, one.name)
+                    one.name == "lost+found" or is_left_by_fetch(one.path, one.name)
                     for one in entries
                 )
     return False
@@ -208,12 +212,7 @@ def check_destination(destination: Path, *, update: bool = False, keeps: bool = 
         elif exists(destination):
             _check_file_or_directory(destination)
             if not update:
-                into = _INTO if destination.is_dir() else ""
-                deletes = ", deleting what this version lacks" if into else ""
-                raise LocalError(
-                    f"{destination} exists; nothing was fetched. {into}"
-                    f"To replace it{deletes}: --update, in Python update=True"
-                )
+                raise _occupied(destination)
             _check_replaceable(destination)
             fills = is_filled(destination)
         if fills:
@@ -229,6 +228,16 @@ def check_destination(destination: Path, *, update: bool = False, keeps: bool = 
                     f"{place} is {attribute} (lsattr shows it), so {destination} could not be "
                     f"renamed into place; nothing was fetched. Use chattr, or name another place"
                 )
+
+
+def _occupied(destination: Path) -> LocalError:
+    found = f"{destination} exists; nothing was fetched"
+    update = "--update, in Python update=True"
+    if not destination.is_dir():
+        return Occupied(f"{found}. To replace it: {update}")
+    if _works_in(destination):  # an update would be refused
+        return LocalError(f"{found}. {_INTO}")
+    return Occupied(f"{found}. {_INTO}. To replace it, deleting what this version lacks: {update}")
 
 
 def _check_file_or_directory(destination: Path) -> None:
@@ -303,7 +312,8 @@ def check_kind(destination: Path, *, tree: bool) -> None:
     if not tree and is_directory(destination):
         raise LocalError(
             f"{destination} is a directory and would be replaced by a single file; nothing was "
-            f"fetched. Name the file itself, or remove the directory first"
+            f"fetched. Name another file, or write into it: -o {shlex.quote(f'{destination}/')} "
+            f"(dest)"
         )
 
 
