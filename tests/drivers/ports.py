@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import socket
 from collections import deque
+from contextlib import suppress
 
 HELD_MAX = 256
 """More than one test uses; the oldest is given back then."""
@@ -16,10 +17,23 @@ def free_port() -> int:
     A socket that does not listen keeps it. Trackers can listen there all the same, as both sides
     set ``SO_REUSEADDR``; until one does, connections are refused.
     """
-    held = socket.socket()
-    held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    held.bind(("127.0.0.1", 0))
-    _held.append(held)
+    return _hold(0)
+
+
+def free_pair() -> int:
+    """A port as of :func:`free_port`, whose successor is kept too."""
+    while True:
+        port = free_port()
+        with suppress(OSError, OverflowError):
+            with socket.socket() as probe:  # without SO_REUSEADDR, it meets every other holder
+                probe.bind(("127.0.0.1", port + 1))
+            return _hold(port + 1) - 1
+
+
+def _hold(port: int) -> int:
+    _held.append(held := socket.socket())
     if len(_held) > HELD_MAX:
         _held.popleft().close()
+    held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    held.bind(("127.0.0.1", port))
     return int(held.getsockname()[1])

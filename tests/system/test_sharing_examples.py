@@ -1,0 +1,83 @@
+"""examples/service.py and examples/sharing.py, run as their users run them."""
+
+import os
+import re
+import subprocess
+import sys
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+from ports import free_pair
+from waiting import LIMIT_S, wait_until
+
+EXAMPLES = Path(__file__).parents[2] / "examples"
+
+
+class Program:
+    """An example with a home of its own."""
+
+    def __init__(self, stack, home, example, *arguments, **variables):
+        home.mkdir(exist_ok=True)
+        self.home, self._log = home, home / "program.log"
+        own = {k: v for k, v in os.environ.items() if not k.startswith(("XDG_", "P2P_STATE"))}
+        self.process = subprocess.Popen(
+            [sys.executable, "-u", "-W", "error", EXAMPLES / example, *arguments],
+            cwd=home,
+            env={**own, "HOME": str(home), **variables},
+            stdin=subprocess.PIPE,
+            stdout=stack.enter_context(self._log.open("w")),
+            stderr=subprocess.STDOUT,
+            bufsize=0,
+        )
+        stack.enter_context(self.process)
+        stack.callback(self.process.kill)
+
+    def says(self, pattern, after=None):
+        if after is not None:
+            self.process.stdin.write(f"{after}\n".encode())
+        wait_until(lambda: re.search(pattern, self._log.read_text()), pattern)
+        return re.search(pattern, self._log.read_text())
+
+
+def two_ports():
+    return f"127.0.0.1:{free_pair()}"
+
+
+@pytest.mark.full
+@pytest.mark.seconds(30)
+def test_two_people_share_through_three_services_of_which_one_dies(tmp_path):
+    with ExitStack() as stack:
+        first = Program(stack, tmp_path / "s1", "service.py", "n1", two_ports())
+        services_line, users_line = first.says(r"services: (\S+)\nusers: (\S+)\nready").groups()
+        others = [
+            Program(stack, tmp_path / node, "service.py", node, two_ports(), services_line)
+            for node in ("n2", "n3")
+        ]
+        for one in others:
+            one.says("ready")
+        ann = Program(stack, tmp_path / "ann", "sharing.py", users_line, P2P_UP="100k")
+        bob = Program(stack, tmp_path / "bob", "sharing.py", users_line)
+        (ann.home / "film").write_bytes(os.urandom(50_000_000))  # far longer than any test
+        (ann.home / "my report.txt").write_text("one")
+        ann.says("sharing ann/Report@v1", after="share 'my report.txt' ann/Report")
+        ann.says("sharing film@v1", after="share film film")
+        bob.says("ann/Report, 3 bytes", after="find report")
+
+        first.process.kill()
+        (ann.home / "my report.txt").write_text("two")
+        others[0].says("ann/Report@v2 replaced")
+        bob.says("ann/Report: saved v2", after="get ann/Report")
+        assert (bob.home / "Downloads/Report").read_text() == "two"
+        bob.says("film: 0 %", after="get film")
+        bob.says("film: cancelled", after="cancel film")
+        bob.says("nothing: no file", after="get film\nget nothing")
+
+        for person in (bob, ann):
+            person.process.stdin.close()
+            assert person.process.wait(LIMIT_S) == 0
+        others[0].process.terminate()
+        assert others[0].process.wait(LIMIT_S) == 0
+        (others[1].home / "n3").rename(tmp_path / "moved")
+        assert others[1].process.wait(LIMIT_S) == 1
+        others[1].says("error: node n3 stopped")

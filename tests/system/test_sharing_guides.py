@@ -1,0 +1,39 @@
+"""docs/sharing.md and docs/embedding.md: their examples run in order, from an empty home."""
+
+import re
+from pathlib import Path
+
+import pytest
+from ports import free_pair
+from processes import python
+
+from peer.transfer.watching.settling import EDITORS_FILES
+
+DOCS = Path(__file__).parents[2] / "docs"
+
+
+def run_page(page, home, monkeypatch):
+    text = (DOCS / page).read_text(encoding="utf-8")
+    program = "\n".join(re.findall(r"^```python\n(.*?)^```$", text, re.MULTILINE | re.DOTALL))
+    free = {first: free_pair() for first in ("700", "701", "702")}
+    program = re.sub(r":(70\d)(\d)", lambda one: f":{free[one[1]] + int(one[2])}", program)
+    monkeypatch.setenv("HOME", str(home))
+    return python("-W", "error", "-c", program, cwd=home, limit_s=170)
+
+
+@pytest.mark.full
+def test_the_guide_to_embedding_runs(own_machine, monkeypatch):
+    assert run_page("embedding.md", own_machine, monkeypatch) == "leader\n"
+
+
+@pytest.mark.full
+def test_the_guide_to_sharing_runs(own_machine, monkeypatch):
+    (own_machine / "reports").mkdir()
+    (own_machine / "reports/q1.txt").write_text("good")
+    assert run_page("sharing.md", own_machine, monkeypatch).split()[-1] == "4"
+    assert (own_machine / "Downloads/Reports/q1.txt").read_text() == "good"
+
+
+def test_the_guide_names_each_file_of_editors_that_is_left_out():
+    text = (DOCS / "sharing.md").read_text(encoding="utf-8")
+    assert [one for one in EDITORS_FILES if f"`{one}`" not in text] == []
