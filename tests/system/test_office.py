@@ -45,6 +45,9 @@ def test_a_colleague_joins_and_keeps_the_key_when_the_address_changes(tmp_path):
             trackers = json.loads(ann.run(f"{P2P} status --json"))["nodes"][0]["endpoint"]
             stranger = f"{P2P} ls --identity none --trackers {trackers} 2>&1"
             assert "needs a certificate" in bob.run(stranger, may_fail=True)
+            line = ann.run(f"{P2P} invite --as tracker").strip()
+            far = f"{P2P} node --id far --data-dir /run/far --listen 10.0.0.2:7000 --join {line}"
+            assert "only over loopback" in bob.run(f"{far} 2>&1", may_fail=True)
 
             ann.run(f"{P2P} down")
             ann.ip("addr del 10.0.0.1/24 dev eth0", "addr add 10.0.0.9/24 dev eth0")

@@ -44,20 +44,12 @@ def checked_host(text: str, secure: bool | None) -> str:
     bound, hidden = own_addresses.listening_host(host, is_protected=True)
     if hidden:
         raise BadRequest(own_addresses.only_here(host, hidden, "--listen"))
-    if bound == host and not is_here(host):
+    if bound == host and not own_addresses.is_here(host):
         raise BadRequest(
             f"--listen {text}: this machine has no such address; nothing was started. Give one of "
             f"its own{_such_as()}"
         )
     return host
-
-
-def is_here(host: str) -> bool:
-    """Whether ``host`` stands for an address that this machine has now."""
-    try:
-        return any(map(own_addresses.is_own, own_addresses.numbers_of(host)))
-    except OSError:
-        return False
 
 
 def network_host(places: Sequence[NodePlace]) -> str | None:
@@ -77,7 +69,7 @@ def at_host(places: Sequence[NodePlace], host: str | None) -> tuple[NodePlace, .
 
 def require_still_here(places: Sequence[NodePlace]) -> None:
     """Raise :class:`BadRequest` if the trackers have served an address that this machine lacks."""
-    if (host := network_host(places)) is not None and not is_here(host):
+    if (host := network_host(places)) is not None and not own_addresses.is_here(host):
         raise BadRequest(
             f"the cluster has served other machines at {host}, and this machine has no such "
             f"address now; nothing was started. Give --listen its present address{_such_as()}, or "

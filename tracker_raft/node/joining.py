@@ -15,6 +15,7 @@ from tracker_raft.identity.credentials import Credentials
 from tracker_raft.protocol.plain_words import reworded
 from tracker_raft.raft.startup.data_directory import known_cluster
 from tracker_raft.settings import NO_IDENTITY, Settings, addresses_among
+from tracker_raft.support.net.own_addresses import is_here, says_loopback
 from tracker_raft.support.system import forks
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.cancel import Cancel, interrupted_by, interrupting
@@ -50,7 +51,29 @@ def as_joining(
     """The configuration of a node that waits to join the cluster of ``trackers``."""
     name, others = ask_cluster(trackers, config.data_dir, identity)
     others = tuple(member for member in others if member.node != config.node)
+    _require_reachable(config, trackers, others)
     return replace(config, joining=True, cluster=name, members=(*config.members, *others))
+
+
+def _require_reachable(
+    config: NodeConfig, trackers: Sequence[Address], members: Sequence[Member]
+) -> None:
+    """Raise :class:`LocalError` if a new node on the network would dial members that listen on
+    another machine's loopback. It would be added, and never get the log."""
+    own = next(one.raft for one in config.members if one.node == config.node)
+    if (
+        members
+        and all(says_loopback(one.raft.host) for one in members)
+        and not says_loopback(own.host)
+        and not any(is_here(one.host) for one in trackers)
+        and known_cluster(config.data_dir) is None
+    ):
+        raise LocalError(
+            f"the trackers at {trackers[0].host} talk to each other only over loopback, as those "
+            f"of '{APP} up' do, so no other machine can run one of them; nothing was started. Add "
+            f"trackers there with '{APP} add-node', or begin a cluster with '{APP} node' in a new "
+            f"directory"
+        )
 
 
 def ask_cluster(

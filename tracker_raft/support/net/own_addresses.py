@@ -108,6 +108,14 @@ def is_own(number: str) -> bool:
     return True
 
 
+def is_here(host: str) -> bool:
+    """Whether ``host`` stands for an address that this machine has now."""
+    try:
+        return any(map(is_own, numbers_of(host)))
+    except OSError:
+        return False
+
+
 def only_here(host: str, numbers: Sequence[str], option: str) -> str:
     """Return the message for a host name that unexpectedly resolves only to loopback, with the
     cure. Pure."""
