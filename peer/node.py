@@ -25,6 +25,7 @@ from peer.fetching.bad_releases import warn_of_bad_release
 from peer.fetching.cancelling import cancellable
 from peer.fetching.fetcher import Fetcher
 from peer.fetching.host import Host
+from peer.fetching.left_partials import clear_left_partials
 from peer.fetching.resolver import Resolved, Resolver
 from peer.fetching.sources import Sources
 from peer.files import scan
@@ -54,7 +55,7 @@ from peer.transfer.announce.service import SharingService
 from peer.transfer.announce.tracker_location import TrackerLocation
 from peer.transfer.download.downloader import Download, DownloadOptions
 from peer.transfer.download.pool import PeerPool
-from peer.transfer.download.request import FetchRequest
+from peer.transfer.download.request import FetchRequest, ResolvedRequest
 from peer.transfer.origin.known import KnownOrigins
 from peer.transfer.protocol.replies import asked_text
 from peer.transfer.protocol.tls import PeerTls
@@ -92,7 +93,7 @@ from tracker_raft.support.arguments import (
 from tracker_raft.support.awaiting import Polls, run_polls
 from tracker_raft.support.member_groups import grouped
 from tracker_raft.support.system import real_time as time
-from tracker_raft.support.system.cancel import interrupting
+from tracker_raft.support.system.cancel import interrupted_by, interrupting
 from tracker_raft.support.system.this_machine import host_name
 
 if TYPE_CHECKING:
@@ -673,7 +674,8 @@ class Peer:
         """Download a version to a file or directory, and verify it.
 
         An interrupted fetch resumes where it stopped. If another process is fetching to the same
-        destination, the call waits for that process.
+        destination, the call waits for that process. A name or tag whose version loses all its
+        sources moves on to the next one that is served.
 
         Args:
             name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. For a stored
@@ -693,7 +695,7 @@ class Peer:
             update: Replace other files at ``dest`` once the download is complete. With ``include``,
                 only matching files change.
             sequential: Fetch the pieces in order.
-            seed: Serve the files to other peers until this peer closes.
+            seed: Serve the files to other peers, until the result or this peer is closed.
             progress: Receives a :class:`Progress` about ten times a second.
             durable: Sync the files to disk before they appear, even if they replace nothing.
             stall_timeout_s: Fail after this time without progress, such as ``"2m"``. The default is
@@ -711,7 +713,8 @@ class Peer:
                 this peer has stopped serving it.
 
         Returns:
-            A :class:`Fetched`, with the ``path``, the ``version`` and its ``meta``.
+            A :class:`Fetched`, with the ``path``, the ``version`` and its ``meta``. With ``seed``,
+            its ``close()`` stops serving these files.
 
         Raises:
             BadRequest: An argument is invalid.
@@ -753,11 +756,13 @@ class Peer:
             on_withdrawn=on_withdrawn,
             fresh=fresh,
             offline=self.is_offline(fresh, offline),
+            moves_on=True,
         )
         with cancellable(cancel, progress) as (token, report):
             request = dataclasses.replace(request, cancel=token, progress=report)
             fetched = self._fetcher.fetch(request)
             warn_of_bad_release(self._fetcher.sources.trackers, request, fetched)
+            clear_left_partials(self._fetcher.sources.trackers, request, fetched)
         return fetched
 
     def follow(
@@ -910,9 +915,14 @@ class Peer:
             stall_timeout_s=in_seconds(timeout_s if stall_timeout_s is None else stall_timeout_s),
             fresh=fresh,
             offline=self.is_offline(fresh, offline),
+            moves_on=True,
         )
-        resolved = self._fetcher.resolved(request)
-        return opener_of(self).open(resolved, path, on_close, on_demand=on_demand)
+
+        def opened(version: ResolvedRequest) -> VersionFile:
+            with interrupted_by(version.cancel):
+                return opener_of(self).open(version, path, on_close, on_demand=on_demand)
+
+        return self._fetcher.using(request, opened, reports=False)
 
     def open_content(
         self, content: bytes, path: str, stall_timeout_s: float | None, *, on_demand: bool
@@ -1123,6 +1133,7 @@ class Peer:
             signed_by=signed_by,
             fresh=fresh,
             offline=self.is_offline(fresh, offline),
+            moves_on=True,
         )
 
     def read_origin(

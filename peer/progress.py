@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
+from typing import NamedTuple, Self
 
 from tracker_raft.protocol.commands import ContentId, FileRecord
 from tracker_raft.support import deprecated
 from tracker_raft.support.as_json import AsJson
+from tracker_raft.support.awaiting import AsyncClosing
 from tracker_raft.support.structs import dataclass
 
 RATE_WINDOW_S = 3.0
@@ -51,10 +53,25 @@ class AgentProgress(Progress):
     """The rate for the programs that wait for the agent, as :class:`Progress` defines it."""
 
 
+class Seeding(NamedTuple):
+    """The service of the files that a fetch has seeded."""
+
+    goes_on: Callable[[], bool]
+    end: Callable[[], None]
+
+
+class _MaySeed(AsyncClosing):
+    """Has a place for the :class:`Seeding` of a result. That is no field, so it stays out of
+    comparisons, copies and JSON."""
+
+    __slots__ = ("_seeding",)
+
+
 @deprecated.keywords(taken="bytes_by_peer", kept="bytes_resumed")
 @dataclass(frozen=True, slots=True)
-class Fetched(AsJson):
-    """A finished download."""
+class Fetched(AsJson, _MaySeed):
+    """A finished download. If it seeds, :meth:`close` stops that. Also a context manager. Under
+    asyncio, use ``aclose`` or ``async with``."""
 
     path: Path
     content: ContentId
@@ -107,12 +124,37 @@ class Fetched(AsJson):
         """The metadata that the publisher gave the version."""
         return {} if self.record is None else self.record.meta
 
+    @property
+    def is_serving(self) -> bool:
+        """Whether this fetch seeds its files. That ends when it or its peer is closed, or a file
+        changes."""
+        seeding: Seeding | None = getattr(self, "_seeding", None)
+        return seeding is not None and seeding.goes_on()
+
+    def close(self) -> None:
+        """Stop seeding the files, which stay on disk. Everything else of the peer stays served,
+        even if it has equal bytes. It is idempotent, and does nothing without ``seed``."""
+        if (seeding := getattr(self, "_seeding", None)) is not None:
+            seeding.end()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exc_info: object) -> None:
+        self.close()
+
     def __repr__(self) -> str:
         what = self.content.hex()[:16] if self.record is None else self.record.versioned
         return f"<Fetched {what} at {str(self.path)!r}, {self.bytes} bytes>"
 
     taken = deprecated.attribute("taken", "bytes_by_peer")
     kept = deprecated.attribute("kept", "bytes_resumed")
+
+
+def with_seeding(fetched: Fetched, seeding: Seeding | None) -> Fetched:
+    """Return ``fetched``, which from now on reports and ends ``seeding``."""
+    object.__setattr__(fetched, "_seeding", seeding)
+    return fetched
 
 
 class RateMeter:

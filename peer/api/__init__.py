@@ -164,7 +164,8 @@ def fetch(
     """Download a version to a file or directory, and verify it.
 
     An interrupted fetch resumes where it stopped. If another process is fetching to the same
-    destination, the call waits for that process.
+    destination, the call waits for that process. A name or tag whose version loses all its sources
+    moves on to the next one that is served.
 
     Args:
         name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. For a stored

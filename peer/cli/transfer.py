@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from dataclasses import asdict
 from typing import Any
 
@@ -28,8 +27,6 @@ from peer.cli.options import (
 from peer.cli.served import ServedContents, warn_of_only_copies
 from peer.cli.status_files import StatusFile
 from peer.content.file_filter import PATTERNS_MAX, compile_patterns, patterns_of
-from peer.files.destination import partials_of_others
-from peer.files.partial import is_held
 from peer.progress import Progress
 from peer.transfer.download.downloader import Download
 from tracker_raft.cli.common import (
@@ -166,12 +163,6 @@ def get(
             _print_kept(started)
             raise
         print_fetched(fetched, peer.id, as_json)
-        for left in partials_of_others(fetched.path, fetched.content):
-            if os.access(left, os.R_OK) and not is_held(left):
-                echo(
-                    f"{left}: left by an interrupted fetch of another version; you can delete it",
-                    err=True,
-                )
         if seed:
             _seed(served, status, as_json)
             if fetched.record is not None:
@@ -202,7 +193,7 @@ def _seed(served: ServedContents, status: StatusFile, as_json: bool) -> None:
 
 def _print_kept(started: list[Download]) -> None:
     """Say how an interrupted ``get`` continues. ``started`` is empty if the agent was fetching."""
-    kept = [one.store.what_is_kept() for one in started if one.store is not None]
+    kept = [one.store.what_is_kept() for one in started[-1:] if one.store is not None]
     for ending in [*filter(None, kept)] or ["; repeat the command to continue"]:
         echo(f"stopped{ending}", err=True)
 

@@ -31,8 +31,11 @@ Modules, in reading order
 * :mod:`sources` is step 2, and builds the download.
 * :mod:`through_agent` replaces steps 3 and 4 by a copy from the store, which the agent fills.
   :mod:`early_copy` lets the copy of many files keep pace with the agent.
+* :mod:`seeds` serves the files after step 5, until the caller closes the result.
 * :mod:`followed` finds out which files at the destination a follower may replace.
-* :mod:`bad_releases` warns after step 5 if the version has halted or was undone.
+* :mod:`moving_on` repeats steps 2 to 5 with a newer version, if nobody serves the first any more.
+* :mod:`bad_releases` warns after step 5 if the version has halted or was undone, and
+  :mod:`left_partials` clears up after the fetches of other versions.
 * :mod:`cancelling` turns the ``cancel=`` argument into the token that all steps use.
 * :mod:`opening` replaces steps 2 to 5 for a program that reads one file in place. The file comes
   from the store (:mod:`stored_file`), from the agent while it arrives (:mod:`agent_file`), or from

@@ -13,6 +13,7 @@ from peer.tasks import Cancel, interrupted_by
 from peer.tasks.foreign import cancelled_by
 from peer.transfer.download.downloader import Cancelled
 from tracker_raft.errors import LocalError
+from tracker_raft.support.system.cancel import interrupting
 
 OnProgress = Callable[[Progress], object]
 
@@ -42,12 +43,12 @@ def cancellable(
 @contextmanager
 def reading_until(cancel: Cancel | None, outcome: str) -> Iterator[None]:
     """``cancel`` interrupts the reads from the trackers in this block, which then raises
-    :class:`Cancelled` with the text ``outcome``."""
+    :class:`Cancelled` with the text ``outcome``. The present token still interrupts them too."""
     if cancel is None:
         yield
         return
     try:
-        with interrupted_by(cancel):
+        with interrupted_by(Cancel(cancel, *filter(None, [interrupting()]))):
             yield
     except LocalError as error:
         if cancel.is_set():

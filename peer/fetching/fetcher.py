@@ -16,24 +16,27 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from peer.content.manifest import Kind, Manifest, piece_bytes_for
 from peer.fetching import folders
 from peer.fetching.bound_names import resolve_bound
 from peer.fetching.cancelling import reading_until
 from peer.fetching.followed import ASK_S, among_others, recognise_earlier
+from peer.fetching.moving_on import moving_on
 from peer.fetching.resolver import Resolved, Resolver
+from peer.fetching.seeds import Seeds
 from peer.fetching.sources import NO_LINK, Sources
 from peer.fetching.through_agent import AgentFetch, NothingArrives
-from peer.files.destination import Occupied, asked_name, explained, place_for
+from peer.files.destination import Occupied, asked_name, explained, part_path, place_for
 from peer.files.keeping import recover
+from peer.files.leftovers import for_this_user, pass_on
 from peer.files.local_copy import LocalCopy
 from peer.files.missing import NoSuchVersion
 from peer.files.partial import BeingFetched, PartialChanged
 from peer.files.scan import Scanned
 from peer.files.written import WrittenVersions
-from peer.progress import Fetched
+from peer.progress import Fetched, with_seeding
 from peer.store.local.linked import already_linked, looks_linked
 from peer.store.local.versions import VersionPaths
 from peer.support.agent_socket.connection import AgentFailed
@@ -51,6 +54,8 @@ from tracker_raft.support.system.cancel import interrupting
 if TYPE_CHECKING:
     from peer.transfer.origin.fetching import Read
     from peer.transfer.origin.given import GivenOrigin
+
+T = TypeVar("T")
 
 REPAIRS_MAX: Final = 2
 """The most times that a transfer is resumed because another program has changed its partial
@@ -70,6 +75,7 @@ class Fetcher:
     def __init__(self, resolver: Resolver, sources: Sources, publish_read: PublishRead) -> None:
         self.resolver, self.sources, self._publish_read = resolver, sources, publish_read
         self._followed: dict[Path, WrittenVersions] = {}
+        self._seeds = Seeds(sources.service)
 
     def fetch(self, request: FetchRequest) -> Fetched:
         if request.follows:
@@ -90,22 +96,36 @@ class Fetcher:
             if (read := self.read_origin(request, place, reuses=reuses)) is not None:
                 if request.seed:
                     self._publish_read(request.name, read, read.scanned(), request.on_withdrawn)
-                return replace(read.fetched, record=self._published(request, read.fetched))
+                fetched = replace(read.fetched, record=self._published(request, read.fetched))
+                seeding = self._seeds.of_peer(fetched.content) if request.seed else None
+                return with_seeding(fetched, seeding)
             request, found = self._resolve(request)  # it may be published by now
-        wanted = self._with_destination(request, found)
+        given_up: list[ResolvedRequest] = []
+
+        def attempt(request: FetchRequest, found: Resolved) -> Fetched:
+            wanted = self._with_destination(request, found)
+            if given_up:
+                pass_on(_partial_of(given_up.pop()), _partial_of(wanted))
+            given_up.append(wanted)
+            return self._fetch(wanted, found)
+
+        return moving_on(self.sources.trackers, self.resolver, request, found, attempt)
+
+    def _fetch(self, wanted: ResolvedRequest, found: Resolved) -> Fetched:
+        """Bring one version to its destination, and serve it if the request seeds."""
         try:
-            files, fetched = self._follow(wanted) if request.follows else self._obtain(wanted)
+            files, fetched = self._follow(wanted) if wanted.follows else self._obtain(wanted)
         except Occupied as error:
             if not folders.borrows_name(wanted):
                 raise
             itself = f"-o {shlex.quote(str(wanted.destination))}"
             raise Occupied(f"{error}. A content id also needs the path itself: {itself}") from None
-        if request.seed and files is not None:
-            self.sources.service.serve(files, request.on_withdrawn, will_move=request.will_move)
+        seeding = self._seeds.serve(files, wanted) if wanted.seed and files is not None else None
         self.sources.counters.found(already_there=fetched.already_there)
-        return replace(
+        fetched = replace(
             fetched, record=wanted.record, binding_age_s=found.age_s, tag_version=found.tag_version
         )
+        return with_seeding(fetched, seeding)
 
     def _published(self, request: FetchRequest, read: Fetched) -> FileRecord | None:
         """Return the version of what was read at an origin, or None if it is not published."""
@@ -273,6 +293,19 @@ class Fetcher:
         request, found = self._resolve_any(request)
         return request.resolved(found.content, found.record, Path())
 
+    def using(
+        self, request: FetchRequest, use: Callable[[ResolvedRequest], T], *, reports: bool = True
+    ) -> T:
+        """Return what ``use`` makes of the version of a request that has no destination.
+        ``reports`` is that of :func:`~peer.fetching.moving_on.moving_on`."""
+
+        def attempt(request: FetchRequest, found: Resolved) -> T:
+            return use(request.resolved(found.content, found.record, Path()))
+
+        request, found = self._resolve_any(request)
+        trackers = self.sources.trackers
+        return moving_on(trackers, self.resolver, request, found, attempt, reports=reports)
+
     def path(self, request: FetchRequest) -> tuple[Path, Resolved]:
         try:
             request, found = self._resolve_any(request, only_by_agent=True)
@@ -284,7 +317,11 @@ class Fetcher:
                 f"Start one with 'p2p-cluster agent --detach', or use "
                 f"{quoted_command('get', request.name)}"
             ) from None
-        return self._path(request, found), found
+
+        def attempt(request: FetchRequest, found: Resolved) -> tuple[Path, Resolved]:
+            return self._path(request, found), found
+
+        return moving_on(self.sources.trackers, self.resolver, request, found, attempt)
 
     def _is_bound(self, request: FetchRequest) -> bool:
         if not request.offline:
@@ -326,7 +363,7 @@ class Fetcher:
         return VersionPaths(store).use(content, lends=not request.holds)
 
     def list_files(self, request: FetchRequest) -> Manifest:
-        return self._list(self.resolved(request))
+        return self.using(request, self._list)
 
     def _manifest(self, request: ResolvedRequest) -> Manifest:
         """Return the manifest of the request's content, without the request's callbacks and side
@@ -397,3 +434,7 @@ class Fetcher:
             limits=[sources.pool.down],
             replaces=request.options.update,
         ).run()
+
+
+def _partial_of(request: ResolvedRequest) -> Path:
+    return for_this_user(part_path(request.destination, request.content))

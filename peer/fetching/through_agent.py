@@ -170,7 +170,7 @@ class AgentFetch:
         """Have the agent fetch the content and return its store, for a caller that cannot download
         by itself. The agent has a stall timeout of its own, and is asked again if that was the
         shorter one."""
-        fruitless_s = 0.0
+        fruitless_s, may_ask_again = 0.0, self._wanted.options.outlasts_withdrawal
         while True:
             began_s, before = time.monotonic(), self._bytes_done
             try:
@@ -178,7 +178,9 @@ class AgentFetch:
             except AgentGaveUp:
                 took_s = time.monotonic() - began_s
                 if took_s < time_limits.AGENT_MAX_S:  # all peers have refused
-                    raise
+                    if not may_ask_again:
+                        raise
+                    may_ask_again = False  # once they have left the swarm, the agent waits
             # Each attempt may begin with hashing, which looks like progress.
             fruitless_s = fruitless_s + took_s if self._bytes_done == before else 0.0
             if fruitless_s > self._patience_s:

@@ -18,7 +18,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from peer.files.destination import FreeBytes, partials_at
+from peer.files.final_name import RENAME_NOREPLACE
 from peer.files.partial import allocated_bytes, if_abandoned, is_held, remove_left
+from peer.files.removal import remove
 from tracker_raft.support.output.units import first_few
 from tracker_raft.support.system import syscalls
 
@@ -51,6 +53,18 @@ def remove_leftovers(destination: Path) -> None:
     """Remove the abandoned partials of ``destination``. It raises nothing."""
     for left in _abandoned(destination):
         remove_left(left)
+
+
+def pass_on(old: Path, new: Path) -> None:
+    """Make the abandoned partial ``old`` the start of the partial ``new``, or else remove it. The
+    fetch that resumes it uses only the pieces that match its own hashes. It raises nothing."""
+    with if_abandoned(old) as is_abandoned:
+        if not is_abandoned or old == new:
+            return
+        try:
+            syscalls.rename_with_flags(old, new, RENAME_NOREPLACE)
+        except OSError:
+            remove(old)
 
 
 def make_room(destination: Path, part: Path, size: int, entries: int, free: FreeBytes) -> int:

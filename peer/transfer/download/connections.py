@@ -40,6 +40,9 @@ class DownloadConnections:
     ``trackers_local`` returns whether the trackers are on this machine, which may take a while.
     """
 
+    outlasts_withdrawal = False
+    """Whether a peer that no longer serves the content is retried, as an absent one is."""
+
     def __init__(
         self, task: Task, peers: PeerTable, limits: PeerLimits, trackers_local: Callable[[], bool]
     ) -> None:
@@ -260,6 +263,8 @@ class DownloadConnections:
             outcome.judge(error, asked=connection.asked)
             if connection.ask_for_new_ticket(error):
                 outcome.refused, outcome.doubts_ticket = False, connection.has_shown_ticket
+            elif outcome.has_withdrawn and self.outlasts_withdrawal:
+                outcome.refused = outcome.fruitless = False
         except BaseException as error:
             self._task.fail(P2PError(f"ended in a connection to {entry.peer}: {error!r}"))
             raise

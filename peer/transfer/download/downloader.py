@@ -151,6 +151,9 @@ class DownloadOptions:
     confirm: Callable[[], object] = lambda: None
     """A callback that runs just before the files get their final name. A :class:`P2PError` from it
     prevents the rename."""
+    outlasts_withdrawal: bool = False
+    """Whether to retry a peer that has stopped serving the content, instead of giving it up. Its
+    files may be in the middle of an edit."""
 
 
 DEFAULTS = DownloadOptions()
@@ -240,6 +243,7 @@ class Download:
         places = limits.fetch_peers_max
         self._peers = PeerTable(own, self.swarm, selection, places, chance, self.pool, neighbours)
         self._connections = DownloadConnections(self, self._peers, limits, trackers.are_local)
+        self._connections.outlasts_withdrawal = options.outlasts_withdrawal
         self._search = PeerSearch(
             self._scope,
             self,

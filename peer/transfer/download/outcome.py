@@ -5,7 +5,7 @@ from __future__ import annotations
 from peer.support.boundary import BOUNDARY
 from peer.transfer.protocol.connection import Lost, NotDialled
 from peer.transfer.protocol.messages import Answered
-from tracker_raft.errors import BadRequest, Busy, Unavailable
+from tracker_raft.errors import BadRequest, Busy, Damaged, NotFound, Unavailable
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.descriptors import SHORT
 
@@ -27,6 +27,8 @@ class Outcome:
     yet."""
     is_busy: bool = False
     """Whether the peer is alive, and has no room for this connection now."""
+    has_withdrawn: bool = False
+    """Whether the peer has answered that its files have changed, or that it does not serve them."""
     retry_s: float = 0.0
     """The pause that the peer asked for before the next attempt."""
 
@@ -40,6 +42,7 @@ class Outcome:
             case Answered():
                 self.fruitless = self.refused = not isinstance(error.error, Unavailable)
                 self.is_busy = isinstance(error.error, Busy)
+                self.has_withdrawn = isinstance(error.error, NotFound | Damaged)
                 self.retry_s = error.error.retry_after_s or 0.0
             case NotDialled():
                 self.refused = True

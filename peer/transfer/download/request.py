@@ -51,6 +51,8 @@ class FetchRequest:
     since, and saves the look-up of a content id."""
     holds: bool = False
     """Whether the caller of ``path`` locks the version in the store for as long as it reads."""
+    moves_on: bool = False
+    """Whether a name or tag may turn to its next version (:mod:`peer.fetching.moving_on`)."""
 
     def __post_init__(self) -> None:
         """Reject empty texts and options that contradict each other. An empty text usually comes

@@ -1,0 +1,64 @@
+"""Deals with the partials of other versions once a version has arrived at their destination.
+
+Rules
+-----
+* A partial is removed if it is this user's, no fetch holds it, and it belongs to an earlier version
+  of the name that has arrived.
+* Any other abandoned partial may still be wanted. It stays, and a warning names it.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from peer.files.destination import part_path, partials_of_others
+from peer.files.leftovers import for_this_user, owner_of
+from peer.files.partial import is_held, remove_left
+from peer.progress import Fetched
+from peer.trackers import Trackers
+from peer.transfer.download.request import FetchRequest
+from tracker_raft.errors import P2PError
+from tracker_raft.support.output.last_resort import always_heard
+
+ASK_S: Final = 1.0
+CROWDED_BYTES: Final = 256 * 1024
+"""A directory of this size has thousands of entries. A name's first version does not search it, or
+a program that fetches many names there would read it for each of them."""
+
+_log = always_heard(logging.getLogger(__name__))
+
+
+def clear_left_partials(trackers: Trackers, request: FetchRequest, fetched: Fetched) -> None:
+    """Remove or name what interrupted fetches have left at the destination. It raises nothing."""
+    with suppress(OSError):
+        if fetched.version == 1 and fetched.path.parent.stat().st_size > CROWDED_BYTES:
+            return
+    others = partials_of_others(fetched.path, fetched.content)
+    abandoned = [one for one in others if os.access(one, os.R_OK) and not is_held(one)]
+    superseded = _of_earlier_versions(trackers, request, fetched) if abandoned else set()
+    for left in abandoned:
+        if left in superseded and owner_of(left) == os.geteuid():
+            remove_left(left)
+        if os.path.lexists(left) and not is_held(left):
+            _log.warning(
+                "%s: left by an interrupted fetch of another version; you can delete it", left
+            )
+
+
+def _of_earlier_versions(trackers: Trackers, request: FetchRequest, fetched: Fetched) -> set[Path]:
+    """Return the paths that this user's partials of earlier versions have, if a tracker says."""
+    record, is_alone = fetched.record, request.offline or fetched.binding_age_s is not None
+    if record is None or is_alone or request.stopped():
+        return set()
+    try:
+        versions = trackers.versions(record.name, deadline_s=ASK_S)
+    except P2PError as error:
+        _log.debug("cannot list the versions of %s: %s", record.name, error)
+        return set()
+    later = {one.content for one in versions if one.version > record.version}
+    earlier = {one.content for one in versions if one.version < record.version} - later
+    return {for_this_user(part_path(fetched.path, content)) for content in earlier}
