@@ -8,6 +8,8 @@
   with few. The machine alone, in this process: it is what grows, the rest of a tracker does not.
 * ``registered``: CPU of a whole publish of 256 clients, all trackers together, in a cluster with
   many files, beside one with few; and the memory of the largest tracker.
+* ``search``: the time of a whole search in such a cluster, beside a plain listing of its names.
+  ``pages`` is the CPU of each of their pages, which is one step of a tracker, in the machine alone.
 """
 
 from __future__ import annotations
@@ -17,6 +19,7 @@ import gc
 import os
 import random
 import signal
+import statistics
 import tempfile
 import time
 from collections.abc import Callable
@@ -35,9 +38,10 @@ from bench.tracker.snapshot import filled
 from tracker_raft.admin.backup.take import take_snapshot
 from tracker_raft.cli.node import tune_garbage_collection
 from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import FILES_PAGE
 from tracker_raft.config import Address
 from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol.commands import Level
+from tracker_raft.protocol.commands import Level, List
 from tracker_raft.protocol.entries import pack_entry, pack_publish
 
 NAME = "scale/one"
@@ -51,6 +55,13 @@ WRITERS, BATCH = 4, 64
 PUBLISH_S = 0.5
 POLL_S = 0.02
 CATCH_UP_S = 120.0
+PATTERNS = {
+    "listing": "",
+    "rare word": "*12345*",
+    "no word": "*[1-3]?[x-z]*",
+    "512 bytes": "*" + "[0-9]*" * 85 + "?",
+}
+"""The searches. Without a word to look for first, each character of each name takes a step."""
 
 
 def connected(fleet: fleets.OurFleet, count: int, seconds: float) -> dict[str, float]:
@@ -143,6 +154,33 @@ def _apply(machine: TrackerMachine, entries: list[bytes]) -> float:
     return time.process_time() - begun_s
 
 
+def pages(machine: TrackerMachine, pattern: str) -> dict[str, float]:
+    """Return the CPU time of the pages of one search through all names."""
+    took_ms: list[float] = []
+    after, more = "", True
+    while more:
+        begun_s = time.thread_time()
+        page = machine.query(List("", after, FILES_PAGE, pattern))
+        took_ms.append((time.thread_time() - begun_s) * 1000)
+        if more := page["more"]:
+            after = page.get("after") or page["files"][-1]["name"]
+    median_ms = statistics.median(took_ms)
+    return {"longest_ms": max(took_ms), "median_ms": median_ms, "pages": len(took_ms)}
+
+
+def searches(count: int, runs: int) -> list[measure.Sample]:
+    """Measure each of :data:`PATTERNS` among ``count`` names: in a cluster, and page by page."""
+    with tempfile.TemporaryDirectory() as folder, Registered(Path(folder) / "c", count) as cluster:
+        whole = {f"search: {name}": partial(cluster.search, one) for name, one in PATTERNS.items()}
+        samples = measure.alternate(runs, whole, measure.progress)
+    machine = filled(count)
+    tune_garbage_collection()
+    steps = {f"pages: {name}": partial(pages, machine, one) for name, one in PATTERNS.items()}
+    samples += measure.alternate(runs, steps, measure.progress)
+    gc.unfreeze()
+    return samples
+
+
 class Registered:
     """A cluster with that many files; a context manager."""
 
@@ -165,6 +203,12 @@ class Registered:
         )
         return {**found, "resident_mib": largest / measure.MIB}
 
+    def search(self, pattern: str) -> dict[str, float]:
+        with TrackerClient(self._fleet.endpoints) as client:
+            begun_s = time.perf_counter()
+            found = sum(1 for _ in client.files(match=pattern))
+            return {"whole_s": time.perf_counter() - begun_s, "found": found}
+
 
 @click.command()
 @click.option("--runs", default=3, show_default=True, type=click.IntRange(1))
@@ -174,6 +218,7 @@ class Registered:
 )
 @click.option("--operations", default=100_000, show_default=True, help="To catch up; 0: none.")
 @click.option("--files", "many", default=1_000_000, show_default=True, help="0: not measured.")
+@click.option("--only-search", is_flag=True, help="Measure only searches among the files.")
 @measure.common_options
 def scale(
     runs: int,
@@ -181,12 +226,35 @@ def scale(
     sizes: tuple[int, ...],
     operations: int,
     many: int,
+    only_search: bool,
     as_json: bool,
     out: Path,
 ) -> None:
     """Connected clients, catching up, and a million files."""
     settings = {"runs": runs, "clients": list(sizes), "operations": operations, "files": many}
     result = measure.Result("scale", settings)
+    if not only_search:
+        _growth(result, runs, seconds, sizes, operations, many)
+    if many:
+        result.samples += searches(many, runs)
+    for name in dict.fromkeys(sample.contender for sample in result.samples):
+        keys = next(s.values for s in result.samples if s.contender == name)
+        result.figures[name] = {key: measure.summary(result.values(name, key)) for key in keys}
+    shown = []
+    for name, values in result.figures.items():
+        cells = "  ".join(f"{key} {value['median']:.4g}" for key, value in values.items())
+        shown.append(f"{name:18} {cells}")
+    measure.finish(result, shown, as_json=as_json, out=out)
+
+
+def _growth(
+    result: measure.Result,
+    runs: int,
+    seconds: float,
+    sizes: tuple[int, ...],
+    operations: int,
+    many: int,
+) -> None:
     with tempfile.TemporaryDirectory() as folder, fleets.OurFleet(Path(folder) / "ours") as fleet:
         fleet.wait_ready()
         measures: dict[str, Callable[[], dict[str, float]]] = {
@@ -210,11 +278,3 @@ def scale(
     if many:
         grown = {f"{size} files": partial(files, size) for size in (FEW_FILES, many)}
         result.samples += measure.alternate(1, grown, measure.progress)
-    for name in dict.fromkeys(sample.contender for sample in result.samples):
-        keys = next(s.values for s in result.samples if s.contender == name)
-        result.figures[name] = {key: measure.summary(result.values(name, key)) for key in keys}
-    shown = []
-    for name, values in result.figures.items():
-        cells = "  ".join(f"{key} {value['median']:.4g}" for key, value in values.items())
-        shown.append(f"{name:18} {cells}")
-    measure.finish(result, shown, as_json=as_json, out=out)
