@@ -10,6 +10,7 @@
 from __future__ import annotations
 
 import dataclasses
+import functools
 import glob
 import os
 import secrets
@@ -17,12 +18,12 @@ import threading
 from collections.abc import Callable, Collection, Sequence
 from contextlib import closing, nullcontext
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, BinaryIO, NoReturn, Self
+from typing import TYPE_CHECKING, Any, BinaryIO, Final, NoReturn, Self, TypeVar, cast
 
 from peer.content.file_filter import patterns_of
 from peer.content.manifest import Manifest
 from peer.fetching.bad_releases import warn_of_bad_release
-from peer.fetching.cancelling import cancellable
+from peer.fetching.cancelling import cancellable, either
 from peer.fetching.fetcher import Fetcher
 from peer.fetching.host import Host
 from peer.fetching.left_partials import clear_left_partials
@@ -39,7 +40,7 @@ from peer.progress import Fetched, Progress
 from peer.support.collector import close_outside_collector
 from peer.support.counters import FetchCounters
 from peer.support.lifetime import managed, weakly
-from peer.tasks import Scope
+from peer.tasks import Cancel, Scope
 from peer.trackers import Trackers, adapted, native
 from peer.transfer.announce.file_monitor import INTERVAL_S
 from peer.transfer.announce.lease import LEASE_S
@@ -55,7 +56,7 @@ from peer.transfer.announce.service import SharingService
 from peer.transfer.announce.tracker_location import TrackerLocation
 from peer.transfer.download.downloader import Download, DownloadOptions
 from peer.transfer.download.pool import PeerPool
-from peer.transfer.download.request import FetchRequest, ResolvedRequest
+from peer.transfer.download.request import FetchRequest, ResolvedRequest, until
 from peer.transfer.origin.known import KnownOrigins
 from peer.transfer.protocol.replies import asked_text
 from peer.transfer.protocol.tls import PeerTls
@@ -63,7 +64,6 @@ from tracker_raft.client import TrackerClient
 from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.references import Reference, record_of, reference_of
 from tracker_raft.client.tracker_client import AddressesOrCluster, addresses_and_identity
-from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.protocol.commands import (
@@ -92,7 +92,6 @@ from tracker_raft.support.arguments import (
 )
 from tracker_raft.support.awaiting import Polls, run_polls
 from tracker_raft.support.member_groups import grouped
-from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.cancel import interrupted_by, interrupting
 from tracker_raft.support.system.this_machine import host_name
 
@@ -106,6 +105,29 @@ if TYPE_CHECKING:
     from peer.transfer.origin.fetching import Read
     from peer.transfer.origin.lingering import Lingering
     from tracker_raft.support.http.port import Handler
+
+_Method = TypeVar("_Method", bound=Callable[..., Any])
+
+_CALLBACKS: Final = frozenset({"progress", "on_start", "on_manifest"})
+"""The arguments that name a function for which the call waits."""
+
+
+def _ends_at_close(*, has_token: bool = False) -> Callable[[_Method], _Method]:
+    """Make a method of :class:`Peer` one of the calls that its close ends. The close interrupts
+    it, unless it ``has_token`` of its own, and so decides what is interrupted."""
+
+    def decorate(method: _Method) -> _Method:
+        @functools.wraps(method)
+        def call(self: Peer, /, *arguments: Any, **named: Any) -> Any:
+            work = self._fetcher.work
+            for name in _CALLBACKS.intersection(named):
+                named[name] = None if named[name] is None else work.callback(named[name])
+            with work.call() if has_token else work.interruptible_call():
+                return method(self, *arguments, **named)
+
+        return cast(_Method, call)
+
+    return decorate
 
 
 @grouped(
@@ -287,6 +309,7 @@ class Peer:
             bind, self._service, self._fetches, self.trackers.identity, self.scope
         )
 
+    @_ends_at_close()
     def share(
         self,
         path: str | os.PathLike[str],
@@ -372,6 +395,7 @@ class Peer:
         )
         return shared_by(self._service, holder, record, Path(path), address)
 
+    @_ends_at_close()
     def share_each(
         self,
         directory: str | os.PathLike[str],
@@ -443,6 +467,7 @@ class Peer:
             for record, place in zip(records, inside, strict=True)
         ]
 
+    @_ends_at_close(has_token=True)
     def push(
         self,
         path: str | os.PathLike[str] | None,
@@ -553,12 +578,13 @@ class Peer:
             expect=expect,
             replace=replace,
         )
-        job = Push(self, request, self.settings.agent, in_seconds(deadline_s), cancel)
-        with closing(job):
+        terms = self, request, self.settings.agent, in_seconds(deadline_s)
+        with either(cancel, self._closing) as stop, closing(Push(*terms, stop)) as job:
             pushed = job.run(on_copies=progress)
             job.log_misfit()
             return job.wait(pushed) if wait else pushed
 
+    @_ends_at_close()
     def serve(
         self, scanned: scan.Scanned, on_withdrawn: Callable[[str], object] | None = None
     ) -> None:
@@ -566,6 +592,7 @@ class Peer:
         :meth:`share`. Raises what trackers raise; it is then not served, unless it was before."""
         self._service.serve(scanned, on_withdrawn)
 
+    @_ends_at_close()
     def listen(self) -> Address:
         """Start serving, which :meth:`share` does by itself. Returns the address that is announced.
         Raises :class:`LocalError`, and :class:`BadRequest` if other peers could not connect."""
@@ -585,6 +612,7 @@ class Peer:
         """Stop serving a content."""
         self._service.withdraw(content)
 
+    @_ends_at_close()
     def wait_for_copies(
         self,
         content: Reference | bytes,
@@ -617,7 +645,7 @@ class Peer:
             ...     one.wait_for_copies(shared.content, 2, deadline_s="1h")
         """
         polls = self._copies_polls(content, copies, poll_s=poll_s, deadline_s=deadline_s, stop=stop)
-        return run_polls(polls, threading.Event().wait)
+        return run_polls(polls, self._closing.wait)
 
     @checked
     def _copies_polls(
@@ -629,10 +657,12 @@ class Peer:
         deadline_s: Duration | None = None,
         stop: Callable[[float], bool] | None = None,
     ) -> Polls[bool]:
+        work = self._fetcher.work
         if not isinstance(content, str | bytes):
             content = record_of(content).content
         elif isinstance(content, str) and "@" in content:
-            content = self.trackers.lookup(content).content
+            with work.interruptible_call():
+                content = self.trackers.lookup(content).content
         polls = await_copies(
             self.trackers,
             self.id,
@@ -642,8 +672,9 @@ class Peer:
             deadline_s=in_seconds(deadline_s),
             wait=stop,
         )
-        return (yield from polls)
+        return (yield from work.polls(polls))
 
+    @_ends_at_close(has_token=True)
     def fetch(
         self,
         name_or_id: Reference | bytes,
@@ -733,7 +764,7 @@ class Peer:
         include = patterns_of(include, exclude)
         if seed and include:
             raise BadRequest("a part of a directory cannot be seeded; fetch all of it")
-        until_s = _until(deadline_s)
+        until_s = until(deadline_s)
         request = FetchRequest(
             _asked(name_or_id),
             DownloadOptions(
@@ -758,7 +789,7 @@ class Peer:
             offline=self.is_offline(fresh, offline),
             moves_on=True,
         )
-        with cancellable(cancel, progress) as (token, report):
+        with cancellable(cancel, progress, self._closing) as (token, report):
             request = dataclasses.replace(request, cancel=token, progress=report)
             fetched = self._fetcher.fetch(request)
             warn_of_bad_release(self._fetcher.sources.trackers, request, fetched)
@@ -831,6 +862,7 @@ class Peer:
         """
         from peer.following.start import iterator  # most programs follow nothing
 
+        self._fetcher.work.require_open()
         return iterator(
             reference_of(name),
             dest,
@@ -909,21 +941,41 @@ class Peer:
         include = (f"/{glob.escape(path)}",) if path else ()
         request = FetchRequest(
             _asked(name_or_id),
-            DownloadOptions(include, until_s=_until(deadline_s)),
-            cancel=interrupting(),
+            DownloadOptions(include, until_s=until(deadline_s)),
             signed_by=signed_by,
             stall_timeout_s=in_seconds(timeout_s if stall_timeout_s is None else stall_timeout_s),
             fresh=fresh,
             offline=self.is_offline(fresh, offline),
             moves_on=True,
         )
+        return self._open(request, path, on_close, on_demand)
+
+    def _open(
+        self,
+        request: FetchRequest,
+        path: str,
+        on_close: Callable[[], object] | None,
+        on_demand: bool,
+    ) -> VersionFile:
+        from peer.reading.file_object import SeekableFile  # most programs open nothing
 
         def opened(version: ResolvedRequest) -> VersionFile:
             with interrupted_by(version.cancel):
-                return opener_of(self).open(version, path, on_close, on_demand=on_demand)
+                return opener_of(self).open(version, path, on_demand=on_demand)
 
-        return self._fetcher.using(request, opened, reports=False)
+        with self._fetcher.work.interruptible_call():
+            request = dataclasses.replace(request, cancel=interrupting())
+            file = self._fetcher.using(request, opened, reports=False)
+            if isinstance(file.raw, SeekableFile):
+                self._fetcher.work.adopt(file.raw)
+                if on_close is not None:
+                    file.raw.on_close(on_close)
+                return file
+        if on_close is not None:
+            on_close()  # the file needs nothing more
+        return file
 
+    @_ends_at_close()
     def open_content(
         self, content: bytes, path: str, stall_timeout_s: float | None, *, on_demand: bool
     ) -> BinaryIO:
@@ -931,10 +983,12 @@ class Peer:
         :meth:`open` does."""
         return opener_of(self).open_content(content, path, stall_timeout_s, on_demand=on_demand)
 
+    @_ends_at_close()
     def index(self, content: bytes, stall_timeout_s: float | None) -> Index:
         """Internal: the files of a content. The reader remembers them."""
         return opener_of(self).index(content, stall_timeout_s)
 
+    @_ends_at_close()
     def list_files(
         self,
         name_or_id: Reference | bytes,
@@ -1041,6 +1095,7 @@ class Peer:
             cancel=cancel,
         )[0]
 
+    @_ends_at_close(has_token=True)
     def locate(
         self,
         name_or_id: Reference | bytes,
@@ -1057,9 +1112,10 @@ class Peer:
         together with the resolved version."""
         request = self._request(name_or_id, signed_by, fresh, offline, deadline_s)
         request = dataclasses.replace(request, stall_timeout_s=in_seconds(stall_timeout_s))
-        with cancellable(cancel, progress) as (token, report):
+        with cancellable(cancel, progress, self._closing) as (token, report):
             return self._fetcher.path(dataclasses.replace(request, cancel=token, progress=report))
 
+    @_ends_at_close()
     def resolve(
         self,
         name_or_id: Reference | bytes,
@@ -1098,6 +1154,7 @@ class Peer:
         request = self._request(name_or_id, signed_by, fresh, offline, deadline_s)
         return self._resolver.resolve(request)
 
+    @_ends_at_close()
     def resolve_first(
         self, names: Sequence[str], *, fresh: bool = False, offline: bool | None = None
     ) -> Resolved:
@@ -1129,13 +1186,14 @@ class Peer:
     ) -> FetchRequest:
         return FetchRequest(
             _asked(name_or_id),
-            DownloadOptions(until_s=_until(deadline_s)),
+            DownloadOptions(until_s=until(deadline_s)),
             signed_by=signed_by,
             fresh=fresh,
             offline=self.is_offline(fresh, offline),
             moves_on=True,
         )
 
+    @_ends_at_close(has_token=True)
     def read_origin(
         self,
         name: str,
@@ -1152,10 +1210,11 @@ class Peer:
         published by now.
         """
         options = DownloadOptions(on_manifest=on_manifest)
-        with cancellable(cancel) as (token, _):
+        with cancellable(cancel, None, self._closing) as (token, _):
             request = FetchRequest(name, options, seed=True, cancel=token, on_start=on_start)
             return self._fetcher.read_origin(request, place)
 
+    @_ends_at_close()
     def publish_read(
         self,
         name: str,
@@ -1201,9 +1260,23 @@ class Peer:
         return self._service.bytes_sent
 
     def close(self) -> None:
-        """Leave the swarms and stop serving. Idempotent. In a forked process it does nothing."""
+        """End the work of this peer, leave the swarms and stop serving. Idempotent.
+
+        Running calls of other threads raise :class:`Cancelled`, and have ended when this returns.
+        It waits up to 30 seconds for them. A fetch keeps its pieces, and a push cleans up. Later
+        calls and followers raise :class:`LocalError`. So do the reads of open files, except of
+        those in the agent's store.
+
+        From a callback or a signal handler within a call, it stops serving and returns, and that
+        call ends afterwards. In a forked process it ends nothing of the parent.
+        """
         if self._process == os.getpid():
-            close_outside_collector(self._close)
+            close = functools.partial(self._fetcher.work.close, self._service.close, self._close)
+            close_outside_collector(close)
+
+    @property
+    def _closing(self) -> Cancel:
+        return self._fetcher.work.closing
 
     def _close(self) -> None:
         if self._monitoring is not None:
@@ -1286,14 +1359,6 @@ def opener_of(peer: Peer) -> Opener:
 
 def _asked(wanted: Reference | bytes) -> str:
     return asked_text(wanted) if isinstance(wanted, bytes) else reference_of(wanted)
-
-
-def _until(deadline_s: Duration | None) -> float | None:
-    """Return the monotonic time at which ``deadline_s`` ends, or None without one. Raises
-    :class:`BadRequest` unless it is a time above 0."""
-    return (
-        None if deadline_s is None else time.monotonic() + Deadline(in_seconds(deadline_s)).seconds
-    )
 
 
 def _with_rates(limits: PeerLimits, settings: Settings) -> PeerLimits:

@@ -37,7 +37,6 @@ def open_through(
     content: bytes,
     path: str,
     direct: Callable[[float], SeekableFile],
-    on_close: Callable[[], object] | None = None,
     *,
     on_demand: bool = False,
     late: Cancel | None = None,
@@ -54,18 +53,16 @@ def open_through(
         stored = StoredFileReader(agent, content, path)
     except (NoHashes, AgentSilent) as error:
         _log.warning("reading without the agent: %s", error)
-        return buffered(direct(time.monotonic() - began_s), on_close)
+        return buffered(direct(time.monotonic() - began_s))
     except (AgentFailed, OSError):
         pass  # not yet
     else:
-        if on_close is not None:
-            on_close()  # the file needs nothing more
         return VersionFile(stored)
     try:
-        return buffered(AgentFile(agent, content, path, direct, on_demand, late), on_close)
+        return buffered(AgentFile(agent, content, path, direct, on_demand, late))
     except AgentFailed as error:
         _log.info("reading without the agent: %s", error)
-        return buffered(direct(time.monotonic() - began_s), on_close)
+        return buffered(direct(time.monotonic() - began_s))
 
 
 class AgentFile(SeekableFile):

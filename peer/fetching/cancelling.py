@@ -20,13 +20,15 @@ OnProgress = Callable[[Progress], object]
 
 @contextmanager
 def cancellable(
-    event: threading.Event | None, progress: Callable[[Progress], object] | None = None
+    event: threading.Event | None,
+    progress: Callable[[Progress], object] | None = None,
+    *parents: Cancel,
 ) -> Iterator[tuple[Cancel | None, OnProgress | None]]:
-    """Yield a cancellation token that follows ``event``, and a wrapper for ``progress``. If
-    ``progress`` sets the event, the token is set by the time the wrapper returns. A generator may
-    be suspended in the block."""
-    stack = ExitStack()
-    cancel = None if event is None else stack.enter_context(cancelled_by(event))
+    """Yield a cancellation token that follows ``event`` and ``parents``, and a wrapper for
+    ``progress``. If ``progress`` sets the event, the token is set by the time the wrapper returns.
+    A generator may be suspended in the block."""
+    stack, is_needed = ExitStack(), event is not None or parents
+    cancel = stack.enter_context(cancelled_by(event, *parents)) if is_needed else None
 
     def report(moment: Progress) -> None:
         if progress is not None:
@@ -38,6 +40,28 @@ def cancellable(
         yield cancel, None if progress is None else report
     finally:
         close_outside_collector(stack.close)
+
+
+class _Either(threading.Event):
+    """An event that is set as soon as ``event`` or ``cancel`` is. Only the latter ends a wait."""
+
+    def __init__(self, event: threading.Event, cancel: Cancel) -> None:
+        super().__init__()
+        self._event, self._cancel = event, cancel
+
+    def is_set(self) -> bool:
+        return self._event.is_set() or self._cancel.is_set()
+
+    def wait(self, timeout: float | None = None) -> bool:
+        return self._event.is_set() or self._cancel.wait(timeout) or self._event.is_set()
+
+
+@contextmanager
+def either(event: threading.Event | None, closing: Cancel) -> Iterator[threading.Event]:
+    """Yield an event that is set with ``event`` or ``closing``. Unlike a token, it shows a caller's
+    event without delay, which a push needs just before it commits."""
+    with cancelled_by(event, closing) as cancel:
+        yield cancel if event is None or isinstance(event, Cancel) else _Either(event, cancel)
 
 
 @contextmanager

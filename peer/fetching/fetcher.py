@@ -28,6 +28,7 @@ from peer.fetching.resolver import Resolved, Resolver
 from peer.fetching.seeds import Seeds
 from peer.fetching.sources import NO_LINK, Sources
 from peer.fetching.through_agent import AgentFetch, NothingArrives
+from peer.fetching.work import Work
 from peer.files.destination import Occupied, asked_name, explained, part_path, place_for
 from peer.files.keeping import recover
 from peer.files.leftovers import for_this_user, pass_on
@@ -76,6 +77,7 @@ class Fetcher:
         self.resolver, self.sources, self._publish_read = resolver, sources, publish_read
         self._followed: dict[Path, WrittenVersions] = {}
         self._seeds = Seeds(sources.service)
+        self.work = Work()
 
     def fetch(self, request: FetchRequest) -> Fetched:
         if request.follows:
@@ -177,7 +179,7 @@ class Fetcher:
         copy = LocalCopy(place, request.content, record, request.stopped, request.progress)
         if self.sources.host.store_with(request.content) is None and copy.find() is not None:
             return False  # the folder is the version, so no peer is needed
-        return self._manifest(request).kind is Kind.FILE
+        return self.manifest(request).kind is Kind.FILE
 
     def _written(self, place: Path) -> WrittenVersions:
         if (written := self._followed.get(place)) is None:
@@ -197,7 +199,7 @@ class Fetcher:
             if not is_stored and not sources.trackers.peers(content, deadline_s=ASK_S).peers:
                 return None
             quick = replace(request, content=content, record=earlier, stall_timeout_s=ASK_S)
-            return self._manifest(quick)
+            return self.manifest(quick)
 
         recognise_earlier(request, written, self.sources.trackers, manifest_of)
         there = None if request.link else among_others(request, written)
@@ -365,7 +367,7 @@ class Fetcher:
     def list_files(self, request: FetchRequest) -> Manifest:
         return self.using(request, self._list)
 
-    def _manifest(self, request: ResolvedRequest) -> Manifest:
+    def manifest(self, request: ResolvedRequest) -> Manifest:
         """Return the manifest of the request's content, without the request's callbacks and side
         effects."""
         options = DownloadOptions(until_s=request.options.until_s)

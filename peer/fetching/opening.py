@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import io
 import threading
-from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
 from typing import BinaryIO
@@ -36,7 +35,8 @@ MODES = ("r", "rb", "br", "rt", "w", "wb", "r+", "rb+", "r+b", "a", "ab")
 class Opener:
     """Opens files for one peer in one process. Any thread may use it.
 
-    An open file may outlive its peer, so the reader ends when the peer and all files are closed.
+    A file of ``p2p://`` may outlive its peer, so the reader ends when the peer and all files are
+    closed.
     """
 
     def __init__(self, fetcher: Fetcher) -> None:
@@ -45,23 +45,16 @@ class Opener:
         self._lock, self._users = threading.Lock(), 1
         close_at_exit(self)
 
-    def open(
-        self,
-        request: ResolvedRequest,
-        path: str,
-        on_close: Callable[[], object] | None = None,
-        *,
-        on_demand: bool,
-    ) -> VersionFile:
+    def open(self, request: ResolvedRequest, path: str, *, on_demand: bool) -> VersionFile:
         """Open the file ``path`` of the resolved version for reading. See
         :meth:`peer.node.Peer.open`."""
         try:
-            file = self._open(request, path, on_close, on_demand)
+            file = self._open(request, path, on_demand)
         except (NothingSelected, NotFound) as error:
             if not path:
                 if (index := self._reader.index(request.content, request)).is_file:
                     raise
-                return _listed(index, request, on_close)
+                return _listed(index, request)
             if path in MODES:
                 raise BadArgument(
                     f"the second argument of open is a path inside the version, not a mode, and "
@@ -72,13 +65,7 @@ class Opener:
         file.record = request.record
         return file
 
-    def _open(
-        self,
-        request: ResolvedRequest,
-        path: str,
-        on_close: Callable[[], object] | None,
-        on_demand: bool,
-    ) -> VersionFile:
+    def _open(self, request: ResolvedRequest, path: str, on_demand: bool) -> VersionFile:
         content = request.content
 
         def direct(silent_s: float = 0.0) -> SeekableFile:
@@ -88,22 +75,17 @@ class Opener:
         agent = None if request.offline else self._sources.agent(patience_s)
         if agent is not None:
             with cancelled_after(request.left_s) as late:
-                return open_through(
-                    agent, content, path, direct, on_close, on_demand=on_demand, late=late
-                )
+                return open_through(agent, content, path, direct, on_demand=on_demand, late=late)
         if request.is_local and (store := self._sources.host.store_with(content)) is not None:
-            stored = StoredFileReader(store, content, path)
-            if on_close is not None:
-                on_close()  # the file needs nothing more
-            return VersionFile(stored)
-        return buffered(direct(), on_close)
+            return VersionFile(StoredFileReader(store, content, path))
+        return buffered(direct())
 
     def open_content(
         self, content: bytes, path: str, stall_timeout_s: float | None, *, on_demand: bool
     ) -> BinaryIO:
         """Open a file of a content whose name the caller has resolved before."""
         request = self._request_for(content, stall_timeout_s).resolved(content, None, Path())
-        return self._open(request, path, None, on_demand)
+        return self._open(request, path, on_demand)
 
     def index(self, content: bytes, stall_timeout_s: float | None) -> Index:
         """Return the files of a content. The reader remembers them."""
@@ -146,12 +128,8 @@ class Opener:
         self._scope.close()
 
 
-def _listed(
-    index: Index, request: ResolvedRequest, on_close: Callable[[], object] | None
-) -> VersionFile:
+def _listed(index: Index, request: ResolvedRequest) -> VersionFile:
     """Return the list of a directory's files as a file, as the agent does."""
-    if on_close is not None:
-        on_close()  # the file needs nothing more
     file = VersionFile(io.BytesIO(listing_of(index.manifest)))
     file.record = request.record
     return file

@@ -10,7 +10,6 @@ from typing import Final, Protocol
 
 from peer.fetching.fetcher import Fetcher
 from peer.progress import Progress
-from peer.tasks import Scope
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import FileRecord
@@ -22,8 +21,6 @@ LOG: Final = always_heard(logging.getLogger("peer.following"))
 
 class FollowingPeer(Protocol):
     """The parts of a :class:`~peer.node.Peer` that a follower uses."""
-
-    scope: Scope
 
     @property
     def fetcher(self) -> Fetcher: ...

@@ -85,16 +85,18 @@ def _follow(
     handover: Handover,
 ) -> None:
     with owner() as peer, cancellable(cancel, options.progress) as (token, report):
-        options = replace(checked_for(peer, options), progress=report)
-        ended = Cancel(handover.closed, token or Cancel())
-        stop = Cancel(ended, peer.scope.cancel)
+        options = checked_for(peer, options)  # in a forked child, this builds the peer again
+        work, ended = peer.fetcher.work, Cancel(handover.closed, token or Cancel())
+        options = replace(options, progress=report and work.callback(report))
+        stop = Cancel(ended, work.closing)
         try:
-            if loads is None:
-                _on_demand(peer, options, handover, stop, cancel)
-            else:
-                from peer.following.loading import Loader  # most followers load nothing
+            with work.call():
+                if loads is None:
+                    _on_demand(peer, options, handover, stop, cancel)
+                else:
+                    from peer.following.loading import Loader  # most followers load nothing
 
-                Loader(peer, options, *loads, handover, stop).run()
+                    Loader(peer, options, loads[0], work.callback(loads[1]), handover, stop).run()
         except Exception as error:
             # The program may have stopped looking, or its task may swallow the error.
             if handover.last is not None or not handover.is_awaited:

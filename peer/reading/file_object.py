@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import io
 import os
+import threading
 from abc import abstractmethod
 from collections.abc import Callable
-from contextlib import ExitStack
+from contextlib import AbstractContextManager, ExitStack, nullcontext
 from typing import TYPE_CHECKING
 
 from peer.support.collector import close_outside_collector
@@ -33,6 +34,20 @@ class SeekableFile(io.RawIOBase):
         self._position = 0
         self._process = os.getpid()
         self._ends = ExitStack()
+        self._reading: Callable[[], AbstractContextManager[None]] = nullcontext
+
+    def guard(self, reading: Callable[[], AbstractContextManager[None]]) -> Callable[[], None]:
+        """Run each read in the block ``reading``. Return a function that ends the transfer, from
+        any thread, once that block admits no more reads."""
+        transfer, self._ends, lock = self._ends, ExitStack(), threading.RLock()
+
+        def end() -> None:
+            with lock:
+                transfer.close()
+
+        self._reading = reading
+        self._ends.callback(end)
+        return end
 
     def on_close(self, end: Callable[[], object]) -> None:
         """Call ``end`` last when the file is closed."""
@@ -71,7 +86,7 @@ class SeekableFile(io.RawIOBase):
     def readinto(self, buffer: WriteableBuffer) -> int:
         self._check_open()
         # The traceback of a repair may keep the view, and Python 3.15 resizes the buffer next.
-        with memoryview(buffer) as whole, whole.cast("B") as view:
+        with self._reading(), memoryview(buffer) as whole, whole.cast("B") as view:
             count = self._read(view)
         self._position += count
         return count
@@ -115,8 +130,6 @@ class VersionFile(io.BufferedReader):
     """The version that the file belongs to. None means that no name is known for its content id."""
 
 
-def buffered(file: SeekableFile, on_close: Callable[[], object] | None = None) -> VersionFile:
-    """Wrap ``file`` in a buffered reader. ``on_close`` is called when it is closed."""
-    if on_close is not None:
-        file.on_close(on_close)
+def buffered(file: SeekableFile) -> VersionFile:
+    """Wrap ``file`` in a buffered reader."""
     return VersionFile(file, BUFFER_BYTES)

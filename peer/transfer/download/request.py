@@ -11,11 +11,21 @@ from typing import Any
 from peer.progress import Progress
 from peer.tasks import Cancel
 from peer.transfer.download.downloader import Download, DownloadOptions
+from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.trust.decision import signers_of
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.support.arguments import Duration, in_seconds
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
+
+
+def until(deadline_s: Duration | None) -> float | None:
+    """Return the monotonic time at which ``deadline_s`` ends, or None without one. Raises
+    :class:`BadRequest` unless it is a time above 0."""
+    return (
+        None if deadline_s is None else time.monotonic() + Deadline(in_seconds(deadline_s)).seconds
+    )
 
 
 @dataclass(frozen=True)

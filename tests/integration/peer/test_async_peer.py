@@ -22,6 +22,7 @@ from waiting import LIMIT_S
 
 from peer import Cancelled, Peer
 from peer.async_peer import AsyncPeer
+from peer.fetching import work
 from peer.fetching.agent_file import AgentFile
 from peer.files import scan
 from peer.transfer.download.arriving import ArrivingFile
@@ -197,7 +198,7 @@ async def test_cancelling_ends_the_pause_of_a_wait_for_copies(cluster, model, mo
         shared = await one.share(model, "m")
         pauses = calls_of(monkeypatch, asyncio, "sleep")
         await cancelled_when(
-            lambda: any(3600 in arguments for arguments in pauses),
+            lambda: any(work.PAUSE_S in arguments for arguments in pauses),
             one.wait_for_copies(shared.content, 1, poll_s="1h"),
         )
 
