@@ -58,7 +58,7 @@ from tracker_raft.support.system.stopping import stopped_by_signals
     """,
 )
 @click.argument("name", metavar="NAME[@TAG]", callback=checked(check_no_path, check_followed))
-@output_option
+@output_option(streams=False)
 @signed_by_option
 @agent_option
 @freshness_options

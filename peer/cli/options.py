@@ -24,6 +24,8 @@ from tracker_raft.support.values import text_of
 
 _Function = TypeVar("_Function", bound=Callable[..., Any])
 
+STANDARD_OUTPUT = "-"
+
 
 def peer_options(function: _Function) -> _Function:
     """Add the options of every command that creates a :class:`Peer`. :func:`make_peer` takes their
@@ -118,15 +120,20 @@ def freshness_options(function: _Function) -> _Function:
     )(function)
 
 
-def output_option(function: _Function) -> _Function:
-    """Add ``--output`` to a command. Its value stays a string, because a trailing slash matters to
-    :meth:`Peer.fetch`."""
+def output_option(*, streams: bool) -> Callable[[_Function], _Function]:
+    """Return a decorator that adds ``--output``. Its value stays a string, because a trailing slash
+    matters to :meth:`Peer.fetch`. Only a command that ``streams`` takes :data:`STANDARD_OUTPUT`."""
 
     def given(context: click.Context, option: click.Parameter, value: str | None) -> str | None:
         if value == "":
             raise click.BadParameter("it is empty; use './' for the current directory")
+        if value == STANDARD_OUTPUT and not streams:
+            raise click.BadParameter(
+                "only 'get' writes to standard output; name a path, or './-' for a file named '-'"
+            )
         return value
 
+    dash = "'-' writes one file to standard output. " if streams else ""
     return click.option(
         "-o",
         "--output",
@@ -134,9 +141,9 @@ def output_option(function: _Function) -> _Function:
         callback=given,
         shell_complete=given_path.shell_complete,
         help="Where to write the file or directory. 'DIR/' puts it inside DIR, and a single file "
-        "also goes into an existing DIR. Default: the last part of the name, in the current "
+        f"also goes into an existing DIR. {dash}Default: the last part of the name, in the current "
         "directory.",
-    )(function)
+    )
 
 
 signed_by_option = click.option(

@@ -14,6 +14,7 @@ from peer.cli.checks import (
 )
 from peer.cli.display import ProgressDisplay, print_fetched
 from peer.cli.options import (
+    STANDARD_OUTPUT,
     agent_option,
     deadline_option,
     freshness_options,
@@ -28,7 +29,8 @@ from peer.cli.served import ServedContents, warn_of_only_copies
 from peer.cli.status_files import StatusFile
 from peer.content.file_filter import PATTERNS_MAX, compile_patterns, patterns_of
 from peer.progress import Progress
-from peer.transfer.download.downloader import Download
+from peer.transfer.download.downloader import Download, DownloadOptions
+from peer.transfer.download.request import FetchRequest, until
 from tracker_raft.cli.common import (
     downloads_dir,
     emit_json,
@@ -58,11 +60,12 @@ from tracker_raft.support.system.user_dirs import user_state
     Examples:
       p2p-cluster get models/a
       p2p-cluster get models/a@v2 -o model.bin --update
-      p2p-cluster get data/set --include 'train/*.csv' --seed
+      p2p-cluster get data/set --include 'train/*.csv'
+      p2p-cluster get data/set --include /README -o -
     """,
 )
 @click.argument("name_or_id", metavar="NAME|ID", callback=checked(check_name_or_id))
-@output_option
+@output_option(streams=True)
 @click.option(
     "--update",
     is_flag=True,
@@ -126,6 +129,23 @@ def get(
 ) -> None:
     _check_patterns("--include", include, seed)
     _check_patterns("--exclude", exclude, seed)
+    if output == STANDARD_OUTPUT:
+        from peer.cli import piping  # most fetches write files
+
+        of_paths = {"--update": update, "--link": link, "--seed": seed, "--durable": durable}
+        piping.refuse_options({"--json": as_json, **of_paths})
+        with stopped_by_signals(), make_peer(trackers, **settings) as peer:
+            request = FetchRequest(
+                name_or_id,
+                DownloadOptions(patterns_of(include, exclude), until_s=until(deadline_s)),
+                signed_by=signed_by,
+                stall_timeout_s=timeout_s,
+                fresh=fresh,
+                offline=peer.is_offline(fresh, offline),
+                moves_on=True,
+            )
+            piping.pipe(peer, request)
+        return
     served, started = ServedContents(), list[Download]()
     place = status_files.place_of(name_or_id, output)
     with (

@@ -36,9 +36,12 @@ Modules, in reading order
 * :mod:`moving_on` repeats steps 2 to 5 with a newer version, if nobody serves the first any more.
 * :mod:`bad_releases` warns after step 5 if the version has halted or was undone, and
   :mod:`left_partials` clears up after the fetches of other versions.
-* :mod:`cancelling` turns the ``cancel=`` argument into the token that all steps use.
+* :mod:`cancelling` turns the ``cancel=`` argument into the token that all steps use, and
+  :mod:`work` ends the calls of a peer that closes.
 * :mod:`opening` replaces steps 2 to 5 for a program that reads one file in place. The file comes
   from the store (:mod:`stored_file`), from the agent while it arrives (:mod:`agent_file`), or from
   :mod:`peer.reading`.
+* :mod:`streaming` replaces them for a caller that takes one file's bytes in order, and keeps none.
+  From peers, they pass through a :mod:`window`.
 * :mod:`reader_backend` gives :mod:`peer.reading` the steps that it needs.
 """

@@ -170,8 +170,10 @@ class Sources:
                 running.lease,
                 seed=request.seed,
                 will_move=request.will_move,
+                serves=request.options.serves,
             )
-            own = replace(own, address=str(running.address))
+            if request.options.serves:
+                own = replace(own, address=str(running.address))
             if takes_turns:
                 local = str(local_address(running.seeder.address))
                 neighbours = Neighbours(content, replace(own, address=local))

@@ -154,6 +154,10 @@ class DownloadOptions:
     outlasts_withdrawal: bool = False
     """Whether to retry a peer that has stopped serving the content, instead of giving it up. Its
     files may be in the middle of an edit."""
+    serves: bool = True
+    """Whether other peers may fetch the pieces that have arrived."""
+    outcome: str = ""
+    """What an error says about the result of a download whose destination is only temporary."""
 
 
 DEFAULTS = DownloadOptions()
@@ -368,8 +372,7 @@ class Download:
 
     def cancel(self) -> None:
         """Make :meth:`run` raise :class:`Cancelled` soon. Any thread may call it."""
-        kept = self.store.what_is_kept() if self.store else ""
-        self.fail(Cancelled(f"cancelled; {self._destination} was not created{kept}"))
+        self.fail(Cancelled(f"cancelled; {self._outcome()}"))
 
     def prefer(self, first: int, count: int) -> None:
         """Fetch these pieces before all others. Any thread, at any time."""
@@ -682,10 +685,7 @@ class Download:
 
     def _check_deadline(self, now_s: float) -> None:
         if self._options.until_s is not None and now_s >= self._options.until_s:
-            kept = self.store.what_is_kept() if self.store else ""
-            raise Unavailable(
-                f"deadline exceeded; {self._destination} was not created{kept}. {MORE_TIME}"
-            )
+            raise Unavailable(f"deadline exceeded; {self._outcome()}. {MORE_TIME}")
 
     def _verifying(self) -> None:
         """Report progress while the downloaded files are hashed again, and raise if the download
@@ -760,6 +760,10 @@ class Download:
 
     # -- error messages ----------------------------------------------------------------------------
 
+    def _outcome(self) -> str:
+        kept = self.store.what_is_kept() if self.store else ""
+        return self._options.outcome or f"{self._destination} was not created{kept}"
+
     def _what_is_missing(self, silent_s: float) -> str:
         with self.changed:
             kept = self.store.what_is_kept() if self.store else ""
@@ -780,7 +784,7 @@ class Download:
         shown = "; ".join(troubles[:TROUBLES_SHOWN_MAX]) or NO_PEER
         return (
             f"{failure_phrases.NO_PEER} sent anything for {silent_s:.1f} s: {missing}; "
-            f"{self._destination} was not created{kept}; {shown}"
+            f"{self._outcome()}; {shown}"
         )
 
     def __repr__(self) -> str:

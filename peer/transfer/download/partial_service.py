@@ -27,7 +27,8 @@ class PartialService:
 
     Without a ``seeder`` it does nothing. ``lease`` announces the content to the trackers. Without
     it, only peers that already know this one find the content. ``seed`` keeps serving once the
-    content is complete, and announces that unless the caller ``will_move`` the files first.
+    content is complete, and announces that unless the caller ``will_move`` the files first. Without
+    ``serves``, it only takes in the peers that it invites.
 
     A peer may have several downloads of one content. The one that was added last is served, and the
     others change nothing when they gain pieces or end.
@@ -43,9 +44,10 @@ class PartialService:
         *,
         seed: bool = False,
         will_move: bool = False,
+        serves: bool = True,
     ) -> None:
         self._content = content
-        self._seeder = seeder
+        self._listener, self._seeder = seeder, seeder if serves else None
         self._lease = lease
         self._seed, self._will_move = seed, will_move
         self._announced = False
@@ -85,8 +87,8 @@ class PartialService:
         """
         if self._seeder is not None:
             self._seeder.expect(self._content, on_peer)
-            if self._lease is not None:
-                self._inviter = Inviter(scope, pool, self._lease, self._seeder, take_in)
+        if self._listener is not None and self._lease is not None:
+            self._inviter = Inviter(scope, pool, self._lease, self._listener, take_in)
 
     def add(self, store: PieceFiles, here: Ranges, knows: Callable[[str], Ranges]) -> None:
         """Serve the pieces ``here`` from ``store``. ``knows`` returns the pieces that a given peer
@@ -109,7 +111,7 @@ class PartialService:
         """Announce this download to the trackers, if they answer now. The download does not depend
         on it. Any thread may call it, and after :meth:`end` it does nothing."""
         with self._announcing:
-            if not self._has_ended:
+            if not self._has_ended and self._seeder is self._listener:
                 self._announce()
 
     def _announce(self) -> None:

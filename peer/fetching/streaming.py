@@ -1,0 +1,131 @@
+"""Passes the verified bytes of one file to a function, in order, and keeps none of them.
+
+The bytes come from the agent, from the store or from peers, as those of a fetch do. Once the first
+has been passed on, the stream stays with its version.
+"""
+
+from __future__ import annotations
+
+import glob
+import logging
+import os
+import shlex
+from collections.abc import Callable
+from contextlib import closing, suppress
+from dataclasses import replace
+from typing import Final
+
+from peer.content.file_filter import select_files
+from peer.content.manifest import Kind, Manifest
+from peer.fetching.agent_file import open_through
+from peer.fetching.bad_releases import warn_of_bad_release
+from peer.fetching.fetcher import Fetcher
+from peer.fetching.folders import kind_of
+from peer.fetching.sources import Sources
+from peer.fetching.stored_file import StoredFileReader
+from peer.fetching.window import INCOMPLETE, WindowFile
+from peer.progress import Fetched, Progress
+from peer.reading.file_object import SeekableFile, VersionFile, buffered
+from peer.tasks.foreign import cancelled_after
+from peer.transfer.download.downloader import Cancelled
+from peer.transfer.download.request import FetchRequest, ResolvedRequest
+from peer.transfer.download.time_limits import for_agent
+from tracker_raft.errors import BadRequest, Damaged, NotFound, P2PError, Unavailable
+from tracker_raft.protocol.commands import ContentId
+from tracker_raft.support.output.units import first_few
+from tracker_raft.support.system.cancel import interrupted_by
+
+CHUNK_BYTES: Final = 1024 * 1024
+
+Write = Callable[[memoryview], object]
+"""Takes all the given bytes, which are valid during the call. The present token should end it."""
+
+_log = logging.getLogger(__name__)
+
+
+def stream(fetcher: Fetcher, request: FetchRequest, write: Write) -> None:
+    """Pass the one file that ``request`` selects to ``write``. Raises as a fetch does, and
+    :class:`BadRequest` unless that is exactly one file."""
+
+    def attempt(version: ResolvedRequest) -> None:
+        with cancelled_after(version.left_s, *filter(None, [version.cancel])) as stop:
+            try:
+                with interrupted_by(stop):
+                    _stream(fetcher, replace(version, cancel=stop), write)
+            except P2PError as error:
+                if version.cancelled():
+                    raise Cancelled(f"cancelled; {INCOMPLETE}") from error
+                if version.stopped():
+                    raise Unavailable(
+                        f"deadline exceeded; {INCOMPLETE}. Raise --deadline (deadline_s)"
+                    ) from error
+                raise
+        done = Fetched(version.destination, ContentId(version.content), 0, 0.0, 0)
+        warn_of_bad_release(fetcher.sources.trackers, version, replace(done, record=version.record))
+
+    fetcher.using(request, attempt, reports=False)
+
+
+def _stream(fetcher: Fetcher, request: ResolvedRequest, write: Write) -> None:
+    path, manifest = "", None
+    if request.options.include or kind_of(request.record) is not Kind.FILE:
+        manifest = fetcher.manifest(request)
+        path = only_file(manifest, request)
+    sources, position = fetcher.sources, 0
+
+    def direct(silent_s: float = 0.0) -> SeekableFile:
+        return WindowFile(sources, sources.after_agent(request, silent_s), path, manifest)
+
+    def copy(file: VersionFile) -> None:
+        nonlocal position
+        with closing(file):
+            size, view = file.raw.seek(0, os.SEEK_END), memoryview(bytearray(CHUNK_BYTES))
+            file.raw.seek(position, os.SEEK_SET)
+            while count := file.raw.readinto(view):
+                if request.stopped():
+                    raise Cancelled(INCOMPLETE)
+                if not position:
+                    request.options.confirm()
+                write(view[:count])
+                position += count
+                if request.progress is not None and not isinstance(file.raw, WindowFile):
+                    request.progress(Progress(position, size, 0, 0.0, "copying"))
+
+    try:
+        copy(_open(sources, request, path, direct))
+    except Damaged as error:
+        if request.offline:
+            raise
+        _log.warning("%s; reading the rest from peers", error)
+        copy(buffered(direct()))
+
+
+def _open(
+    sources: Sources, request: ResolvedRequest, path: str, direct: Callable[[float], SeekableFile]
+) -> VersionFile:
+    agent = None if request.offline else sources.agent(for_agent(sources.timeout_s(request)))
+    if agent is not None:
+        return open_through(agent, request.content, path, direct)
+    if (store := sources.host.store_with(request.content)) is not None:
+        with suppress(NotFound, OSError):  # it has just left
+            return VersionFile(StoredFileReader(store, request.content, path))
+    return buffered(direct(0.0))
+
+
+def only_file(manifest: Manifest, request: FetchRequest) -> str:
+    """Return the path of the one file that ``request`` selects, or raise :class:`BadRequest`."""
+    patterns = request.options.include
+    selected = select_files(manifest, patterns)
+    paths = [manifest.files[number].path for number in selected.files]
+    if manifest.kind is Kind.FILE or (patterns and len(paths) == 1 and not selected.links):
+        return paths[0]
+    entries = [*paths, *(link.path for link in selected.links)]
+    found = f"{request.name} is a directory"
+    if patterns:
+        found = f"the patterns select {first_few(entries) or 'no file'} of {request.name}"
+    cure = "It has no file"
+    if manifest.files:
+        pattern = f"/{glob.escape(paths[0] if paths else manifest.files[0].path)}"
+        instead = " instead" if patterns else ""
+        cure = f"Select one{instead}, for example with: --include {shlex.quote(pattern)}"
+    raise BadRequest(f"{found}, and -o - writes one regular file; nothing was written. {cure}")

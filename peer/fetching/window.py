@@ -1,0 +1,104 @@
+"""Reads one file from peers from start to end, in little temporary space.
+
+The download requests only a *window* ahead of the reader, and the space behind the reader is freed.
+So it has nothing that it could serve, and it never gives its partial a final name.
+"""
+
+from __future__ import annotations
+
+import glob
+import os
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final
+
+from peer.content.manifest import Manifest
+from peer.fetching.sources import Sources
+from peer.files.destination import free_bytes
+from peer.files.store import PieceFiles
+from peer.reading.file_object import SeekableFile
+from peer.reading.pieces import PieceReader
+from peer.support.scratch import scratch_directory
+from peer.tasks import Cancel, Scope
+from peer.transfer.download.arriving import ArrivingFile, Demand, arrived_store
+from peer.transfer.download.downloader import Cancelled, DownloadOptions
+from peer.transfer.download.request import ResolvedRequest
+from tracker_raft.support.system import syscalls
+
+WINDOW_BYTES_MAX: Final = 64 * 1024 * 1024
+FREE_PARTS: Final = 4
+"""A window takes at most this part of the free temporary space."""
+INCOMPLETE: Final = "the output is incomplete"
+
+
+class _Once(Demand):
+    """The demand of a reader that frees what it has read."""
+
+    def __init__(self, closed: Cancel) -> None:
+        super().__init__()
+        self._closed = closed
+
+    def check(self, store: PieceFiles) -> None:
+        self._closed.wait()
+        raise Cancelled("the file was read, and is not kept")
+
+
+class WindowFile(SeekableFile):
+    """The file ``path`` of a version, for one thread that only reads and seeks forward. The caller
+    passes the ``manifest`` if it has that. The token of ``request`` ends all waits."""
+
+    def __init__(
+        self, sources: Sources, request: ResolvedRequest, path: str, manifest: Manifest | None
+    ) -> None:
+        super().__init__()
+        try:
+            self._begin(sources, request, path, manifest)
+        except BaseException:
+            self.close()
+            raise
+
+    def _begin(
+        self, sources: Sources, request: ResolvedRequest, path: str, manifest: Manifest | None
+    ) -> None:
+        directory = self._ends.enter_context(scratch_directory())
+        scope = self._ends.enter_context(Scope(cancel=request.cancel))
+        demand, self._cancel = _Once(scope.cancel), scope.cancel
+        demand.encoded = b"" if manifest is None else manifest.encode()
+        options = DownloadOptions(
+            include=(f"/{glob.escape(path)}",) if path else (),
+            sequential=True,
+            silent_s=request.options.silent_s,
+            outlasts_withdrawal=request.options.outlasts_withdrawal,
+            serves=False,
+            outcome=INCOMPLETE,
+        )
+        wanted = replace(request, options=options, cancel=scope.cancel)
+        download = sources.download(replace(wanted, destination=directory / "f"), source=demand)
+        scope.spawn("peer-stream", download.run)
+        self._place = arrived_store(download, None, demand, scope.cancel).part / path
+        self._file = file = ArrivingFile(download, path, demand=demand)
+        self.size, self._pieces = file.size, PieceReader(file.size, file.piece_bytes)
+        self._ends.callback(self._pieces.close)
+        room = min(free_bytes(directory) // FREE_PARTS, WINDOW_BYTES_MAX)
+        self._window, self._moves_at = max(room, file.piece_bytes), 0
+
+    def _read(self, view: memoryview) -> int:
+        if (position := self._position) >= self.size:
+            return 0
+        if position >= self._moves_at:  # in steps, so that the peers get long runs
+            self._free_before(position - position % self._file.piece_bytes)
+            self._file.request(position, self._window)
+            self._moves_at = position + self._window // 4
+        self._file.wait_for(position, cancel=self._cancel)
+        data = self._pieces.read(self._file, position, len(view))
+        view[: len(data)] = data
+        return len(data)
+
+    def _free_before(self, position: int) -> None:
+        with suppress(OSError):  # the file then takes its whole size
+            if position:
+                fd = os.open(self._place, os.O_WRONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
+                try:
+                    syscalls.release(fd, 0, position)
+                finally:
+                    os.close(fd)
