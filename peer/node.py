@@ -1264,8 +1264,8 @@ class Peer:
 
         Running calls of other threads raise :class:`Cancelled`, and have ended when this returns.
         It waits up to 30 seconds for them. A fetch keeps its pieces, and a push cleans up. Later
-        calls and followers raise :class:`LocalError`. So do the reads of open files, except of
-        those in the agent's store.
+        calls and followers raise :class:`LocalError`. A file of :meth:`open` stays usable until
+        you close it, but fetches only what you read.
 
         From a callback or a signal handler within a call, it stops serving and returns, and that
         call ends afterwards. In a forked process it ends nothing of the parent.

@@ -110,6 +110,12 @@ class AgentFile(SeekableFile):
         if self._own is not None:
             self._own.close()
 
+    def rest(self) -> None:
+        self._response = None
+        self._request.close()
+        if self._own is not None:
+            self._own.rest()
+
     def _read(self, view: memoryview) -> int:
         if self._own is None:
             view = view[: max(self.size - self._position, 0)]

@@ -35,8 +35,7 @@ MODES = ("r", "rb", "br", "rt", "w", "wb", "r+", "rb+", "r+b", "a", "ab")
 class Opener:
     """Opens files for one peer in one process. Any thread may use it.
 
-    A file of ``p2p://`` may outlive its peer, so the reader ends when the peer and all files are
-    closed.
+    An open file may outlive its peer, so the reader ends when the peer and all files are closed.
     """
 
     def __init__(self, fetcher: Fetcher) -> None:

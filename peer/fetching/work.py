@@ -6,6 +6,8 @@ Rules
   needs the trackers to clean up.
 * A thread cannot wait for a call that waits for it. So if a callback or a signal handler closes the
   peer from within a call, another thread does the closing.
+* An open file has a ``close`` of its own, and programs read it after their peer has closed. So it
+  only stops fetching ahead, and a later read fetches what it needs.
 * A call takes no lock here, because a signal handler or a finalizer may close at any moment.
 """
 
@@ -15,7 +17,7 @@ import logging
 import sys
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from functools import partial
 from typing import TYPE_CHECKING, Final, ParamSpec, TypeVar
 from weakref import WeakKeyDictionary
@@ -64,7 +66,8 @@ class Work:
         """The thread of each running call."""
         self._callbacks: dict[object, int] = {}
         """The thread of each running callback."""
-        self._files = WeakKeyDictionary["SeekableFile", Callable[[], None]]()
+        self._files = WeakKeyDictionary["SeekableFile", None]()
+        self._have_files_rested = False
         self._turn = threading.Lock()
         self._closer: int | None = None
 
@@ -132,8 +135,12 @@ class Work:
         return call
 
     def adopt(self, file: SeekableFile) -> None:
-        """Make a call of each read of ``file``, and end its transfer with the peer."""
-        self._files[file] = file.guard(self.interruptible_call)
+        """Let the close end the running reads of ``file``, and what it fetches ahead."""
+        self._files[file] = None
+        file.guard(self._reading)
+
+    def _reading(self) -> AbstractContextManager[None]:
+        return nullcontext() if self._have_files_rested else self.interruptible_call()
 
     # -- closing ----------------------------------------------------------------------------------
 
@@ -186,7 +193,7 @@ class Work:
             ends.callback(setattr, self, "_closer", None)
             self._closer = threading.get_ident()
             ends.callback(close_parts)
-            ends.callback(self._end_files)
+            ends.callback(self._rest_files)
             first()
             self._await_calls(WAIT_S if wait_s is None else wait_s)
 
@@ -201,8 +208,9 @@ class Work:
                 *(count, wait_s),
             )
 
-    def _end_files(self) -> None:
-        with ExitStack() as ends:
+    def _rest_files(self) -> None:
+        if not self._have_files_rested:
             for reference in self._files.keyrefs():
-                if (file := reference()) is not None:
-                    ends.callback(self._files[file])
+                if (file := reference()) is not None and not file.closed:
+                    file.rest()
+            self._have_files_rested = True

@@ -48,6 +48,10 @@ class FileSource(Protocol):
         """Wait for a check of the whole file, if there is one."""
         return
 
+    def rest(self) -> None:
+        """Take back the requests for pieces. A later read makes its own."""
+        return
+
     def leave(self, complete: bool) -> None:
         """Give up this reader's claim to the transfer, without waiting. ``complete`` means that the
         reader has what it wanted. Any thread may call it, and only the first call counts."""
@@ -108,6 +112,10 @@ class VerifiedFile:
         """Wait for the source's check of the whole file, if it has one. Raises the errors of
         :meth:`read`."""
         self._source.confirm(self._left)
+
+    def rest(self) -> None:
+        """Fetch nothing more until a read needs it."""
+        self._source.rest()
 
     def leave(self, complete: bool) -> None:
         """End the reads, without waiting. ``complete`` means that the caller has what it wanted, so

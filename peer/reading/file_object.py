@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import io
 import os
-import threading
 from abc import abstractmethod
 from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack, nullcontext
@@ -36,18 +35,12 @@ class SeekableFile(io.RawIOBase):
         self._ends = ExitStack()
         self._reading: Callable[[], AbstractContextManager[None]] = nullcontext
 
-    def guard(self, reading: Callable[[], AbstractContextManager[None]]) -> Callable[[], None]:
-        """Run each read in the block ``reading``. Return a function that ends the transfer, from
-        any thread, once that block admits no more reads."""
-        transfer, self._ends, lock = self._ends, ExitStack(), threading.RLock()
-
-        def end() -> None:
-            with lock:
-                transfer.close()
-
+    def guard(self, reading: Callable[[], AbstractContextManager[None]]) -> None:
+        """Run each read in the block ``reading``."""
         self._reading = reading
-        self._ends.callback(end)
-        return end
+
+    def rest(self) -> None:
+        """Fetch nothing more until a read needs it. No read may be running."""
 
     def on_close(self, end: Callable[[], object]) -> None:
         """Call ``end`` last when the file is closed."""
@@ -113,6 +106,9 @@ class FileObject(SeekableFile):
         self._file, self.size = file, file.size
         self._ends.callback(file.close)
         close_at_exit(self)
+
+    def rest(self) -> None:
+        self._file.rest()
 
     def _read(self, view: memoryview) -> int:
         data = self._file.read(self._position, len(view))

@@ -174,6 +174,9 @@ class DemandSource(FileSource):
         self._shared.is_spoiled = True
         return self._again(cancel)
 
+    def rest(self) -> None:
+        self._file.take_back()
+
     def close(self) -> None:
         self._shared.exit(self._file)
         self._on_close()

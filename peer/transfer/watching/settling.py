@@ -24,8 +24,9 @@ from peer.files.selection import Selection
 
 QUIET_S: Final = 2.0
 AFTER_DELETION_S: Final = 10.0
-WHILE_OPEN_S: Final = 30.0
-"""A database or a log stays open for good, so an open file only delays a version."""
+WHILE_OPEN_S: Final = 20.0
+"""A database or a log stays open for good, so an open file only delays a version. A fetch waits
+30 s for the next one."""
 WARN_S: Final = 60.0
 """The time after which a path that never settles gets a warning."""
 

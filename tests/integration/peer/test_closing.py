@@ -18,6 +18,7 @@ import peer
 from peer import AsyncPeer, Cancelled, Peer
 from peer.fetching import work
 from peer.files import scan
+from peer.transfer.download.arriving import ArrivingFile
 from tracker_raft.errors import LocalError
 
 DATA = random.Random(1).randbytes(3 * 512 * 1024)
@@ -81,19 +82,20 @@ def test_a_wait_for_the_agent_ends(world, tmp_path, call):
     assert "this peer is closed" in str(job.exception(LIMIT_S))
 
 
-def test_an_open_file_ends_and_leaves_nothing(world, tmp_path, monkeypatch):
+def test_an_open_file_fetches_only_what_is_read_afterwards(world, tmp_path, monkeypatch):
     (scratch := tmp_path / "tmp").mkdir()
     monkeypatch.setattr("tempfile.tempdir", str(scratch))
     bob, closes = world.peer(), []
+    rests = calls_of(monkeypatch, ArrivingFile, "take_back")
     with bob.open("film", on_close=lambda: closes.append(1)) as file:
         job = world.pool.submit(file.read)
         wait_until(lambda: bob.fetcher.work._calls and world.gate.waiting, "the read waits")
         bob.close()
-        assert not [*scratch.iterdir()] and not closes
         assert "this peer is closed" in str(job.exception(LIMIT_S))
-        with pytest.raises(LocalError, match="this peer is closed"):
-            file.read()
-    assert closes == [1]
+        assert rests and not closes
+        world.gate.open()
+        assert file.seek(0) == 0 and file.read() == DATA
+    assert closes == [1] and not [*scratch.iterdir()]
 
 
 @pytest.mark.full
