@@ -106,12 +106,35 @@ class Fetcher:
 
         def attempt(request: FetchRequest, found: Resolved) -> Fetched:
             wanted = self._with_destination(request, found)
+            if wanted.options.update and not wanted.follows:
+                self._spare_folder(wanted, given_up)
             if given_up:
                 pass_on(_partial_of(given_up.pop()), _partial_of(wanted))
             given_up.append(wanted)
             return self._fetch(wanted, found)
 
         return moving_on(self.sources.trackers, self.resolver, request, found, attempt)
+
+    def _spare_folder(self, wanted: ResolvedRequest, given_up: list[ResolvedRequest]) -> None:
+        """Raise :class:`Occupied` if the version would replace a folder into which the same request
+        has put a single file. The name has become a directory then."""
+        if not self._meets_folder(wanted, wanted.destination) or folders.needs_name(wanted):
+            return
+        name = asked_name(wanted.name)
+        if name is None or wanted.record is None:
+            return
+        inside = wanted.destination / name
+        was_file = any(one.destination == inside for one in given_up)
+        if not was_file and inside.is_file() and not wanted.offline:
+            with suppress(P2PError):
+                versions = self.sources.trackers.versions(wanted.record.name, deadline_s=ASK_S)
+                was_file = any(folders.kind_of(one) is Kind.FILE for one in versions)
+        if was_file:
+            raise Occupied(
+                f"{wanted.record.name} was a single file in {wanted.destination}, and is a "
+                f"directory now, which would replace that whole folder; nothing was fetched. Move "
+                f"{inside} away, and use -o {shlex.quote(f'{wanted.destination}/')} (dest)"
+            )
 
     def _fetch(self, wanted: ResolvedRequest, found: Resolved) -> Fetched:
         """Bring one version to its destination, and serve it if the request seeds."""

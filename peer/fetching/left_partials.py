@@ -12,6 +12,7 @@ from __future__ import annotations
 import logging
 import os
 from contextlib import suppress
+from functools import cache, partial
 from pathlib import Path
 from typing import Final
 
@@ -26,22 +27,21 @@ from tracker_raft.support.output.last_resort import always_heard
 
 ASK_S: Final = 1.0
 CROWDED_BYTES: Final = 256 * 1024
-"""A directory of this size has thousands of entries. A name's first version does not search it, or
-a program that fetches many names there would read it for each of them."""
+"""A directory of this size has thousands of entries. A fetch only tries the paths of its name's
+partials there, or a program that fetches many names would read it for each of them."""
 
 _log = always_heard(logging.getLogger(__name__))
 
 
 def clear_left_partials(trackers: Trackers, request: FetchRequest, fetched: Fetched) -> None:
     """Remove or name what interrupted fetches have left at the destination. It raises nothing."""
+    superseded = cache(partial(_of_earlier_versions, trackers, request, fetched))
+    is_crowded = False
     with suppress(OSError):
-        if fetched.version == 1 and fetched.path.parent.stat().st_size > CROWDED_BYTES:
-            return
-    others = partials_of_others(fetched.path, fetched.content)
-    abandoned = [one for one in others if os.access(one, os.R_OK) and not is_held(one)]
-    superseded = _of_earlier_versions(trackers, request, fetched) if abandoned else set()
-    for left in abandoned:
-        if left in superseded and owner_of(left) == os.geteuid():
+        is_crowded = fetched.path.parent.stat().st_size > CROWDED_BYTES
+    others = superseded() if is_crowded else partials_of_others(fetched.path, fetched.content)
+    for left in [one for one in others if os.access(one, os.R_OK) and not is_held(one)]:
+        if left in superseded() and owner_of(left) == os.geteuid():
             remove_left(left)
         if os.path.lexists(left) and not is_held(left):
             _log.warning(
@@ -52,7 +52,7 @@ def clear_left_partials(trackers: Trackers, request: FetchRequest, fetched: Fetc
 def _of_earlier_versions(trackers: Trackers, request: FetchRequest, fetched: Fetched) -> set[Path]:
     """Return the paths that this user's partials of earlier versions have, if a tracker says."""
     record, is_alone = fetched.record, request.offline or fetched.binding_age_s is not None
-    if record is None or is_alone or request.stopped():
+    if record is None or record.version == 1 or is_alone or request.stopped():
         return set()
     try:
         versions = trackers.versions(record.name, deadline_s=ASK_S)
@@ -61,4 +61,6 @@ def _of_earlier_versions(trackers: Trackers, request: FetchRequest, fetched: Fet
         return set()
     later = {one.content for one in versions if one.version > record.version}
     earlier = {one.content for one in versions if one.version < record.version} - later
-    return {for_this_user(part_path(fetched.path, content)) for content in earlier}
+    return {
+        for_this_user(part_path(fetched.path, content)) for content in earlier - {record.content}
+    }

@@ -7,7 +7,8 @@ Rules
 * A thread cannot wait for a call that waits for it. So if a callback or a signal handler closes the
   peer from within a call, another thread does the closing.
 * An open file has a ``close`` of its own, and programs read it after their peer has closed. So it
-  only stops fetching ahead, and a later read fetches what it needs.
+  only stops fetching ahead, and a later read fetches what it needs. A running read ends, and its
+  file with it.
 * A call takes no lock here, because a signal handler or a finalizer may close at any moment.
 """
 
@@ -17,7 +18,7 @@ import logging
 import sys
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
+from contextlib import ExitStack, contextmanager, nullcontext
 from functools import partial
 from typing import TYPE_CHECKING, Final, ParamSpec, TypeVar
 from weakref import WeakKeyDictionary
@@ -137,10 +138,23 @@ class Work:
     def adopt(self, file: SeekableFile) -> None:
         """Let the close end the running reads of ``file``, and what it fetches ahead."""
         self._files[file] = None
-        file.guard(self._reading)
+        file.guard(partial(self._reading, threading.Event()))
 
-    def _reading(self) -> AbstractContextManager[None]:
-        return nullcontext() if self._have_files_rested else self.interruptible_call()
+    @contextmanager
+    def _reading(self, was_cut: threading.Event) -> Iterator[None]:
+        """Guard one read of a file. A buffered read that fails drops the bytes which it has
+        collected, so a file whose read was cut must not go on behind that gap."""
+        if not was_cut.is_set():
+            is_after_close = self._have_files_rested
+            try:
+                with nullcontext() if is_after_close else self.interruptible_call():
+                    yield
+                return
+            except (Cancelled, LocalError):
+                if not self._is_closed or is_after_close:
+                    raise
+                was_cut.set()
+        raise PeerClosed(f"{CLOSED}, which has ended a read of this file; open it with another")
 
     # -- closing ----------------------------------------------------------------------------------
 

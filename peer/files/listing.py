@@ -135,14 +135,15 @@ def list_path(
     for place in found.incomplete:
         _log.warning("%s is an incomplete fetch; it is not shared", place)
     if selection is not None:
-        found.warnings = [*_warnings(found, selection)]
+        found.warnings = [*warnings_of(found, selection)]
         for warning in found.warnings:
             _log.warning("warning: %s", warning)
         _check_selected(found, selection)
     return found
 
 
-def _warnings(found: Listing, selection: Selection) -> Iterator[str]:
+def warnings_of(found: Listing, selection: Selection) -> Iterator[str]:
+    """Yield a warning for each likely mistake in what is selected."""
     yield from mistakes.patterns_from_outside(found.top, selection.include + selection.exclude)
     shown = 0
     for path in sorted(found.suspects - {""}):

@@ -312,6 +312,8 @@ class SharingService:
                 running.lease.join_later(content.id)
             else:
                 running.lease.join(content.id, complete=True)
+                if before is None and len(holds) > 1:  # no join was sent, and the lease may be lost
+                    running.lease.renew_soon()
         except BaseException:
             if before is None:
                 self.release(content.id, holder)

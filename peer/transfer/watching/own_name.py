@@ -9,16 +9,19 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import Any
+from typing import Any, Final
 
 from peer.files.shared_files import Content
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.calls.publishing import publish_after
 from tracker_raft.client.features import Feature, supports
-from tracker_raft.errors import Conflict, NotFound, Unsupported
+from tracker_raft.errors import Busy, Conflict, NotFound, Unsupported
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.meta import checked_meta, meta_text
+
+STAGED_MAX: Final = 32
+"""How many of the last unpublished numbers of a name are checked for a running push."""
 
 
 class NotWatchable(Conflict):
@@ -37,7 +40,7 @@ def require_free(client: TrackerClient, name: str) -> None:
             "watching needs cluster version 7, or it could replace another's version; nothing was "
             "shared. Upgrade the trackers, or share without watching"
         )
-    if why := _why_kept(client, name):
+    if why := _why_kept(client, name) or _running_push(client, name):
         raise NotWatchable(f"{why}; nothing was shared. Watch the files under another name")
 
 
@@ -52,6 +55,18 @@ def _why_kept(client: TrackerClient, name: str) -> str:
         with suppress(NotFound):
             if client.copies(one.versioned).wanted:
                 return f"{one.versioned} was pushed, and new versions would make agents drop it"
+    return ""
+
+
+def _running_push(client: TrackerClient, name: str) -> str:
+    """Describe a push that has staged a version of ``name``. Only its number finds that version."""
+    newest = 0
+    with suppress(NotFound):
+        newest = client.lookup(name).version
+    ((following, _),) = client.call(commands.NextVersions((name,))).body["next"]
+    for number in range(max(newest + 1, following - STAGED_MAX), following):
+        with suppress(NotFound):
+            return f"somebody is pushing {client.copies(f'{name}@v{number}').file.versioned}"
     return ""
 
 
@@ -97,6 +112,8 @@ class OwnName:
         if (is_new or is_untagged) and (why := _why_kept(self._client, name)):
             raise NameLost(why)
         if is_new:
+            if why := _running_push(self._client, name):
+                raise Busy(f"{why}, and that goes first")
             self._sent.add(content.id)
             operation = commands.Publish(
                 *(name, content.id, manifest.size, len(content.encoded), manifest.piece_bytes),

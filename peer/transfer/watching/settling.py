@@ -39,15 +39,20 @@ without a save."""
 _OF_EDITORS: Final = compile_patterns(EDITORS_FILES)
 
 
-class WithoutEditorsFiles(Selection):
-    """A selection that also leaves out :data:`EDITORS_FILES`."""
+class WatchedSelection(Selection):
+    """The selection ``given`` without :data:`EDITORS_FILES`, and without the paths ``own``."""
+
+    def __init__(self, given: Selection, own: Collection[str] = ()) -> None:
+        super().__init__(given.include, given.exclude)
+        self._own = own
 
     @property
     def has_patterns(self) -> bool:
         return True
 
     def takes(self, path: str) -> bool:
-        return super().takes(path) and not _OF_EDITORS.fullmatch(path.rpartition("/")[2])
+        is_left_out = path in self._own or _OF_EDITORS.fullmatch(path.rpartition("/")[2])
+        return not is_left_out and super().takes(path)
 
 
 class State(NamedTuple):
@@ -89,21 +94,24 @@ class Settling:
 
     def __init__(self, top: str, published: State) -> None:
         self._top = top
+        self._unsettled_since_s = math.inf
+        """Since when each published version was withdrawn again before the next listing."""
+        self._restless = ""
         self.done(published)
 
     def done(self, published: State) -> None:
         """Record that ``published`` is the newest version, and is served."""
         self.published = published
         self._last: State | None = published
-        self._same_since_s = self._unsettled_since_s = math.inf
+        self._same_since_s = math.inf
         self._has_differed = False
-        self._restless = ""
 
     def unreadable(self, why: str, now_s: float) -> str:
         """Record that the path cannot be listed. Return a warning once that has lasted longer than
         a save does."""
         if self._last is not None:
             self._last, self._same_since_s, self._has_differed = None, now_s, True
+            self._unsettled_since_s = math.inf
         is_lasting = now_s - self._same_since_s >= QUIET_S
         return f"{why}. The share waits until that changes" if is_lasting else ""
 
@@ -114,6 +122,7 @@ class Settling:
         before, self._last = self._last, state
         if state == self.published and is_served:
             self.done(state)
+            self._unsettled_since_s, self._restless = math.inf, ""
             return Step(math.inf)
         self._has_differed |= state != self.published
         if state != before or self._same_since_s == math.inf:
@@ -124,8 +133,8 @@ class Settling:
         left_s = self._same_since_s + self._quiet_needed_s(state, being_written) - now_s
         if left_s > 0:
             return Step(left_s, self._restless)
-        self._unsettled_since_s, self._restless = math.inf, ""
         if why := self._why_never(state):
+            self._unsettled_since_s = math.inf
             return Step(math.inf, f"{self._top} {why}, so the share waits until it is back")
         return Step(0.0, rehash=not self._has_differed)
 
@@ -145,7 +154,7 @@ class Settling:
     def _never_settles(self, path: str) -> str:
         cure = ". If that file always changes, exclude it" if path else ""
         place = f"{self._top}/{path}" if path else self._top
-        return f"{place} keeps changing, so no new version is published until it rests{cure}"
+        return f"{place} keeps changing, so nobody can fetch this share until it rests{cure}"
 
 
 def _changed(before: State, after: State) -> set[str]:

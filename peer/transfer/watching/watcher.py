@@ -16,13 +16,13 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from peer.content.manifest import Kind
 from peer.files import scan
-from peer.files.listing import Listing, list_path, walk
+from peer.files.listing import Listing, list_path, walk, warnings_of
 from peer.files.selection import Selection
 from peer.support.boundary import BOUNDARY
 from peer.transfer.announce.publishing import Shared, publish_one
 from peer.transfer.announce.service import SharingService, Withdrawn
 from peer.transfer.watching.own_name import NameLost, NotWatchable, OwnName, require_free
-from peer.transfer.watching.settling import Settling, State, WithoutEditorsFiles
+from peer.transfer.watching.settling import Settling, State, WatchedSelection
 from tracker_raft.errors import BadRequest, Forbidden, NotFound, P2PError
 from tracker_raft.protocol.commands import FileRecord, check_new_name
 from tracker_raft.support.backoff import backoff_s
@@ -112,6 +112,7 @@ class Watcher:
         listing = list_path(path, follow_links, watched_selection(path, selection))
         self._settling = Settling(listing.top, State.of(listing))
         self._require_not_emptied(listing.top)
+        self._mistakes = set(listing.warnings)
         self._walked = listing.top, follow_links, listing.selection
         scanned = scan.hashed(listing, rehash, progress)
         self._events, self._scope = DirectoryWatch(), self._service.child_scope()
@@ -248,6 +249,10 @@ class Watcher:
             if State.of(self._list()) != state:
                 return 0.0
             self._hashed = state, scanned
+            for mistake in warnings_of(listing, listing.selection or Selection()):
+                if mistake not in self._mistakes:
+                    self._mistakes.add(mistake)
+                    _log.warning("%s", mistake)
         content = self._service.serve(self._hashed[1], self._wake, holder=self)
         self._held[content.id] = self._held[self._own.record.content] = time.monotonic()
         self._own.publish(content)
@@ -295,8 +300,13 @@ class Watcher:
 
 def watched_selection(path: str | os.PathLike[str], selection: Selection) -> Selection:
     """Return what a watched share takes of ``path``."""
-    is_directory = Path(path).is_dir()
-    return WithoutEditorsFiles(selection.include, selection.exclude) if is_directory else selection
+    if not Path(path).is_dir():
+        return selection
+    top, own = Path(os.path.realpath(path)), set[str]()
+    for stream in (1, 2):  # each line about a version would end that version
+        with suppress(OSError, ValueError):
+            own.add(str(Path(f"/proc/self/fd/{stream}").readlink().relative_to(top)))
+    return WatchedSelection(selection, own)
 
 
 def _directories(listing: Listing) -> list[str]:

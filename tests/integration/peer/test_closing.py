@@ -82,19 +82,21 @@ def test_a_wait_for_the_agent_ends(world, tmp_path, call):
     assert "this peer is closed" in str(job.exception(LIMIT_S))
 
 
-def test_an_open_file_fetches_only_what_is_read_afterwards(world, tmp_path, monkeypatch):
+def test_an_open_file_fetches_only_what_is_read_and_skips_nothing(world, tmp_path, monkeypatch):
     (scratch := tmp_path / "tmp").mkdir()
     monkeypatch.setattr("tempfile.tempdir", str(scratch))
     bob, closes = world.peer(), []
     rests = calls_of(monkeypatch, ArrivingFile, "take_back")
-    with bob.open("film", on_close=lambda: closes.append(1)) as file:
+    with bob.open("film", on_close=lambda: closes.append(1)) as file, bob.open("film") as idle:
         job = world.pool.submit(file.read)
         wait_until(lambda: bob.fetcher.work._calls and world.gate.waiting, "the read waits")
         bob.close()
         assert "this peer is closed" in str(job.exception(LIMIT_S))
         assert rests and not closes
         world.gate.open()
-        assert file.seek(0) == 0 and file.read() == DATA
+        assert idle.read() == DATA
+        with pytest.raises(LocalError, match="has ended a read"):
+            file.read()
     assert closes == [1] and not [*scratch.iterdir()]
 
 

@@ -126,3 +126,18 @@ def test_a_file_at_an_origin_goes_into_a_folder(folder, tmp_path, monkeypatch):
         world.client.bind_origin(NAME, world.server.url)
         assert world.fetch(world.peer(), folder.name, seed=False).path == folder / "a"
     assert texts(folder) == {"photo": "mine", "a": "new"}
+
+
+def test_a_name_that_becomes_a_directory_does_not_replace_the_folder(ann, folder, tmp_path):
+    get("team/report", "-o", folder, "--update")
+    (tmp_path / "tree").mkdir()
+    (tmp_path / "tree/page").write_text("newer")
+    ann.share(tmp_path / "tree", "team/report", replace=True)
+    said = get("team/report", "-o", folder, "--update", status=1)
+    assert texts(folder) == {"photo": "mine", "report": "new"}
+    (folder / "report").rename(folder / "old")
+    get("team/report", *advised_output(said), "--update")
+    assert texts(folder) == {"photo": "mine", "old": "new", "report/page": "newer"}
+    (folder / "report/stale").write_text("goes")
+    get("team/report", "-o", folder / "report", "--update")
+    assert texts(folder / "report") == {"page": "newer"}

@@ -12,7 +12,7 @@ from peer_world import QUICK, Gate, small_pieces
 from waiting import LIMIT_S, wait_until
 
 from peer import Cancelled, NoSource, Peer
-from peer.fetching import moving_on
+from peer.fetching import left_partials, moving_on
 from peer.fetching.resolver import Resolver
 from peer.files.destination import part_path
 from peer.files.partial import if_abandoned
@@ -200,3 +200,14 @@ def test_a_partial_that_may_be_wanted_stays(world, caplog):
         world.bob.fetch("doc@v2", world.copy)
     assert held.exists() and later.exists() and unknown.exists()
     assert [str(one) in caplog.text for one in (held, later, unknown)] == [False, True, True]
+
+
+def test_a_crowded_folder_is_not_read_and_loses_its_old_partials(world, monkeypatch):
+    monkeypatch.setattr(left_partials, "CROWDED_BYTES", -1)
+    monkeypatch.setattr(left_partials, "partials_of_others", lambda *_: pytest.fail("it was read"))
+    world.copy.parent.mkdir()
+    old = part_path(world.copy, world.share(b"1").content)
+    old.touch(0o600)
+    world.share(b"2")
+    world.bob.fetch("doc", world.copy)
+    assert not old.exists()

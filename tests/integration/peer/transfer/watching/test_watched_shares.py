@@ -158,6 +158,33 @@ def test_it_ends_when_another_takes_the_name_just_before_its_write(
     assert 18 not in [one.size for one in ann.client.files()]
 
 
+@pytest.mark.tracker_cluster(nodes=1, agents=1)
+def test_it_lets_a_running_push_go_first(tracker_cluster, ann, docs, caplog):
+    shared, bob = ann.share(docs, watch=True), tracker_cluster.client("bob", deadline_s=LIMIT_S)
+    staged = bob.stage("docs", copies=1, **placeholder("pushed"))
+    save(docs / "sub/report", "two")
+    wait_until(lambda: "somebody is pushing docs@v2" in caplog.text, "the warning")
+    with pytest.raises(Conflict, match="is pushing"):
+        ann.share(docs, watch=True, replace=True)
+    bob.abort_stage(staged)
+    wait_until(lambda: shared.version == 3, "the version after the failed push")
+
+
+def test_it_leaves_out_its_own_output_and_warns_of_later_mistakes(ann, docs, caplog):
+    kept = os.dup(2)
+    try:
+        with (docs / "nohup.out").open("w") as output:
+            os.dup2(output.fileno(), 2)
+        ann.share(docs, watch=True)
+    finally:
+        os.dup2(kept, 2)
+        os.close(kept)
+    (docs / ".git").mkdir()
+    save(docs / ".git/HEAD", "ref")
+    wait_until(lambda: files(ann) == {"sub/report", ".git/HEAD"}, "the new version")
+    assert "docs/.git is" in caplog.text
+
+
 def test_an_idle_share_notices_anothers_version(ann, docs, monkeypatch, caplog):
     monkeypatch.setattr(watcher, "NAME_S", 0.05)
     shared = ann.share(docs, watch=True)
@@ -194,6 +221,14 @@ def test_it_outlives_a_failing_callback_under_asyncio_and_ends_with_its_peer(tra
             return await one.share(docs, watch=True)
 
     assert not asyncio.run(main()).is_serving
+
+
+def test_a_peer_that_outlives_a_reset_serves_the_same_bytes_again(tracker_cluster, docs):
+    with peer.Peer(lease_s="1h") as ann:
+        ann.share(docs)
+        assert tracker_cluster.reset()
+        ann.share(docs)
+        wait_until(lambda: ann.client.peers("docs").total, "the announcement")
 
 
 def test_a_plain_share_says_whether_it_serves(ann, docs):

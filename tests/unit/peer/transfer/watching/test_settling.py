@@ -5,6 +5,7 @@ import math
 import pytest
 
 from peer.content.manifest import Kind
+from peer.files.selection import Selection
 from peer.transfer.watching.settling import (
     AFTER_DELETION_S,
     QUIET_S,
@@ -13,7 +14,7 @@ from peer.transfer.watching.settling import (
     Settling,
     State,
     Step,
-    WithoutEditorsFiles,
+    WatchedSelection,
 )
 
 
@@ -96,8 +97,21 @@ def test_a_file_that_never_rests_is_named():
     assert "/top/b keeps changing" in steps[-1].warning
 
 
+@pytest.mark.parametrize("is_ever_served", [False, True])
+def test_a_file_that_changes_with_each_version_is_named_too(is_ever_served):
+    settling, warnings = Settling("/top", FIRST), set()
+    for at_s in range(0, 2 * int(WARN_S), 10):
+        now = state(a="1", b=f"line {at_s}")
+        warnings.add(seen(settling, now, at_s).warning)
+        assert seen(settling, now, at_s + QUIET_S) == Step(0)
+        settling.done(now)
+        if is_ever_served:
+            seen(settling, now, at_s + QUIET_S + 1, is_served=True)
+    assert any(warnings) != is_ever_served
+
+
 def test_the_files_of_editors_are_left_out_beside_the_users_patterns():
-    selection = WithoutEditorsFiles((), "*.tmp")
+    selection = WatchedSelection(Selection((), "*.tmp"))
     left = ["a.tmp", ".a.txt.swp", "d/.a.swo", "#a#", "d/.#a", ".~lock.a.odt#", "~$a.docx"]
     taken = ["a.txt", "movie.swf", "a.swp", "#1 hits.txt", "#drafts#/a", "a~"]
     assert [*filter(selection.takes, left + taken)] == taken
