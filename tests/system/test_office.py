@@ -46,7 +46,7 @@ def test_a_colleague_joins_and_keeps_the_key_when_the_address_changes(tmp_path):
             stranger = f"{P2P} ls --identity none --trackers {trackers} 2>&1"
             assert "needs a certificate" in bob.run(stranger, may_fail=True)
             line = ann.run(f"{P2P} invite --as tracker").strip()
-            far = f"{P2P} node --id far --data-dir /run/far --listen 10.0.0.2:7000 --join {line}"
+            far = f"{P2P} node --id far --data-dir /run/far --join {line}"
             assert "only over loopback" in bob.run(f"{far} 2>&1", may_fail=True)
 
             ann.run(f"{P2P} down")

@@ -266,7 +266,7 @@ class WholeProcess(TrackerNode):
 
     def _resolve(self) -> Start:
         try:
-            return super()._resolve()
+            return self._options.resolve()
         except BadRequest as error:
             raise click.UsageError(str(error)) from None
 

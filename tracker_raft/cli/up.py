@@ -137,8 +137,9 @@ def up(
     if authorities is not None and backup_file is None:
         raise click.UsageError("--authorities needs --restore FILE")
     directory = data_dir or default_data_dir()
+    before = _layout_in(directory)
     if n is None:
-        n = _default_size(directory)
+        n = NODES if before is None else len(before.nodes)
     with stopped_by_signals():
         try:
             if backup_file is not None:
@@ -161,6 +162,12 @@ def up(
         with cluster:
             if cluster.identity is None:
                 _warn_insecure(asked=secure is False)
+            if before is not None and before.endpoints != cluster.endpoints:
+                echo(
+                    "the trackers have new addresses: give each user who has joined a new line "
+                    "from 'invite', and restart running agents, shares and followers",
+                    err=True,
+                )
             try:
                 reports = _announce(cluster, as_json, detach)
                 if not detach:
@@ -171,12 +178,11 @@ def up(
             _print_event(as_json, "stopped", None, "all nodes have stopped; their data stays")
 
 
-def _default_size(directory: Path) -> int:
-    """The number of trackers of the cluster in ``directory``, or that of a new cluster."""
+def _layout_in(directory: Path) -> Layout | None:
+    """The description of the cluster in ``directory``, if there is one."""
     with suppress(OSError):  # the start reports what is wrong with the directory
-        if (layout := Layout.load(directory.expanduser())) is not None:
-            return len(layout.nodes)
-    return NODES
+        return Layout.load(directory.expanduser())
+    return None
 
 
 def _warn_insecure(*, asked: bool) -> None:

@@ -6,8 +6,9 @@ without those additions.
 
 Rules
 -----
-* A child gets only the places that hold these libraries or other installed packages. It gets none
-  that it has anyway, because its own children inherit the variable and may run another Python.
+* A child gets only the places that hold these libraries, and if it needs any of them, those of
+  other installed packages. It gets none that it has anyway, because its own children inherit the
+  variable and may run another Python.
 * The working directory and the script's folder count only for a library that is nowhere else, or
   that this process has loaded from there.
 * ``PYTHONPATH`` comes first in a child. So if a place would hide a module of the standard library,
@@ -46,8 +47,10 @@ def for_child(inherited: Sequence[Path]) -> list[Path]:
     searched = [place for place in searched if place not in standard]
     homes = {OWN: ROOT}
     homes |= {name: home for name in LIBRARIES if (home := _home(name, searched, users))}
-    installed = (one for one in searched if one not in users and any(one.glob("*.dist-info")))
-    added = {*homes.values(), *installed} - {*usual, *inherited}
+    added = {*homes.values()} - {*usual, *inherited}
+    if any(home in added for name, home in homes.items() if name != OWN):
+        installed = {one for one in searched if one not in users and _has_packages(one)}
+        added |= installed - {*usual, *inherited}
     hidden = {
         home
         for name, home in homes.items()
@@ -56,11 +59,17 @@ def for_child(inherited: Sequence[Path]) -> list[Path]:
     wanted = added | hidden
     places = [one for one in dict.fromkeys([*searched, *homes.values()]) if one in wanted]
     places = _own_code_first(sorted(places, key=users.__contains__), inherited)
-    modules = {found.name for found in iter_modules(map(str, added))}
+    modules = {found.name for found in iter_modules(map(str, wanted))}
     if not modules.isdisjoint(sys.stdlib_module_names):
         places = [*standard, *places]
     # The separator would cut such a path into pieces that mean other places.
     return [place for place in dict.fromkeys(places) if os.pathsep not in str(place)]
+
+
+def _has_packages(place: Path) -> bool:
+    with suppress(OSError):  # Python ignores a place that it cannot read
+        return any(place.glob("*.dist-info"))
+    return False
 
 
 def _own_code_first(places: Sequence[Path], inherited: Sequence[Path]) -> list[Path]:

@@ -307,6 +307,9 @@ def _start_again(group: NodeGroup, until: float) -> NodeGroup:
         group.start_all(until)
     except BaseException:
         group.stop_all(0)
+        if group.layout != before:  # a later start without --listen must not open the ports
+            with suppress(OSError):
+                before.save(group.data_dir)
         raise
     return group
 

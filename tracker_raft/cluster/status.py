@@ -20,7 +20,7 @@ from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import P2PError
 from tracker_raft.identity import own_clusters
 from tracker_raft.identity.credentials import Credentials
-from tracker_raft.settings import NO_IDENTITY
+from tracker_raft.settings import NO_IDENTITY, Settings
 from tracker_raft.support.structs import dataclass
 from tracker_raft.versions import OLDEST
 
@@ -44,7 +44,8 @@ def ask_status(
         connect_timeout_s=timeout_s,
         attempt_timeout_s=timeout_s,
     )
-    with TrackerClient([address], identity=identity or NO_IDENTITY, config=config) as client:
+    own = identity or NO_IDENTITY
+    with TrackerClient([address], identity=own, settings=Settings(), config=config) as client:
         try:
             return client.status(address)
         except P2PError as error:

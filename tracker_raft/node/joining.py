@@ -58,21 +58,19 @@ def as_joining(
 def _require_reachable(
     config: NodeConfig, trackers: Sequence[Address], members: Sequence[Member]
 ) -> None:
-    """Raise :class:`LocalError` if a new node on the network would dial members that listen on
+    """Raise :class:`LocalError` if a new node would dial members that listen on
     another machine's loopback. It would be added, and never get the log."""
-    own = next(one.raft for one in config.members if one.node == config.node)
     if (
         members
         and all(says_loopback(one.raft.host) for one in members)
-        and not says_loopback(own.host)
         and not any(is_here(one.host) for one in trackers)
         and known_cluster(config.data_dir) is None
     ):
         raise LocalError(
             f"the trackers at {trackers[0].host} talk to each other only over loopback, as those "
-            f"of '{APP} up' do, so no other machine can run one of them; nothing was started. Add "
-            f"trackers there with '{APP} add-node', or begin a cluster with '{APP} node' in a new "
-            f"directory"
+            f"of '{APP} up' do, so no other machine can run one of them; nothing was started. "
+            f"Delete {config.data_dir}, which has the cluster's keys. Add trackers there with "
+            f"'{APP} add-node', or begin a cluster with '{APP} node'"
         )
 
 

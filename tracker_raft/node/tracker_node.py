@@ -14,14 +14,14 @@ from __future__ import annotations
 import logging
 import os
 import threading
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack, suppress
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Self
 
 from tracker_raft.config import Address, NodeConfig, RaftTiming
-from tracker_raft.errors import BadArgument, LocalError, NoLeader, P2PError, Unsupported
+from tracker_raft.errors import BadArgument, BadRequest, LocalError, NoLeader, P2PError, Unsupported
 from tracker_raft.identity.credentials import DIRECTORY, Credentials
 from tracker_raft.identity.join_line import JoinLine
 from tracker_raft.identity.principal import AccessRole
@@ -37,7 +37,7 @@ from tracker_raft.support.output.last_resort import always_heard
 from tracker_raft.support.system import descriptors, forks
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.at_exit import close_at_exit
-from tracker_raft.support.system.cancel import Cancel, interrupting
+from tracker_raft.support.system.cancel import Cancel, interrupted_by, interrupting
 
 if TYPE_CHECKING:
     from asyncio import AbstractEventLoop
@@ -151,8 +151,10 @@ class TrackerNode:
         self._running: tuple[AbstractEventLoop, Tracker] | None = None
         self._clients: dict[int, TrackerClient] = {}
         self._starting = threading.Lock()
-        self._must_stop = self._is_closed = self._is_raised = False
-        self._bound, self._ended = Cancel(), Cancel()
+        self._inside: set[int] = set()
+        """The threads that are starting or closing it. A signal handler may run in one of them."""
+        self._is_closed = self._is_raised = False
+        self._stopping, self._bound, self._ended = Cancel(), Cancel(), Cancel()
         self._error: P2PError | None = None
 
     # -- start and stop ---------------------------------------------------------------------------
@@ -177,8 +179,8 @@ class TrackerNode:
         Example:
             >>> node = TrackerNode("n1", data_dir="n1").start()
         """
-        with self._starting:
-            if self._thread is not None or self._must_stop:
+        with self._alone():
+            if self._thread is not None or self._stopping.is_set():
                 raise LocalError(f"{self!r} cannot start again; make a new TrackerNode")
             if cooperative.is_patched("threading") or cooperative.is_patched():
                 raise LocalError(
@@ -194,8 +196,8 @@ class TrackerNode:
 
     def stop(self) -> None:
         """Ask the tracker to stop as in :meth:`close`, and return at once. A signal handler or
-        another thread can call this."""
-        self._must_stop = True
+        another thread can call this. A :meth:`start` that is still joining fails."""
+        self._stopping.set()
         self._on_loop(lambda tracker: tracker.stop())
 
     def close(self) -> None:
@@ -216,9 +218,12 @@ class TrackerNode:
                 client.close()
         finally:
             self.stop()
-        if self._pid != os.getpid() or self._thread is threading.current_thread():
+        is_inside = (
+            self._thread is threading.current_thread() or threading.get_ident() in self._inside
+        )
+        if self._pid != os.getpid() or is_inside:
             return
-        with self._starting:  # another thread may be starting it
+        with self._alone():  # another thread may be starting it
             if self._thread is not None:
                 self._thread.join()
         if not self._is_raised:
@@ -340,7 +345,9 @@ class TrackerNode:
         config = self._started()
         if self._is_closed:
             raise LocalError(f"tracker {self.id} is closed, and so is its client")
-        if (pid := os.getpid()) not in self._clients:  # a client connects at its first call
+        if (pid := os.getpid()) in self._clients and self._clients[pid]._requester.is_closed:
+            self._clients.pop(pid, None)  # the program has used it in a 'with'
+        if pid not in self._clients:  # a client connects at its first call
             places = [*self.endpoints, str(joining.local_address(config))]
             made = TrackerClient(places, identity=self.identity or "none", settings=Settings())
             self._clients.setdefault(pid, made)
@@ -390,6 +397,8 @@ class TrackerNode:
     # -- what the command does in another way -----------------------------------------------------
 
     def _resolve(self) -> Start:
+        if self._options.secure and self._options.insecure:
+            raise BadRequest("secure and insecure cannot be combined; nothing was started")
         return self._options.resolve()
 
     def _fit_process(self, config: NodeConfig) -> NodeConfig:
@@ -417,10 +426,25 @@ class TrackerNode:
 
     # -- inside -----------------------------------------------------------------------------------
 
+    @contextmanager
+    def _alone(self) -> Iterator[None]:
+        """Keep other threads from starting or closing the tracker during the block."""
+        self._inside.add(threading.get_ident())
+        try:
+            with self._starting:
+                yield
+        finally:
+            self._inside.discard(threading.get_ident())
+
     def _launch(self, start: Start) -> None:
         """Prepare the start, and run the tracker's thread until it has bound its ports."""
         try:
-            config, identity = _prepared(start)
+            with interrupted_by(Cancel(self._stopping, *filter(None, [interrupting()]))):
+                config, identity = _prepared(start)
+        except P2PError as error:
+            if self._stopping.is_set():
+                raise LocalError(f"tracker {self.id} was stopped during its start") from error
+            raise
         except OSError as error:
             raise _local(error) from error
         config = self._fit_process(config)
@@ -479,7 +503,7 @@ class TrackerNode:
         async def serve() -> None:
             tracker = Tracker(config)
             self._running = asyncio.get_running_loop(), tracker
-            if self._must_stop:
+            if self._stopping.is_set():
                 tracker.stop()
             await tracker.serve(self._loaded, bound)
 
@@ -487,7 +511,7 @@ class TrackerNode:
             loop.run(serve)
 
     def _refused(self, error: P2PError) -> None:
-        if not self._must_stop:
+        if not self._stopping.is_set():
             self._error = error
             self.stop()
 
@@ -501,7 +525,7 @@ class TrackerNode:
         said, done = ["its thread does not answer"], Cancel(ended)
 
         def ask(tracker: Tracker) -> None:
-            said.append("it is stopping" if self._must_stop else tracker.why_not_ready())
+            said.append("it is stopping" if self._stopping.is_set() else tracker.why_not_ready())
             done.set()
 
         self._on_loop(ask)

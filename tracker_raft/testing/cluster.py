@@ -265,22 +265,17 @@ class ChaosCluster(Cluster):
 
         The trackers keep their processes, addresses and keys, and log positions do not start again.
         The peers and clients of :meth:`peer` and :meth:`client` are closed. Other clients can go
-        on, but their watches see no removals.
+        on, but their watches see no removals. A peer that you leave running announces itself again.
 
         Return False if the cluster cannot be reused: a node is missing or was added, a fault is
         left, its credentials have changed, or it has agents.
         """
-        return self._reset(despite_peers=True)
-
-    def _reset(self, *, despite_peers: bool) -> bool:
-        """Do as :meth:`reset` does. A peer or an agent that still runs announces itself again
-        afterwards. So if the trackers know one, this returns False unless ``despite_peers``."""
         self._users.close()
         try:
             reports = self.reports()
             if self.agents.names or self._setup() != self._first_setup:
                 return False
-            if not self._is_healthy(reports) or (not despite_peers and self._has_peers(reports)):
+            if not self._is_healthy(reports):
                 return False
             last_index = max(report.get("commit") or 0 for report in reports)
             start_empty(self._group, self._directory.path, last_index, time.monotonic() + START_S)
@@ -295,12 +290,13 @@ class ChaosCluster(Cluster):
         found = (path for pattern in patterns for path in top.glob(pattern))
         return {path: path.read_bytes() for path in found if path.is_file()}
 
-    def _has_peers(self, reports: Sequence[NodeReport]) -> bool:
-        newest = max(reports, key=lambda report: report.get("applied") or 0)
-        if newest.get("leases"):
-            return True
-        with TrackerClient(self) as client:
-            return any(True for _ in client.agents())
+    def _knows_agents(self) -> bool:
+        """Whether an agent has registered. If it still runs, it would take the next test's pushes
+        after a reset."""
+        reports = self.reports()
+        with suppress(P2PError), TrackerClient(self) as client:
+            return self._is_healthy(reports) and any(True for _ in client.agents())
+        return True
 
     def _is_healthy(self, reports: Sequence[NodeReport]) -> bool:
         if self.network.disturbed or any(

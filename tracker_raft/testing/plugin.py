@@ -131,8 +131,8 @@ def tracker_cluster(
     ``@pytest.mark.tracker_cluster(nodes=5, election_timeout_s=1)`` starts it otherwise. Tests with
     the same settings use the same trackers one after the other, and
     :meth:`~tracker_raft.testing.ChaosCluster.reset` drops their whole state in between. A test gets
-    new trackers after a failed one, and after one that left a fault, other members or a running
-    peer. So does each test with ``agents=3``.
+    new trackers after a failed one, and after one that left a fault, an agent or other
+    members. So does each test with ``agents=3``.
 
     ``tracker_cluster.peer("ann")`` and ``.client("ann")`` act as another user, until the test ends.
     """
@@ -142,7 +142,7 @@ def tracker_cluster(
     fresh = settings.pop("fresh", False)
     key = json.dumps(settings, sort_keys=True)
     cluster = _tracker_clusters.pop(key, None)
-    if cluster is not None and (fresh or not cluster._reset(despite_peers=False)):
+    if cluster is not None and (fresh or cluster._knows_agents() or not cluster.reset()):
         cluster.down()
         cluster = None
     if cluster is None:

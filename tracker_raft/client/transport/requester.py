@@ -238,6 +238,10 @@ class Requester:
             sibling.close()
         return sibling
 
+    @property
+    def is_closed(self) -> bool:
+        return self._closed.is_set()
+
     def close(self) -> None:
         """Close the request session, within 0.5 s, and all connections. Idempotent."""
         if self._closed.is_set():

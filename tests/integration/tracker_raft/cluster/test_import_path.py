@@ -3,6 +3,7 @@
 import os
 import re
 import subprocess
+import sys
 import sysconfig
 import tomllib
 import venv
@@ -92,3 +93,21 @@ def test_the_list_of_libraries_has_each_dependency():
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
     names = {re.match(r"[\w-]+", one)[0].replace("-", "_") for one in project["dependencies"]}
     assert names <= {*import_path.LIBRARIES}
+
+
+def test_a_child_that_has_its_libraries_gets_no_other_packages(tmp_path, monkeypatch):
+    """Broken: the vendored packages of setuptools put a backport before the standard library."""
+    (tmp_path / "vendored/platformdirs").mkdir(parents=True)
+    (tmp_path / "vendored/platformdirs/__init__.py").write_text(TRAP)
+    (tmp_path / "vendored/platformdirs-1.dist-info").mkdir()
+    before = import_path.for_child([])
+    monkeypatch.setattr("sys.path", [*sys.path, str(tmp_path / "vendored")])
+    assert import_path.for_child([]) == before
+
+
+def test_a_place_that_cannot_be_read_has_no_packages(tmp_path, monkeypatch):
+    def refused(*_):
+        raise PermissionError
+
+    monkeypatch.setattr(Path, "glob", refused)
+    assert not import_path._has_packages(tmp_path)

@@ -3,7 +3,15 @@
 import pytest
 
 import tracker_raft
-from tracker_raft import BadRequest, Cluster, Conflict, Forbidden, Settings, TrackerClient
+from tracker_raft import (
+    BadRequest,
+    Cluster,
+    Conflict,
+    Forbidden,
+    LocalError,
+    Settings,
+    TrackerClient,
+)
 from tracker_raft.config import Address
 from tracker_raft.identity import own_clusters
 from tracker_raft.support.net import own_addresses
@@ -35,6 +43,9 @@ def test_a_cluster_without_identity_stays_on_loopback(tmp_path, monkeypatch):
     monkeypatch.setattr(own_addresses, "is_own", lambda number: True)
     with pytest.raises(BadRequest, match="Add --secure"):
         Cluster.up(1, data_dir=tmp_path, listen=FAR)
+    assert Cluster.attach(tmp_path).layout == before
+    with pytest.raises(LocalError, match="exited"):
+        Cluster.up(1, data_dir=tmp_path, listen="127.0.0.2", command=["false"])
     assert Cluster.attach(tmp_path).layout == before
 
 

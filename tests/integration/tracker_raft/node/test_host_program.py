@@ -106,6 +106,29 @@ threading.Thread(target=later).start()
     assert run(program, before) == "200\nTrue\n"
 
 
+def test_a_signal_handler_may_close_it_during_a_join_and_during_a_close(run):
+    program = """
+import signal
+from unittest.mock import patch
+from tracker_raft.node import joining
+
+def signalled(function):
+    return lambda *given: signal.raise_signal(signal.SIGTERM) or function(*given)
+
+signal.signal(signal.SIGTERM, lambda *_: node.close())
+node = TrackerNode(data_dir="n2", listen=sys.argv[1], join=sys.argv[2])
+joining.PATIENCE_S = 1e6
+with patch.object(joining, "_ask", signalled(joining._ask)):
+    try:
+        node.start()
+    except Exception as error:
+        print(error)
+with make() as node:
+    node._thread.join = signalled(node._thread.join)
+"""
+    assert run(program) == "tracker n1 was stopped during its start\n"
+
+
 def test_a_frozen_clock_of_the_program_does_not_reach_it(run):
     program = """
 import freezegun, time

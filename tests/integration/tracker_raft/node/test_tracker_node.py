@@ -170,6 +170,8 @@ def test_the_guards_of_the_command_hold_and_name_arguments(make, tmp_path):
         make(listen="0.0.0.0:7000").start()
     with pytest.raises(BadArgument, match="listen is 7000, expected text"):
         make(listen=7000)
+    with pytest.raises(BadRequest, match="cannot be combined"):
+        make(secure=True, insecure=True).start()
     with pytest.raises(LocalError, match="has not started"):
         make().wait_ready()
     assert not (tmp_path / "n1").exists()
@@ -179,6 +181,7 @@ def test_the_guards_of_the_command_hold_and_name_arguments(make, tmp_path):
 
 def test_a_line_has_the_advertised_address_alone(make):
     with make(secure=True, advertise=(public := address())) as node:
+        node.client.close()
         assert [*map(str, JoinLine.parse(node.invite()).trackers)] == [public]
 
 
