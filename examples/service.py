@@ -1,6 +1,7 @@
 """A service that embeds its tracker, and reports each new version: service.py ID ADDRESS [LINE]
 
-Start the first one without a line. It prints one for two more services, and one for users.
+Start the first one without a line. It prints one for two more services, and one for users. Once
+those have joined, give the first one their line too, so that it never founds a second cluster.
 """
 
 import asyncio

@@ -266,9 +266,12 @@ class WholeProcess(TrackerNode):
 
     def _resolve(self) -> Start:
         try:
-            return self._options.resolve()
+            start = self._options.resolve()
         except BadRequest as error:
             raise click.UsageError(str(error)) from None
+        if why := start.why_unreachable():  # earlier releases accept it
+            log.warning("%s", why)
+        return start
 
     def _fit_process(self, config: NodeConfig) -> NodeConfig:
         # Imported here: it loads the consensus code, which other commands do not need.

@@ -105,5 +105,8 @@ def prepare(directory: Path, node: str, line: JoinLine | None, advertised: Addre
             f"instead, move {directory.parent} aside and start again"
         )
     addresses = dict.fromkeys([advertised, *found.trackers()])
-    found.keep_trackers([*map(str, addresses)][:ADDRESSES_MAX])
+    try:
+        found.keep_trackers([*map(str, addresses)][:ADDRESSES_MAX])
+    except LocalError as error:  # on a full disk it still answers reads, and resumes later
+        log.warning("%s; commands with --data-dir may have old addresses", error)
     return found

@@ -21,20 +21,26 @@ from tracker_raft.node import listening
 from tracker_raft.node.first_identity import is_wanted
 from tracker_raft.node.joining import addresses_of
 from tracker_raft.raft.startup.data_directory import cluster_in
-from tracker_raft.support.net.own_addresses import is_wildcard
+from tracker_raft.support.net.own_addresses import is_here, is_wildcard, says_loopback
 from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system.user_dirs import APP
 
 log = logging.getLogger(__name__)
 
 _ARGUMENTS: Final = {
     "--advertise HOST:PORT": "advertise='HOST:PORT'",
+    "--id": "the first argument",
     "--insecure": "insecure=True",
     "--secure": "secure=True",
     "--member": "members=",
     "'invite --as tracker'": "invite('tracker')",
     "'p2p-cluster invite --as tracker' prints": "invite('tracker') returns",
 }
-_OPTION: Final = "|".join([*_ARGUMENTS, "--(?:listen|raft-listen|advertise|join|http[a-z-]*)"])
+_OPTION: Final = "|".join(
+    [*_ARGUMENTS, "--(?:listen|raft-listen|advertise|join|data-dir|http[a-z-]*)"]
+)
+_COMMAND: Final = "'" + APP + " [^']*'"
+"""A whole command in a message, whose options stay."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +51,21 @@ class Start:
     trackers: Sequence[Address]
     line: JoinLine | None
     trust: SignerTrust | None
+
+    def why_unreachable(self) -> str:
+        """Say so if a new tracker would give a cluster on other machines a loopback address."""
+        own, trackers = self.config.client_advertised, self.trackers
+        if (
+            not trackers
+            or not says_loopback(own.host)
+            or any(is_here(one.host) for one in trackers)
+            or cluster_in(self.config.data_dir) is not None
+        ):
+            return ""
+        return (
+            f"the cluster at {trackers[0]} is on other machines, which cannot connect to {own}. "
+            f"Set --listen to an address of this machine on their network"
+        )
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -95,9 +116,13 @@ def as_arguments(message: str) -> str:
     """Return ``message`` with the arguments of ``TrackerNode`` in place of options. Pure."""
 
     def argument(found: re.Match[str]) -> str:
-        return _ARGUMENTS.get(found[0]) or f"{found[0][2:].replace('-', '_')}="
+        word = found[0]
+        return _ARGUMENTS.get(word) or (
+            f"{word[2:].replace('-', '_')}=" if word[0] == "-" else word
+        )
 
-    return re.sub(rf"(?<![\w/-])(?:{_OPTION})(?![\w/-])", argument, message)
+    message = re.sub(r"--id (\S+) --cluster (\S+),", r"node='\1' and cluster='\2',", message)
+    return re.sub(rf"(?<![\w/-])(?:{_OPTION}|{_COMMAND})(?![\w/-])", argument, message)
 
 
 def node_config(

@@ -237,11 +237,12 @@ class Tracker:
         replica, links = source.replica, source.links
         members = [one.node for one in links.allowed.in_force.configuration.members]
         others = [node for node in members if node != self.config.node]
+        refusals = "".join(f"; {why}" for why in dict.fromkeys(links.refused.values()))
         if not replica.membership.votes:
-            return "the cluster has not added it as a voter"
+            return f"the cluster has not added it as a voter{refusals}"
         if replica.leader is None:
             missing = ", ".join(node for node in others if not links.linked(node))
-            return "it knows no leader" + (f", and does not reach {missing}" if missing else "")
+            return f"it knows no leader{missing and f', and has no link to {missing}'}{refusals}"
         own = source.identity.protection.credentials
         is_known = own is None or replica.machine.key_left_ms(own.principal.key) > 0
         is_raised = replica.machine.version >= min([NEWEST, *map(links.newest_version, others)])

@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Self
+from typing import TYPE_CHECKING, Final, NoReturn, Self
 
 from tracker_raft.config import Address, NodeConfig, RaftTiming
 from tracker_raft.errors import BadArgument, BadRequest, LocalError, NoLeader, P2PError, Unsupported
@@ -172,7 +172,8 @@ class TrackerNode:
             BadRequest: The settings are invalid, or would let strangers in.
             LocalError: A port or the directory is in use, or no tracker of ``join`` answers.
             Forbidden: The join line is used up, has expired, or is not for a tracker.
-            NoTracker: No tracker of the join line answers.
+            Conflict: The cluster that it joins has a member with this id.
+            NoTracker: No tracker of the join line answers within 20 seconds.
             Damaged: The data directory is corrupt.
             Removed: This tracker was removed from its cluster.
 
@@ -390,6 +391,9 @@ class TrackerNode:
         only_here = {joining.local_address(config)} - {config.client_advertised}
         return str(replace(line, trackers=tuple(a for a in line.trackers if a not in only_here)))
 
+    def __reduce__(self) -> NoReturn:
+        raise TypeError("a TrackerNode cannot be pickled. Send the worker its client instead")
+
     def __repr__(self) -> str:
         state = "new" if self._thread is None else "stopped" if self._ended.is_set() else "running"
         return f"<TrackerNode {self.id} {state} at {self._options.listen}>"
@@ -399,7 +403,10 @@ class TrackerNode:
     def _resolve(self) -> Start:
         if self._options.secure and self._options.insecure:
             raise BadRequest("secure and insecure cannot be combined; nothing was started")
-        return self._options.resolve()
+        start = self._options.resolve()
+        if why := start.why_unreachable():
+            raise BadRequest(f"{why}; nothing was started")
+        return start
 
     def _fit_process(self, config: NodeConfig) -> NodeConfig:
         """Return ``config`` with limits that suit this process. The tracker starts next."""
@@ -476,7 +483,7 @@ class TrackerNode:
         try:
             self._serve(config, addition)
         except P2PError as error:
-            self._error = error
+            self._error = self._worded(error)
         except OSError as error:
             self._error = _local(error)
         except BaseException as error:  # noqa: BLE001 the owner gets it
@@ -512,7 +519,7 @@ class TrackerNode:
 
     def _refused(self, error: P2PError) -> None:
         if not self._stopping.is_set():
-            self._error = error
+            self._error = self._worded(error)
             self.stop()
 
     def _on_loop(self, work: Callable[[Tracker], object]) -> None:

@@ -208,7 +208,7 @@ class SegmentJournal:
                 caught = error
             failure = self._ended(batch, caught)
             if failure is None and self.full:
-                failure = LocalError(f"no room for the journal: {caught}; it will be tried again")
+                failure = LocalError(f"no room for the journal: {caught}; free space on its disk")
             if failure is not None:
                 raise failure
 

@@ -17,6 +17,7 @@ from tracker_raft import (
     BadArgument,
     BadRequest,
     Cluster,
+    Credentials,
     Forbidden,
     LocalError,
     NoLeader,
@@ -62,7 +63,7 @@ def test_founders_elect_a_leader_which_hands_over_and_returns_with_its_data(make
     members = {node: address() for node in ("n1", "n2", "n3")}
     with ExitStack() as stack:
         nodes = {"n1": stack.enter_context(make("n1", members=members))}
-        with pytest.raises(NoLeader, match="knows no leader, and does not reach n2, n3"):
+        with pytest.raises(NoLeader, match="knows no leader, and has no link to n2, n3"):
             nodes["n1"].wait_ready(0.05)
         nodes |= {one: stack.enter_context(make(one, members=members)) for one in ("n2", "n3")}
         for node in nodes.values():
@@ -170,6 +171,8 @@ def test_the_guards_of_the_command_hold_and_name_arguments(make, tmp_path):
         make(listen="0.0.0.0:7000").start()
     with pytest.raises(BadArgument, match="listen is 7000, expected text"):
         make(listen=7000)
+    with pytest.raises(BadRequest, match=r"cannot connect to 127.*Set listen= to"):
+        make(join=["192.0.2.1:7000"]).start()
     with pytest.raises(BadRequest, match="cannot be combined"):
         make(secure=True, insecure=True).start()
     with pytest.raises(LocalError, match="has not started"):
@@ -177,6 +180,27 @@ def test_the_guards_of_the_command_hold_and_name_arguments(make, tmp_path):
     assert not (tmp_path / "n1").exists()
     with make() as node, pytest.raises(Unsupported, match="secure=True"):
         node.invite("tracker")
+    with pytest.raises(LocalError, match="node='n1' and cluster='p2p', or in another data_dir="):
+        TrackerNode("n9", data_dir=tmp_path / "n1", listen=f"127.0.0.1:{ports.free_pair()}").start()
+
+
+def test_it_joins_the_cluster_of_the_fixture(make, tracker_cluster):
+    with (
+        TrackerClient(deadline_s=LIMIT_S) as client,
+        make("mine", join=client.join_line("tracker")) as node,
+    ):
+        node.wait_ready(LIMIT_S)
+        assert len(client.members()) == 4
+
+
+def test_it_starts_again_although_it_cannot_save_the_addresses(make, monkeypatch):
+    def full(*_):
+        raise LocalError("No space left on device")
+
+    make(secure=True).start().close()
+    monkeypatch.setattr(Credentials, "keep_trackers", full)
+    with make() as node:
+        node.wait_ready(LIMIT_S)
 
 
 def test_a_line_has_the_advertised_address_alone(make):
