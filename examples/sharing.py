@@ -1,6 +1,6 @@
 """Share, search and download files: python sharing.py [JOIN_LINE]
 
-Type 'share PATH NAME', 'find WORD', 'get NAME' or 'cancel NAME'. Ctrl-D quits.
+Type 'share PATH NAME', 'find WORD', 'get NAME', 'update NAME' or 'cancel NAME'. Ctrl-D quits.
 """
 
 import shlex
@@ -14,7 +14,7 @@ import tracker_raft
 downloads: dict[str, threading.Event] = {}
 
 
-def download(me: peer.Peer, name: str, cancel: threading.Event) -> None:
+def download(me: peer.Peer, name: str, update: bool, cancel: threading.Event) -> None:
     shown = set[int]()
 
     def progress(now: peer.Progress) -> None:
@@ -24,7 +24,7 @@ def download(me: peer.Peer, name: str, cancel: threading.Event) -> None:
             print(f"{name}: {percent} %, {now.rate_bytes_s / 1e6:.1f} MB/s")
 
     try:  # a cancelled download keeps its pieces, and the next one resumes
-        fetched = me.fetch(name, "Downloads/", progress=progress, cancel=cancel)
+        fetched = me.fetch(name, "Downloads/", update=update, progress=progress, cancel=cancel)
         print(f"{name}: saved v{fetched.version} as {fetched.path}")
     except peer.Cancelled:
         print(f"{name}: cancelled")
@@ -46,9 +46,9 @@ def main() -> None:
                     case ["find", word]:
                         for file in me.client.files(match=f"*{word}*"):
                             print(f"{file.name}, {file.size} bytes, from {file.publisher}")
-                    case ["get", name]:
+                    case ["get" | "update" as verb, name]:
                         cancel = downloads[name] = threading.Event()
-                        pool.submit(download, me, name, cancel)
+                        pool.submit(download, me, name, verb == "update", cancel)
                     case ["cancel", name] if name in downloads:
                         downloads[name].set()
                     case _:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -15,7 +15,7 @@ from peer.cli.checks import (
     checked,
 )
 from peer.cli.display import progress
-from peer.cli.dropped_versions import announce_retention, announcing_dropped
+from peer.cli.dropped_versions import ASK_S, announce_retention, announcing_dropped
 from peer.cli.options import (
     make_peer,
     peer_options,
@@ -26,6 +26,7 @@ from peer.files.listing import list_path
 from peer.files.scan import share_name
 from peer.files.selection import Selection
 from peer.files.shareable import check_each
+from peer.node import Peer
 from peer.transfer.announce.publishing import Shared
 from peer.transfer.watching.own_name import NotWatchable
 from tracker_raft.cli.common import (
@@ -36,7 +37,7 @@ from tracker_raft.cli.common import (
 )
 from tracker_raft.cli.selection import trackers_option
 from tracker_raft.client.trust.decision import KEY_CHARS_MIN
-from tracker_raft.errors import Conflict
+from tracker_raft.errors import Conflict, P2PError
 from tracker_raft.protocol.commands import BATCH_FILES_MAX, FileRecord, check_tag
 from tracker_raft.protocol.meta import Metadata
 from tracker_raft.protocol.signatures import Signature
@@ -186,7 +187,8 @@ def share(
                 if (name is not None and "@" in name) or isinstance(error, NotWatchable):
                     raise
                 # The message of the tracker is for every client; this command can name its option.
-                raise Conflict(f"{error} (share --replace)") from error
+                whose = "" if each else _if_anothers(peer, name or share_name(path))
+                raise Conflict(f"{error} (share --replace){whose}") from error
         if replace and each:
             announce_retention(peer.client, [one.record for one in shared])
         served.expect(len(shared))
@@ -201,6 +203,15 @@ def share(
             if not as_json:
                 echo("stopping")
             warn_of_only_copies(peer, [one.record for one in shared])
+
+
+def _if_anothers(peer: Peer, name: str) -> str:
+    """Return a sentence to append to a conflict if another user has published ``name``."""
+    with suppress(P2PError):
+        publisher, own = peer.client.lookup(name, deadline_s=ASK_S).publisher, peer.client.identity
+        if publisher and own is not None and publisher != own.principal.name:
+            return f". That takes the name from {publisher}, so you may want another --name"
+    return ""
 
 
 def _check_each(path: Path, name: str | None, each: bool, prefix: str, copies: int | None) -> None:

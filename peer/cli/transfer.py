@@ -43,6 +43,8 @@ from tracker_raft.support.output.units import duration, size
 from tracker_raft.support.system.stopping import stopped_by_signals
 from tracker_raft.support.system.user_dirs import user_state
 
+SEED_CURE = "To serve them again, repeat the command with --update, which drops your changes"
+
 # -- get ------------------------------------------------------------------------------------------
 
 
@@ -146,7 +148,7 @@ def get(
             )
             piping.pipe(peer, request)
         return
-    served, started = ServedContents(), list[Download]()
+    served, started = ServedContents(cure=SEED_CURE), list[Download]()
     place = status_files.place_of(name_or_id, output)
     with (
         stopped_by_signals(),

@@ -29,7 +29,7 @@ from peer.fetching.seeds import Seeds
 from peer.fetching.sources import NO_LINK, Sources
 from peer.fetching.through_agent import AgentFetch, NothingArrives
 from peer.fetching.work import Work
-from peer.files.destination import Occupied, asked_name, explained, part_path, place_for
+from peer.files.destination import INTO, Occupied, asked_name, explained, part_path, place_for
 from peer.files.keeping import recover
 from peer.files.leftovers import for_this_user, pass_on
 from peer.files.local_copy import LocalCopy
@@ -141,6 +141,9 @@ class Fetcher:
         try:
             files, fetched = self._follow(wanted) if wanted.follows else self._obtain(wanted)
         except Occupied as error:
+            if folders.needs_name(wanted):  # the version has named this directory already
+                error.message = error.message.replace(f". {INTO}", "")
+                error.args = (error.message,)
             if not folders.borrows_name(wanted):
                 raise
             itself = f"-o {shlex.quote(str(wanted.destination))}"

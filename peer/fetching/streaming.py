@@ -1,7 +1,8 @@
 """Passes the verified bytes of one file to a function, in order, and keeps none of them.
 
 The bytes come from the agent, from the store or from peers, as those of a fetch do. Once the first
-has been passed on, the stream stays with its version.
+has been passed on, the stream stays with its file. It goes on in a later version only if that
+has the same file, as after an edit elsewhere in a shared folder.
 """
 
 from __future__ import annotations
@@ -27,12 +28,13 @@ from peer.fetching.window import INCOMPLETE, WindowFile
 from peer.progress import Fetched, Progress
 from peer.reading.file_object import SeekableFile, VersionFile, buffered
 from peer.tasks.foreign import cancelled_after
-from peer.transfer.download.downloader import Cancelled
+from peer.transfer.download.downloader import Cancelled, NoSource
 from peer.transfer.download.request import FetchRequest, ResolvedRequest
 from peer.transfer.download.time_limits import for_agent
 from tracker_raft.errors import BadRequest, Damaged, NotFound, P2PError, Unavailable
 from tracker_raft.protocol.commands import ContentId
 from tracker_raft.support.output.units import first_few
+from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.cancel import interrupted_by
 
 CHUNK_BYTES: Final = 1024 * 1024
@@ -43,15 +45,28 @@ Write = Callable[[memoryview], object]
 _log = logging.getLogger(__name__)
 
 
+@dataclass(slots=True)
+class _Sent:
+    """What a stream has passed on so far, and why it stopped."""
+
+    position: int = 0
+    content: bytes = b""
+    file: object = None
+    """What identifies the bytes of the file in any version. None means only its content id."""
+    failure: NoSource | None = None
+
+
 def stream(fetcher: Fetcher, request: FetchRequest, write: Write) -> None:
     """Pass the one file that ``request`` selects to ``write``. Raises as a fetch does, and
     :class:`BadRequest` unless that is exactly one file."""
+
+    sent = _Sent()
 
     def attempt(version: ResolvedRequest) -> None:
         with cancelled_after(version.left_s, *filter(None, [version.cancel])) as stop:
             try:
                 with interrupted_by(stop):
-                    _stream(fetcher, replace(version, cancel=stop), write)
+                    _stream(fetcher, replace(version, cancel=stop), write, sent)
             except P2PError as error:
                 if version.cancelled():
                     raise Cancelled(f"cancelled; {INCOMPLETE}") from error
@@ -63,33 +78,46 @@ def stream(fetcher: Fetcher, request: FetchRequest, write: Write) -> None:
         done = Fetched(version.destination, ContentId(version.content), 0, 0.0, 0)
         warn_of_bad_release(fetcher.sources.trackers, version, replace(done, record=version.record))
 
-    fetcher.using(request, attempt, reports=False)
+    while True:
+        try:
+            fetcher.using(request, attempt, reports=False)
+            return
+        except NoSource as error:
+            if not sent.position or sent.file is None or sent.failure is not None:
+                raise
+            sent.failure = error
 
 
-def _stream(fetcher: Fetcher, request: ResolvedRequest, write: Write) -> None:
-    path, manifest = "", None
+def _stream(fetcher: Fetcher, request: ResolvedRequest, write: Write, sent: _Sent) -> None:
+    path, manifest, identity = "", None, None
+    if sent.failure is not None and request.content == sent.content:
+        raise sent.failure
     if request.options.include or kind_of(request.record) is not Kind.FILE:
         manifest = fetcher.manifest(request)
         path = only_file(manifest, request)
-    sources, position = fetcher.sources, 0
+        entry = next(one for one in manifest.files if one.path == path)
+        identity = entry.size, entry.hashes, manifest.piece_bytes
+    if sent.failure is not None and identity != sent.file:
+        raise sent.failure
+    sent.content, sent.file = request.content, identity
+    sources, first = fetcher.sources, sent.position
 
     def direct(silent_s: float = 0.0) -> SeekableFile:
         return WindowFile(sources, sources.after_agent(request, silent_s), path, manifest)
 
     def copy(file: VersionFile) -> None:
-        nonlocal position
         with closing(file):
             size, view = file.raw.seek(0, os.SEEK_END), memoryview(bytearray(CHUNK_BYTES))
-            file.raw.seek(position, os.SEEK_SET)
+            file.raw.seek(sent.position, os.SEEK_SET)
             while count := file.raw.readinto(view):
                 if request.stopped():
                     raise Cancelled(INCOMPLETE)
-                if not position:
+                if sent.position == first:
                     request.options.confirm()
                 write(view[:count])
-                position += count
+                sent.position, sent.failure = sent.position + count, None
                 if request.progress is not None and not isinstance(file.raw, WindowFile):
-                    request.progress(Progress(position, size, 0, 0.0, "copying"))
+                    request.progress(Progress(sent.position, size, 0, 0.0, "copying"))
 
     try:
         copy(_open(sources, request, path, direct))

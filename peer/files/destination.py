@@ -48,7 +48,7 @@ _PARTIAL = re.compile(r"\..*\.[0-9a-f]{8}\.part(\.old)?", re.DOTALL)
 
 FreeBytes = Callable[[Path], int]
 
-_INTO = "To write below it, under the version's name: end the path with '/'"
+INTO = "To write below it, under the version's name: end the path with '/'"
 
 
 class NoSpace(LocalError):
@@ -236,8 +236,8 @@ def _occupied(destination: Path) -> LocalError:
     if not destination.is_dir():
         return Occupied(f"{found}. To replace it: {update}")
     if _works_in(destination):  # an update would be refused
-        return LocalError(f"{found}. {_INTO}")
-    return Occupied(f"{found}. {_INTO}. To replace it, deleting what this version lacks: {update}")
+        return LocalError(f"{found}. {INTO}")
+    return Occupied(f"{found}. {INTO}. To replace it, deleting what this version lacks: {update}")
 
 
 def _check_file_or_directory(destination: Path) -> None:
@@ -264,7 +264,8 @@ def _check_replaceable(destination: Path) -> None:
         if _works_in(destination):
             raise LocalError(
                 f"{destination} is the working directory, or one above it, and would be "
-                f"replaced as a whole; nothing was fetched. End the path with '/' to write into it"
+                f"replaced as a whole; nothing was fetched. To update a copy, leave it first, and "
+                f"name it from outside. {INTO}"
             )
         if (mounted := mount_below(destination)) is not None:
             raise LocalError(

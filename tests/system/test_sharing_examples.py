@@ -69,6 +69,9 @@ def test_two_people_share_through_three_services_of_which_one_dies(tmp_path):
         others[0].says("ann/Report@v2 replaced")
         bob.says("ann/Report: saved v2", after="get ann/Report")
         assert (bob.home / "Downloads/Report").read_text() == "two"
+        (ann.home / "my report.txt").write_text("three")
+        others[1].says("ann/Report@v3 replaced")
+        bob.says("ann/Report: saved v3", after="update ann/Report")
         bob.says("film: 0 %", after="get film")
         bob.says("film: cancelled", after="cancel film")
         bob.says("nothing: no file", after="get film\nget nothing")

@@ -69,6 +69,7 @@ class FileMonitor:
         self._interval_s = interval_s
         self._suspects: deque[tuple[bytes, Run]] = deque(maxlen=SUSPECTS_MAX)
         self._round: Iterator[tuple[MonitoredContent, int]] = iter(())
+        self.after_pass: Callable[[], object] = lambda: None
         self._scope = scope.child()
         self._closing = self._scope.cancel
         self._scope.every("peer-watch", self._step, first_s=interval_s)
@@ -96,6 +97,7 @@ class FileMonitor:
                     self._look(content, file)
             except Exception as error:  # noqa: BLE001  # the others are still checked
                 BOUNDARY.met("checking shared files", error)
+        self.after_pass()
         return self._interval_s
 
     def _files(self) -> Iterator[tuple[MonitoredContent, int]]:

@@ -126,6 +126,7 @@ class SharingService:
         """A service on loopback for other fetches on this machine, used if no other machine could
         connect."""
         self._closed = False
+        self._sent_before = 0
         close_at_exit(self)
 
     def start(self) -> RunningService:
@@ -148,6 +149,7 @@ class SharingService:
                 )
                 watch = FileMonitor(self.contents, self.withdraw, self._scope, self._watch_s)
                 seeder.on_left = watch.suspect
+                watch.after_pass = self._close_files_at_rest
                 if self._tls is not None:
                     self._tls.tickets.on_unknown_signer = lease.renew_soon
                 self._running = RunningService(seeder, address, lease, watch)
@@ -464,6 +466,13 @@ class SharingService:
     def close_idle_files(self) -> None:
         """Close the served files that nobody reads now. They are opened again when needed."""
         self._open_files.forget(lambda _: True)
+
+    def _close_files_at_rest(self) -> None:
+        """Close the files if nothing was sent since the last call, so that their disk can be
+        unmounted."""
+        before, self._sent_before = self._sent_before, self.bytes_sent
+        if before == self._sent_before:
+            self.close_idle_files()
 
     def lease_problem(self) -> str:
         """Return why the trackers may not list this peer, or "" if they do or there is nothing to

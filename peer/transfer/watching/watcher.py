@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from peer.content.manifest import Kind
 from peer.files import scan
+from peer.files.changes import was_written_to
 from peer.files.listing import Listing, list_path, walk, warnings_of
 from peer.files.selection import Selection
 from peer.support.boundary import BOUNDARY
@@ -23,7 +24,7 @@ from peer.transfer.announce.publishing import Shared, publish_one
 from peer.transfer.announce.service import SharingService, Withdrawn
 from peer.transfer.watching.own_name import NameLost, NotWatchable, OwnName, require_free
 from peer.transfer.watching.settling import Settling, State, WatchedSelection
-from tracker_raft.errors import BadRequest, Forbidden, NotFound, P2PError
+from tracker_raft.errors import BadRequest, Forbidden, LocalError, NotFound, P2PError
 from tracker_raft.protocol.commands import FileRecord, check_new_name
 from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.output.last_resort import always_heard
@@ -114,7 +115,15 @@ class Watcher:
         self._require_not_emptied(listing.top)
         self._mistakes = set(listing.warnings)
         self._walked = listing.top, follow_links, listing.selection
-        scanned = scan.hashed(listing, rehash, progress)
+        try:
+            scanned = scan.hashed(listing, rehash, progress)
+        except LocalError as error:
+            if not was_written_to(listing):
+                raise
+            raise LocalError(
+                f"{error}; nothing was shared. Try again when the edit is over. If that file "
+                f"always changes, exclude it"
+            ) from error
         self._events, self._scope = DirectoryWatch(), self._service.child_scope()
         try:
             self._is_notified = self._events.watch(_directories(listing))
@@ -259,6 +268,8 @@ class Watcher:
         self._settling.done(state)
         self._settled = content.id
         self._events.being_written.clear()
+        if self._warning and self._own.record is self._shared.record:  # no version says so
+            _log.warning("%s is served again, as %s", self._walked[0], self._own.record.versioned)
         self._hashed, self._failures, self._warning = None, 0, ""
         return self._pause_s(UNNOTIFIED)
 

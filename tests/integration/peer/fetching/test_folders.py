@@ -141,3 +141,13 @@ def test_a_name_that_becomes_a_directory_does_not_replace_the_folder(ann, folder
     (folder / "report/stale").write_text("goes")
     get("team/report", "-o", folder / "report", "--update")
     assert texts(folder / "report") == {"page": "newer"}
+
+
+def test_a_path_with_a_slash_gets_no_advice_to_add_one(ann, folder, tmp_path):
+    (folder / "tree").mkdir()
+    (folder / "tree/page").write_text("old")
+    (tmp_path / "tree").mkdir()
+    (tmp_path / "tree/page").write_text("newer")
+    ann.share(tmp_path / "tree")
+    said = get("tree", "-o", f"{folder}/", status=1)
+    assert "--update" in said and "end the path" not in said

@@ -3,7 +3,7 @@
 import random
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, nullcontext
 
 import pytest
 from agent_world import running_agent, socket_directory
@@ -14,8 +14,11 @@ from waiting import LIMIT_S, wait_until
 from peer import Cancelled, NoSource, Peer
 from peer.fetching import left_partials, moving_on
 from peer.fetching.resolver import Resolver
+from peer.fetching.streaming import stream
+from peer.fetching.window import WindowFile
 from peer.files.destination import part_path
 from peer.files.partial import if_abandoned
+from peer.transfer.download.request import DownloadOptions, FetchRequest
 from tracker_raft.errors import NotTrusted
 
 PIECE = 512 * 1024
@@ -211,3 +214,26 @@ def test_a_crowded_folder_is_not_read_and_loses_its_old_partials(world, monkeypa
     world.share(b"2")
     world.bob.fetch("doc", world.copy)
     assert not old.exists()
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("edited", ["other", "film"])
+def test_a_stream_goes_on_in_the_next_version_only_with_the_same_file(world, monkeypatch, edited):
+    (folder := world.top / "folder").mkdir()
+    for name in ("film", "other"):
+        (folder / name).write_bytes(OLD)
+    world.ann.share(folder)
+    written, read = [], WindowFile._read
+
+    def until_the_edit(file, view):
+        if len(written) == 1 and world.trackers.lookup("folder").version == 1:
+            (folder / edited).write_bytes(NEW)
+            world.ann.share(folder, replace=True)
+            raise NoSource("the version was withdrawn")
+        return read(file, view[:1000])
+
+    monkeypatch.setattr(WindowFile, "_read", until_the_edit)
+    request = FetchRequest("folder", DownloadOptions(include=("/film",)), moves_on=True)
+    with pytest.raises(NoSource, match="withdrawn") if edited == "film" else nullcontext():
+        stream(world.bob.fetcher, request, lambda view: written.append(bytes(view)))
+    assert b"".join(written) == (OLD[:1000] if edited == "film" else OLD)

@@ -5,6 +5,7 @@ import os
 import shutil
 from queue import SimpleQueue
 
+import psutil
 import pytest
 from waiting import LIMIT_S, wait_until
 
@@ -229,6 +230,16 @@ def test_a_peer_that_outlives_a_reset_serves_the_same_bytes_again(tracker_cluste
         assert tracker_cluster.reset()
         ann.share(docs)
         wait_until(lambda: ann.client.peers("docs").total, "the announcement")
+
+
+def test_an_idle_share_lets_go_of_its_disk(ann, docs, tmp_path):
+    (docs / "large").write_bytes(os.urandom(3_000_000))
+    ann.share(docs)
+    peer.fetch("docs", tmp_path / "copy")
+    wait_until(
+        lambda: not any(one.path.startswith(str(docs)) for one in psutil.Process().open_files()),
+        "the shared files are closed",
+    )
 
 
 def test_a_plain_share_says_whether_it_serves(ann, docs):
