@@ -422,8 +422,7 @@ def failover(
             if needs_network(kind) and unavailable is not None:
                 result.absent[kind] = unavailable
                 continue
-            loaded = [one for one in contenders if one == OURS or one in PROGRAMS]
-            run_kind(kind, loaded if kind == LOAD else contenders, settings, result)
+            run_kind(kind, contenders if kind != LOAD else [OURS], settings, result)
     except KeyboardInterrupt:
         result.absent["the rest"] = "interrupted"
     result.figures = figures(result)
