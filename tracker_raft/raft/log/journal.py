@@ -208,7 +208,8 @@ class SegmentJournal:
                 caught = error
             failure = self._ended(batch, caught)
             if failure is None and self.full:
-                failure = LocalError(f"no room for the journal: {caught}; free space on its disk")
+                cure = "raise `ulimit -n`" if self.lacks_descriptors else "free space on its disk"
+                failure = LocalError(f"no room for the journal: {caught}; {cure}")
             if failure is not None:
                 raise failure
 

@@ -390,7 +390,8 @@ def test_no_room_for_a_segment_is_not_final_and_loses_nothing(number: int) -> No
     durable, before = journal.durable, storage.copy()
     journal.setCurrentTerm(2, "n3")
     journal.add(b"\x00more", index + 1, 2)
-    with pytest.raises(LocalError, match=r"no room for the journal.*tried again"):
+    cure = "ulimit -n" if number in (errno.EMFILE, errno.ENFILE) else "free space"
+    with pytest.raises(LocalError, match=f"no room for the journal.*{cure}"):
         journal.sync()
     assert (journal.durable, journal.durable_index) == (durable, index - 1)
     assert storage.copy() == before

@@ -300,7 +300,7 @@ def test_a_short_segment_is_not_filled_beyond_its_end_on_a_full_disk(old: Story)
     storage = Full({**files, name: files[name][:end]})
     journal = SegmentJournal(storage, IDENTITY, segment_bytes=SEGMENT_BYTES)
     journal.setCurrentTerm(51, "n2")
-    with pytest.raises(LocalError, match=r"no room for the journal.*tried again"):
+    with pytest.raises(LocalError, match=r"no room for the journal.*free space"):
         journal.sync()
     found = reopened(storage.copy())
     assert state(found) == states[-1]
