@@ -253,7 +253,7 @@ class WholeProcess(TrackerNode):
 
     def run(self) -> None:
         """Serve until SIGTERM, SIGINT or SIGHUP. Raises the error that stopped the tracker."""
-        with ExitStack() as self._records, self:
+        with ExitStack() as self._undo, self:
             awaited = "a majority of the trackers and its links"
             for pause_s in readiness.pauses_until_ready(self._is_ready, awaited):
                 if self.wait_stopped(pause_s):
@@ -278,11 +278,13 @@ class WholeProcess(TrackerNode):
         from tracker_raft.node.tracker import within_descriptors
 
         if not (config.data_dir.parent / LAYOUT_NAME).exists():
-            self._records.enter_context(recorded(config.data_dir, str(config.client_advertised)))
+            self._undo.enter_context(recorded(config.data_dir, str(config.client_advertised)))
+        self._undo.callback(sys.setswitchinterval, sys.getswitchinterval())
         sys.setswitchinterval(SWITCH_S)
         for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
             if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN:  # nohup
-                signal.signal(number, lambda *_: self.stop())
+                before = signal.signal(number, lambda *_: self.stop())
+                self._undo.callback(signal.signal, number, before)
         return within_descriptors(config, descriptors.raise_limit())
 
     def _loaded(self) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+import signal
 from collections.abc import Callable
 from pathlib import Path
 
@@ -95,7 +96,9 @@ def fails(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Callable[..., str]
 def test_a_node_without_a_directory_says_so(fails: Callable[..., str], tmp_path: Path) -> None:
     """Broken: a path to a file is told as "File exists", which is no reason."""
     (tmp_path / "file").touch()
+    handler = signal.getsignal(signal.SIGINT)
     output = fails("node", "--data-dir", "file")
+    assert signal.getsignal(signal.SIGINT) is handler
     assert f"data directory {tmp_path / 'file'}: it is not a directory; nothing was" in output
 
 
