@@ -36,6 +36,28 @@ def test_a_partial_gevent_patch_fails_with_the_cure(tmp_path):
     assert "not threading; call gevent.monkey.patch_all()" in last
 
 
+FORKING = """
+from gevent import monkey; monkey.patch_all()
+import gevent, os, socket, sys
+from tracker_raft.support.system import forks
+inherited = forks.new_socket(socket.AF_INET)
+gevent.sleep(0.001)
+if child := os.fork():
+    sys.exit(os.waitpid(child, 0)[1] != 0)
+gevent.sleep(0.001)
+own = [socket.socket() for _ in range(20)]
+inherited.close()
+gevent.sleep(0.001)
+for one in own:
+    one.getsockname()
+"""
+
+
+def test_an_inherited_socket_closes_no_socket_of_a_forked_gevent_worker(tmp_path):
+    ended = run("-c", FORKING, cwd=tmp_path)
+    assert ended.returncode == 0, ended.stderr
+
+
 @pytest.mark.parametrize("fake", ["freezegun.freeze_time('2001-01-15')", "time_machine.travel(1)"])
 def test_the_real_clocks_ignore_a_faked_time(fake, tmp_path):
     code = (

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import fcntl
 import os
+import posix
 import socket
 import stat
 import threading
@@ -136,11 +137,12 @@ def _in_child() -> None:
 
 
 def _replace(fd: int) -> None:
-    os.close(fd)  # first, so that this works at the limit of open files
+    # Not os.close: gevent defers that, and would close the replacement.
+    posix.close(fd)  # first, so that this works at the limit of open files
     dead = socket.socket(socket.AF_UNIX).detach()
     if dead != fd:
         os.dup2(dead, fd, inheritable=False)
-        os.close(dead)
+        posix.close(dead)
 
 
 os.register_at_fork(before=_before, after_in_parent=_in_parent, after_in_child=_in_child)
