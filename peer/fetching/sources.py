@@ -177,7 +177,8 @@ class Sources:
             if takes_turns:
                 local = str(local_address(running.seeder.address))
                 neighbours = Neighbours(content, replace(own, address=local))
-        finder = PeerFinder(self.trackers, content, tickets=self.tls.tickets if self.tls else None)
+        tickets = self.tls.tickets if self.tls else None
+        finder = PeerFinder(self.trackers, content, tickets=tickets, own=own)
         find: FindPeers = partial(self._with_own_seeder, finder) if is_guest else finder
         resort = self._last_resort(request, source, find)
         download = Download(

@@ -45,7 +45,9 @@ class PeerFinder:
         deadline_s: float = 5.0,
         random_source: random.Random | None = None,
         tickets: Tickets | None = None,
+        own: PeerRecord | None = None,
     ) -> None:
+        self._own = own
         self._trackers = trackers
         self._content = content
         self._tickets = tickets

@@ -236,8 +236,10 @@ class DownloadConnection:
             self._early_bitmap = bytes(bitmap)
             first = next((at for at, byte in enumerate(bitmap) if byte), None)
             some = () if first is None else ((first * 8, first * 8 + 8),)
-            return Greeting(Ranges(*some), None, answer.exchanged)
-        return Greeting(Ranges.from_bitmap(bytes(bitmap), len(bitmap) * 8), None, answer.exchanged)
+            has = Ranges(*some)
+        else:
+            has = Ranges.from_bitmap(bytes(bitmap), len(bitmap) * 8)
+        return Greeting(has, None, answer.exchanged, answer.selection)
 
     def _take_early_bitmap(self, store: PieceFiles) -> None:
         bitmap, self._early_bitmap = self._early_bitmap, b""

@@ -111,6 +111,9 @@ class Have(Operation):
     ``address`` is where the requesting side serves what it fetches, if it does. The reply then
     names other peers that sent the same request and are still connected (:func:`encode_exchange`),
     so fetching peers find each other with one request.
+
+    A peer that will not get all pieces adds ``selection``, so that its zone does not wait for it.
+    Peers that fetch the same files give the same text.
     """
 
     op: ClassVar[str] = "have"
@@ -394,6 +397,7 @@ class HaveAnswer(NamedTuple):
     bitmap_bytes: int
     """The size of the piece bitmap that follows the reply, if the peer lacks some pieces."""
     exchanged: list[PeerRecord]
+    selection: str = ""
 
 
 def bitmap_bytes(pieces: int) -> int:
@@ -410,7 +414,8 @@ def parse_have(result: Result, pieces_max: int) -> HaveAnswer:
             check_int("start", start, 0, PIECES_MAX)
         return HaveAnswer(True, start, 0, exchanged)
     size = check_int("bytes", result.get("bytes"), 0, bitmap_bytes(pieces_max))
-    return HaveAnswer(False, None, size, exchanged)
+    selection = check_text("selection", result.get("selection", ""), LABEL_BYTES_MAX)
+    return HaveAnswer(False, None, size, exchanged, selection)
 
 
 class Greeting(NamedTuple):
@@ -422,6 +427,8 @@ class Greeting(NamedTuple):
     """The piece at which the peer proposes to begin, if any."""
     exchanged: list[PeerRecord]
     """The other peers that fetch the same content from this peer."""
+    selection: str = ""
+    """What the peer fetches (:func:`peer.transfer.swarm.zone_order.selection_of`)."""
 
 
 def manifest_bytes(announced: object, known: int | None) -> int:

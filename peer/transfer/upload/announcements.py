@@ -23,6 +23,7 @@ from peer.content.ranges import Ranges
 from peer.files.shared_files import Content
 from peer.transfer.protocol.messages import EXCHANGED_MAX
 from peer.transfer.swarm.picker import block_pieces
+from peer.transfer.swarm.zone_order import NO_SELECTION
 from peer.transfer.upload.first_copies import FirstCopies
 from tracker_raft.errors import NotFound
 from tracker_raft.protocol.commands import PeerRecord
@@ -66,6 +67,7 @@ class _Served:
         """The pieces that can be served. None means all of them."""
         self.knows: Knows | None = None
         self.on_peer = on_peer
+        self.selection = ""
         self.unsent: dict[Listener, Ranges] = {}
 
 
@@ -89,12 +91,17 @@ class Announcements:
         self._begin = random.random()
         self._on_behind, self._is_behind = on_behind, False
 
-    def expect(self, content: bytes, on_peer: OnPeer) -> None:
+    def expect(self, content: bytes, on_peer: OnPeer, selection: str = "") -> None:
         """Accept requests for ``content`` before :meth:`add`; until then it has no pieces.
         ``on_peer`` gets each peer that asks, until :meth:`remove`."""
         with self._lock:
-            if content not in self._served:
-                self._served[content] = _Served(on_peer)
+            self._served.setdefault(content, _Served(on_peer)).selection = selection
+
+    def selection(self, content: bytes) -> str:
+        """Return which pieces of an incomplete content will arrive here, as a text that is empty
+        for all of them."""
+        served = self._served.get(content)
+        return NO_SELECTION if served is None or content in self._shared else served.selection
 
     def add(self, content: Content, here: Ranges | None, knows: Knows | None) -> None:
         """Serve the pieces ``here`` of ``content``. None means all pieces."""

@@ -435,6 +435,8 @@ class UploadConnection:
             return
         bitmap = here.to_bitmap(announcements.find(content).manifest.pieces.count) if here else b""
         result.update(complete=False, bytes=len(bitmap))
+        if selection := announcements.selection(content):
+            result["selection"] = selection
         self._reply(number, result, bitmap)
         if have.follow:
             self._following.add(content)

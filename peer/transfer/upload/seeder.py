@@ -167,10 +167,10 @@ class Seeder:
 
     # -- contents under download ------------------------------------------------------------------
 
-    def expect(self, content: bytes, on_peer: OnPeer) -> None:
+    def expect(self, content: bytes, on_peer: OnPeer, selection: str = "") -> None:
         """Accept requests for ``content`` before :meth:`add`. ``on_peer`` gets the peers that fetch
-        it too, in any thread, until :meth:`remove`."""
-        self.announcements.expect(content, on_peer)
+        it too, in any thread, until :meth:`remove`. They are told of the ``selection``."""
+        self.announcements.expect(content, on_peer, selection)
 
     def add(self, content: Content, here: Ranges | None, knows: Knows | None = None) -> None:
         """Serve the pieces ``here`` of ``content``. None means all pieces.
