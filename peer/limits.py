@@ -115,7 +115,7 @@ class Tuning:
     """The number of peers from which a download counts as a crowd, and uses fewer requests and
     connections for each."""
     far_peers_min: int = 2
-    """A download reserves this many of its places for peers of other zones."""
+    """A download whose zone is late tries this many peers of other zones."""
     connections_per_peer: int = 2
     """The number of connections to each peer. Two overlap hashing with receiving. With many peers,
     one to each is enough."""

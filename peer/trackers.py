@@ -10,7 +10,7 @@ from __future__ import annotations
 import inspect
 import math
 from collections.abc import Callable, Iterator
-from functools import partial
+from functools import lru_cache, partial
 from typing import Any, Final, NoReturn, TypeAlias
 
 from tracker_raft.client import TrackerClient
@@ -43,6 +43,19 @@ def native(trackers: Trackers) -> TrackerClient:
     if isinstance(trackers, ForeignClient):
         raise BadRequest(f"the trackers are {trackers.kind}, expected TrackerClient")
     return trackers
+
+
+def lists_by_zone(trackers: Trackers) -> bool:
+    """Whether ``trackers.peers`` takes a zone. A caller's own client or subclass may be older than
+    that argument."""
+    if isinstance(trackers, ForeignClient):
+        return False
+    return _takes_zone(getattr(trackers.peers, "__func__", trackers.peers))
+
+
+@lru_cache(maxsize=8)
+def _takes_zone(peers: Callable[..., object]) -> bool:
+    return "zone" in inspect.signature(peers).parameters
 
 
 def is_outage(error: BaseException) -> bool:

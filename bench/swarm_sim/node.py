@@ -68,6 +68,8 @@ class Surroundings(Sending, Protocol):
 
     def next_piece(self, pipe: Pipe[Node]) -> None: ...
 
+    def received(self, pipe: Pipe[Node]) -> int: ...
+
     def stop(self, pipe: Pipe[Node]) -> None: ...
 
 
@@ -98,10 +100,15 @@ class Node:
         self.gained: list[int] = []
         """Not told yet."""
         self.told_s = 0.0
+        self.zone = world.zone_of(self)
         self.copies = FirstCopies(
-            world.pieces.count, self.random.random(), block_pieces(world.pieces)
+            world.pieces.count,
+            self.random.random(),
+            block_pieces(world.pieces),
+            is_empty=bool(self.zone) and not complete,
         )
-        self.sent_bytes = 0
+        self.sent_bytes = self.near_bytes = self.crossed_bytes = 0
+        """Sent; received from its zone; received from other racks."""
         self.began_s = 0.0
         self.ended_s: float | None = None
         self.brain: Swarm | None = None
@@ -128,7 +135,9 @@ class Node:
         self.known_peers = cast("KnownPeers[Pipe[Node]]", self.table)
         self.need = Need(most)
         trackers = cast(Trackers, world.tracker)  # a finder calls only ``peers``
-        self.finder = PeerFinder(trackers, world.content, random_source=self.random)
+        self.finder = PeerFinder(
+            trackers, world.content, random_source=self.random, own=world.record(self)
+        )
         self.ask_interval_s = DEFAULT_TUNING.ask_interval_min_s
         self.rechoose_at_s = world.now_s + world.limits.rechoose_s
         self.pipes: dict[Pipe[Node], None] = {}
@@ -146,6 +155,9 @@ class Node:
             world.join(self)
         before = len(self.known_peers)
         if self.table.lacks_peers or not brain.sources(world.now_s)[0]:
+            self.table.add(self.finder())
+        if not self.joined and self.table.may_be_importer:
+            world.join(self)
             self.table.add(self.finder())
         self.connect()
         if len(self.known_peers) == before or self.here:
@@ -169,10 +181,14 @@ class Node:
         budget = self.pool.budget
         self.need.update(self.world.pieces.count - self.here.count, now_s, budget.patience_s(now_s))
         brain.delay_s = budget.delay_s(now_s)
+        if self.zone:
+            self._watch_zone()
         places, busy = limits.fetch_peers_max - len(self.pipes), brain.busy_peers(now_s)
         if places <= 0 and now_s < self.rechoose_at_s and not busy:
             return
         candidates = self.known_peers.candidates({*brain.banned, *brain.given_up}, now_s)
+        if self.zone:
+            candidates, _ = self.table.usable(now_s)
         if chosen := self.table.choose(candidates, self.need.peers, now_s):
             dials = sum(
                 not (one.greeted or one.loan.is_overdue(budget, now_s)) for one in self.pipes
@@ -191,6 +207,16 @@ class Node:
             waiting = [one for one in candidates if not one.connected]
             if waiting and places <= 0:
                 self._make_room(waiting)
+
+    def _watch_zone(self) -> None:
+        now_s = self.world.now_s
+        under_way = (one for one in self.pipes if one.active and one.source.zone == self.zone)
+        near_bytes = self.near_bytes + sum(map(self.world.received, under_way))
+        if self.table.watch_zone(near_bytes, now_s):
+            self.wake()
+        for pipe in [self._pipe_to(one.peer) for one in self.table.surplus(now_s)]:
+            pipe.is_retired = True
+            self.look(pipe)
 
     def _pipe_to(self, peer: str) -> Pipe[Node]:
         return next(one for one in self.pipes if one.source.name == peer)
@@ -233,10 +259,11 @@ class Node:
             self.pool.budget.delayed(self.world.now_s - pipe.loan.since_s, self.world.now_s)
             pipe.greeted = self.known_peers[source.name].answered = True
             source.followers[pipe] = None
+            is_far = self.table.is_far(self.table[source.name])
             if source.complete:
-                brain.connected(source.name, start_at=source.copies.propose())
+                brain.connected(source.name, start_at=source.copies.propose(), is_far=is_far)
             else:
-                brain.connected(source.name, source.here.copy())
+                brain.connected(source.name, source.here.copy(), is_far=is_far)
             self._introduce(source)
             self.look(pipe)
             self.connect()
@@ -256,6 +283,10 @@ class Node:
         :meth:`peer.transfer.download.connection.DownloadConnection.transfer`."""
         brain, now_s = self.brain, self.world.now_s
         if brain is None or pipe.closed or not pipe.greeted:
+            return
+        if pipe.is_retired:
+            if not pipe.queue:
+                self.close(pipe, "")
             return
         if len(pipe.queue) > 1 and (brain.pieces_stolen or brain.pieces_doubled):
             self._cancel(pipe, brain)
@@ -328,11 +359,11 @@ class Node:
             return
         if not self._has_slot(pipe, brain):
             return
-        run = pipe.queue[0][0]
-        if pipe.source.line.ask(pipe, self.world.pieces.bytes_of(run.first, run.count)):
-            pipe.source.copies.sent(run.first, run.count)
-            if pipe.source.complete and brain.in_crowd:
-                brain.proposed(pipe.source.name, pipe.source.copies.propose_next())
+        run, is_far = pipe.queue[0][0], self._is_far_for(pipe.source)
+        if pipe.source.line.ask(pipe, self.world.pieces.bytes_of(run.first, run.count), is_far):
+            pipe.source.copies.sent(run.first, run.count, is_far=is_far)
+            if brain.in_crowd:
+                brain.proposed(pipe.source.name, self._proposal_of(pipe.source))
             pipe.began_s = self.world.now_s
             self.world.start(pipe)
             return
@@ -341,6 +372,14 @@ class Node:
             self._ended(pipe, run, brain)
         pipe.queue.clear()
         self.wake()
+
+    def _is_far_for(self, source: Node) -> bool:
+        return bool(source.zone) and source.zone != self.zone
+
+    def _proposal_of(self, source: Node) -> int | None:
+        if not (source.complete or source.zone):
+            return None
+        return source.copies.propose_next(is_far=self._is_far_for(source))
 
     def _has_slot(self, pipe: Pipe[Node], brain: Swarm) -> bool:
         """Whether the source has a slot for us; if not, it is asked again when it said."""
@@ -366,9 +405,7 @@ class Node:
         """The source can send now."""
         if pipe.closed or self.brain is None:
             return
-        self.brain.turn(
-            pipe.source.name, pipe.source.copies.propose_next() if pipe.source.complete else None
-        )
+        self.brain.turn(pipe.source.name, self._proposal_of(pipe.source))
         self.look(pipe)
         if not pipe.queue and not pipe.closed:  # it says so, and the next one has its turn
             self.world.after(self.world.scenario.latency_s, pipe.source.line.leave, pipe)
@@ -384,6 +421,8 @@ class Node:
         piece, size = run.first + got, world.pieces.bytes_of(run.first + got, 1)
         pipe.bytes += size
         pipe.source.sent_bytes += size
+        self.near_bytes += size * (pipe.source.zone == self.zone)
+        self.crossed_bytes += size * (pipe.source.rack != self.rack)
         brain.arrived(pipe.source.name, run, piece, 1, world.now_s)
         if piece not in self.here:
             self.here.add(piece, piece + 1)
@@ -407,6 +446,8 @@ class Node:
         if not self.joined:
             world.join(self)
         self.look(pipe)
+        if brain is self.brain and brain.done:
+            self._finish()
 
     def _finish(self) -> None:
         world = self.world
@@ -475,6 +516,8 @@ class Node:
 
     def _tell(self, piece: int) -> None:
         """The first new piece is announced at once, the next ones together."""
+        if self.brain is not None and self.brain.is_importing:
+            self.copies.gained(piece, 1)
         if not self.gained:
             now_s = self.world.now_s
             self.told_s = max(

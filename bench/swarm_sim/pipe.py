@@ -33,9 +33,10 @@ class Pipe(Generic[End]):
     """A connection: ``node`` fetches from ``source`` over one flow."""
 
     __slots__ = (
-        "began_s", "bytes", "closed", "computed_s", "flow", "greeted", "left", "loan", "look_at_s",
-        "node", "queue", "since_s", "source", "starting", "untold", "version",
+        "began_s", "bytes", "closed", "computed_s", "flow", "greeted", "is_retired", "left",
+        "loan", "look_at_s", "node", "queue", "since_s", "source", "starting", "untold", "version",
     )  # fmt: skip
+    was_invited = False
 
     def __init__(self, node: End, source: End, flow: Flow, now_s: float) -> None:
         self.node, self.source, self.flow = node, source, flow
@@ -44,7 +45,7 @@ class Pipe(Generic[End]):
         self.loan: Loan[None] = Loan(
             node.name, source.name, LoanState.DIALLING, now_s, is_accepted=True
         )
-        self.greeted = self.closed = self.starting = False
+        self.greeted = self.is_retired = self.closed = self.starting = False
         self.left = 0.0
         """Bytes of the piece that is under way, as of ``since_s``."""
         self.began_s = self.since_s = self.look_at_s = 0.0
@@ -81,9 +82,9 @@ class Line(Generic[End]):
         self._queue: SendQueue[Pipe[End]] = SendQueue()
         self._timed = False
 
-    def ask(self, pipe: Pipe[End], size: int) -> bool:
+    def ask(self, pipe: Pipe[End], size: int, is_far: bool) -> bool:
         """Whether ``pipe`` may send now; if not, its turn will come."""
-        may = self._queue.ask(pipe, self._world.now_s, size=size)
+        may = self._queue.ask(pipe, self._world.now_s, size=size, is_far=is_far)
         if not may:
             self.go_on()
         return may

@@ -104,6 +104,7 @@ def measure(scenario: Scenario, seed: int) -> tuple[dict[str, float], Outcome, R
         "done": float(len(outcome.times_s)),
         "seeder_copies": outcome.seeder_copies,
         "sent_copies": outcome.sent_copies,
+        "crossed_copies": outcome.crossed_copies,
         "tracker_peak_per_s": float(max(by_second)),
         "tracker_total": float(sum(by_second)),
         **{
@@ -162,7 +163,7 @@ def growth(result: harness.Result, name: str, sizes: Sequence[int]) -> Chart:
 def table(result: harness.Result) -> list[str]:
     keys = (
         "median_s", "p99_s", "last_s", "bound_s", "last_to_bound", "tree_s", "server_s",
-        "seeder_copies", "sent_copies", "tracker_peak_per_s", "wall_s",
+        "seeder_copies", "sent_copies", "crossed_copies", "tracker_peak_per_s", "wall_s",
     )  # fmt: skip
     short = [key.replace("_s", "").replace("tracker_peak_per", "asked/s") for key in keys]
     lines = [f"{'':20}" + "".join(f"{word:>14}" for word in short)]

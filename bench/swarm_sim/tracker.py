@@ -27,6 +27,7 @@ class Found:
 
     peers: Sequence[PeerRecord]
     total: int
+    zone: str
 
 
 class Tracker:
@@ -44,12 +45,12 @@ class Tracker:
         """How often each word was said in each second."""
 
     def peers(
-        self, content: bytes, *, limit: int = 50, skip: int = 0, deadline_s: float | None = None
+        self, content: bytes, *, limit: int = 50, skip: int = 0, zone: str = "", **_: object
     ) -> Found:
         self._count("peers")
         self._expire()
-        answer = self._table.peers(Peers(content, limit, skip))
-        return Found([self._record(wire) for wire in answer["peers"]], answer["total"])
+        answer = self._table.peers(Peers(content, limit, skip, zone=zone))
+        return Found([self._record(wire) for wire in answer["peers"]], answer["total"], zone)
 
     def join(self, peer: str, *, complete: bool, zone: str) -> None:
         self._count("join")

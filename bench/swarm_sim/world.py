@@ -54,6 +54,13 @@ class Outcome:
     """Of each rack."""
 
     @property
+    def crossed_copies(self) -> float:
+        """The copies that went from one rack to another, for each rack without a seeder."""
+        seeded = {node.rack for node in self.nodes[: self.scenario.seeders]}
+        racks = len({node.rack for node in self.nodes} - seeded)
+        return sum(node.crossed_bytes for node in self.nodes) / self.scenario.size / max(racks, 1)
+
+    @property
     def last_s(self) -> float:
         return self.ends_s[-1]
 
@@ -253,6 +260,11 @@ class World:
             pipe.source.processor.take(SENDER_PART * cpu_s, now_s),
             pipe.node.processor.take((1 - SENDER_PART) * cpu_s, now_s),
         )
+
+    def received(self, pipe: Pipe[Node]) -> int:
+        """The bytes that have arrived of the piece that is under way."""
+        left = max(pipe.left - pipe.flow.rate * (self.now_s - pipe.since_s), 0.0)
+        return int(self._piece_bytes(pipe) - left)
 
     def _piece_bytes(self, pipe: Pipe[Node]) -> float:
         run, got = pipe.queue[0]

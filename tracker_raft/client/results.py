@@ -478,6 +478,8 @@ class PeerPage(AsJson):
 
     peers: tuple[PeerRecord, ...]
     total: int
+    zone: str = ""
+    """The zone whose peers come first. It is empty unless the tracker has sorted them so."""
 
     def __iter__(self) -> Iterator[PeerRecord]:
         return iter(self.peers)

@@ -626,6 +626,7 @@ class TrackerClient(
         *,
         limit: int = 50,
         skip: int = 0,
+        zone: str = "",
         level: LevelOrWord | None = None,
         deadline_s: Duration | None = None,
     ) -> PeerPage:
@@ -638,6 +639,7 @@ class TrackerClient(
                 has no peers.
             limit: The size of the page, from 1 to 200.
             skip: Rotate the list, so that callers with different values get different peers.
+            zone: List the peers of this zone before all others. Trackers before 0.9.0 ignore it.
             level: How fresh the answer must be: ``"linearizable"``, ``"session"`` or ``"local"``.
                 None means linearizable for a name, and local for a content id.
             deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
@@ -665,7 +667,7 @@ class TrackerClient(
         level = level or Level.LOCAL
         found, tickets = content_bytes(content), self.tickets
         due = tickets is not None and tickets.is_due(found)
-        operation = commands.Peers(found, limit, skip, due)
+        operation = commands.Peers(found, limit, skip, due, zone)
         if due and tickets is not None and not tickets.of(found) and level is Level.LOCAL:
             level = Level.SESSION  # the tracker has to know the name that was looked up
         reply = call(operation, level=level)

@@ -139,18 +139,23 @@ class Peers(Operation):
     rotates the list, so that callers with different values get different peers. ``ticket``: the
     reply also has one for the caller, if it may have the pieces
     (:mod:`tracker_raft.identity.tickets`).
+
+    The peers of ``zone`` come before all others, its partial ones in the order of their joins. The
+    reply then repeats ``zone``, which trackers before 0.9.0 ignore.
     """
 
     content: bytes
     limit: int = 50
     skip: int = 0
     ticket: bool = False
+    zone: str = ""
 
     def __post_init__(self) -> None:
         check_content("content", self.content)
         check_int("limit", self.limit, 1, 200)
         check_int("skip", self.skip, 0, INTEGER_MAX)
         check_bool("ticket", self.ticket)
+        check_text("zone", self.zone, LABEL_BYTES_MAX)
 
 
 @control("invite", role=READER, phrase=None)

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import random
 from collections.abc import Iterable
+from functools import partial
 
-from peer.trackers import Trackers
+from peer.trackers import Trackers, lists_by_zone
 from peer.transfer.protocol.replies import checked_peers
 from tracker_raft.errors import NotFound
 from tracker_raft.identity.tickets import Tickets
-from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.commands import Level, PeerRecord
 
 MAY_READ_S = 2.0
 SKIP_MAX = 2**31
@@ -34,6 +35,9 @@ class PeerFinder:
     The first call starts at a random peer, so that a crowd of newcomers spreads over the swarm.
     ``tickets`` holds this peer's tickets, and is None without an identity. Without a ticket for the
     content, only peers with this peer's own key are of use.
+
+    If ``own`` has a zone, the fetching peers of that zone are in an order that all of them share
+    (:mod:`peer.transfer.swarm.zone_order`). Older trackers give none, so the names decide.
     """
 
     PEERS_MAX = 50
@@ -55,16 +59,23 @@ class PeerFinder:
         self._skip = (random_source or random.Random()).randrange(SKIP_MAX)
 
     def __call__(self) -> Iterable[PeerRecord]:
-        found = self._trackers.peers(
+        ask, zone = self._trackers.peers, self._own.zone if self._own else ""
+        if by_zone := zone and lists_by_zone(self._trackers):
+            ask = partial(ask, zone=zone, level=Level.SESSION)  # to see this peer's own join
+        found = ask(
             self._content, limit=self.PEERS_MAX, skip=self._skip, deadline_s=self._deadline_s
         )
         self._skip += self.PEERS_MAX  # also if all fit: the swarm may grow
         records = checked_peers(found.peers[: self.PEERS_MAX])
+        if records and self._own and zone and not (by_zone and found.zone):
+            named = {self._own.peer: self._own} if self._own.address else {}
+            named |= {record.peer: record for record in records}
+            records = [named[peer] for peer in sorted(named)]
         if not records or self._tickets is None or self._tickets.of(self._content):
             return records
         own = [
             record for record in records if record.peer.endswith(self._tickets.holder.peer_suffix)
         ]
-        if not own:
+        if not own or own == [self._own]:
             raise NotFound("gave no ticket: no name that you may read has this content")
         return own

@@ -67,12 +67,15 @@ class DownloadConnections:
     def connect(self, now_s: float) -> None:
         """Dial the peers that are wanted and may be tried now."""
         peers = self.peers
+        if self._task.own.zone and peers.watch_zone(self.counts().same_zone_bytes, now_s):
+            self.wake()
         candidates, usable = peers.usable(now_s)
         usual = _connections_wanted(usable, self._task.swarm.tuning) if self._task.store else 1
         usual = max(min(usual, self.need.connections // max(usable, 1)), 1)
         chosen = peers.choose(candidates, self.need.peers, now_s)
         for entry in chosen[: max(THREADS_MAX - len(self._threads), 0)]:
             self._start(entry, usable)
+        imports = peers.imports
         for one in candidates:
             entry = peers[one.peer]
             connections = entry.connections
@@ -81,7 +84,9 @@ class DownloadConnections:
             if not any(connection.greeted for connection in connections):
                 self._add_spare(entry, usable, now_s)
                 continue
-            wanted = self._widen(entry, usual, usable, now_s)
+            # An importer takes from far peers, and the other hosts of its zone from near ones.
+            is_main = peers.is_far(entry) is imports
+            wanted = self._widen(entry, usual if is_main else 1, usable, now_s)
             while len(connections) < wanted and now_s >= entry.retry_at_s:
                 started = self._start(entry, usable)
                 if len(connections) > usual:
@@ -292,8 +297,13 @@ class DownloadConnections:
             connection.is_transferring = True
             local = connection.stays_here
             self._task.swarm.connected(
-                entry.peer, greeting.has, start_at=greeting.start_at, distance=connection.distance
+                entry.peer,
+                greeting.has,
+                start_at=greeting.start_at,
+                distance=connection.distance,
+                is_far=self.peers.is_far(entry),
             )
+            self.peers.order.greeted(entry.peer, greeting.selection)
             for record in greeting.exchanged:
                 self.peers.learn_from_peer(record, named_locally=local)
             if self.need.connections > 1 or greeting.has is not None:

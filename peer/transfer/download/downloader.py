@@ -59,6 +59,7 @@ from peer.transfer.download.time_limits import MORE_TIME
 from peer.transfer.protocol import messages
 from peer.transfer.protocol.tls import PeerTls
 from peer.transfer.swarm.brain import Swarm
+from peer.transfer.swarm.crossing import Crossing
 from peer.transfer.swarm.held import HeldPieces
 from peer.transfer.swarm.need import PIECES_PER_PEER
 from peer.transfer.swarm.peer_selection import (
@@ -66,6 +67,7 @@ from peer.transfer.swarm.peer_selection import (
     UcbSelection,
     layered,
 )
+from peer.transfer.swarm.zone_order import NO_SELECTION, selection_of
 from tracker_raft.errors import BadRequest, Busy, P2PError, Unavailable
 from tracker_raft.protocol import failure_phrases
 from tracker_raft.protocol.commands import ContentId, PeerRecord
@@ -89,6 +91,11 @@ STALL_S = 1.0
 BUSY_STALLS = 20
 """A download waits for busy peers for this many stall time-outs, because a peer can say so for
 ever."""
+ZONE_PART = 1 / 4
+"""The most of its stall time-out that a download waits for its zone before it dials far peers."""
+TINY_PIECES = 1 / 32
+"""A content up to this part of a piece is smaller than the messages that would keep it in a
+zone."""
 TROUBLES_SHOWN_MAX = 5
 LISTEN = "with --insecure, peers behind a router could connect to this machine"
 NO_PEER = (
@@ -235,17 +242,25 @@ class Download:
         """A condition that is notified when the manifest or a piece arrives, and when the download
         ends."""
         self.store: PieceFiles | None = None
-        self.swarm = Swarm(chance, sequential=options.sequential, tuning=limits.tuning)
+        self.swarm = Swarm(
+            chance,
+            sequential=options.sequential,
+            tuning=limits.tuning,
+            crossing=Crossing(ZONE_PART * limits.stall_timeout_s),
+        )
         self._held = HeldPieces()
         self.down, self.waiting = self.pool.down, set[IdleConnection]()
         self._destination, self._options, self._limits = destination, options, limits
         self._manifest_bytes, self._may_read = trackers.manifest_bytes, trackers.may_read
         self._service = service or PartialService(content)
         self._neighbours, self._progress, self._source = neighbours, progress, source
-        far_min = self.swarm.tuning.far_peers_min
-        selection = layered(selection or UcbSelection(chance), far_min)
-        places = limits.fetch_peers_max
+        selection, places = layered(selection or UcbSelection(chance)), limits.fetch_peers_max
         self._peers = PeerTable(own, self.swarm, selection, places, chance, self.pool, neighbours)
+        is_alone = isinstance(source, Demand) or options.only_manifest
+        is_tiny = trackers.pieces <= TINY_PIECES
+        self._peers.order.selection = (
+            NO_SELECTION if is_alone or is_tiny else selection_of(options.include)
+        )
         self._connections = DownloadConnections(self, self._peers, limits, trackers.are_local)
         self._connections.outlasts_withdrawal = options.outlasts_withdrawal
         self._search = PeerSearch(
@@ -312,7 +327,8 @@ class Download:
         check_destination(self._destination, update=self._options.update, keeps=keeps)
         started_s = time.monotonic()
         seconds = None
-        self._service.begin(self._scope, self.pool, self._learn, self._connections.take_in)
+        take_in, selection = self._connections.take_in, self._peers.order.selection
+        self._service.begin(self._scope, self.pool, self._learn, take_in, selection)
         if self._source is not None and (encoded := self._source.encoded):
             self.describe(bytearray(encoded))
         elif known := manifest_to_repair(self._options.local, self.content):
@@ -434,7 +450,7 @@ class Download:
 
     def gained(self, first: int, count: int, *, holds: bool = False) -> None:
         if not holds:
-            self._service.gained(first, count)
+            self._service.gained(first, count, self.swarm.is_importing)
         with self.changed:
             if holds:
                 self._held.hold(Run(first, count), time.monotonic())
@@ -447,7 +463,7 @@ class Download:
         with self.changed:
             runs = self._held.take(time.monotonic(), ended)
         for run in runs:
-            self._service.gained(run.first, run.count)
+            self._service.gained(run.first, run.count, self.swarm.is_importing)
 
     @property
     def pieces_max(self) -> int:
@@ -514,6 +530,7 @@ class Download:
         with self.changed:  # update store and swarm together: a second manifest may be arriving
             self.store, self.deltas, self._checking = store, deltas, False
             self.swarm.described(manifest.pieces, store.wanted)
+            self.swarm.crossing.rested(time.monotonic())
             for start, end in () if self._source is None else self._source.unknown():
                 self.swarm.withhold(start, end)
             for start, end in here:
@@ -558,9 +575,10 @@ class Download:
 
     def unavailable(self) -> Ranges:
         """Return the pieces that are missing here and at all connected peers, and have a known
-        hash. Any thread may call it."""
+        hash. There are none while another host of the zone may bring them. Any thread may call
+        it."""
         with self.changed:
-            return self.swarm.unavailable()
+            return Ranges() if self._peers.waits_for_zone else self.swarm.unavailable()
 
     def bring(self, span: Span, data: memoryview, digest: bytes | None = None) -> None:
         """Verify and store a piece that did not come from a peer. Its hash must be known.
@@ -652,11 +670,14 @@ class Download:
         self._peers.is_idle = (
             isinstance(self._source, Demand) and self._search.has_asked and not pieces
         )
-        if not self._peers.is_idle:
+        if self._peers.is_idle or self._works_here():
+            self.swarm.crossing.rested(now_s)
+        if not self._peers.is_idle and not self._search.finds_place:
             self._connections.connect(now_s)
         self._service.invite(partial(self._peers.unreached, now_s))
         self._search.wake()  # a neighbour ends without a notification
-        outlook = Outlook.BUSY if self._search.is_held_back else self._peers.outlook(now_s)
+        is_held_back = self._search.is_held_back or self._search.finds_place
+        outlook = Outlook.BUSY if is_held_back else self._peers.outlook(now_s)
         is_hopeful = outlook is not Outlook.NOTHING or not self._search.has_asked
         self.expects_data = is_hopeful or self._works_here()
         self.changed.wait(tick_s := self._tick_s())

@@ -79,14 +79,16 @@ class PartialService:
         pool: PeerPool,
         on_peer: Callable[[PeerRecord, bool], object],
         take_in: Callable[[str, Channel], object],
+        selection: str = "",
     ) -> None:
         """Prepare the seeder for peers that ask for this content.
 
         ``on_peer`` gets each peer that fetches from this one, and whether it is on this machine.
-        ``take_in`` gets the name and the connection of each invited peer.
+        ``take_in`` gets the name and the connection of each invited peer. ``selection`` says which
+        files the download fetches (:func:`~peer.transfer.swarm.zone_order.selection_of`).
         """
         if self._seeder is not None:
-            self._seeder.expect(self._content, on_peer)
+            self._seeder.expect(self._content, on_peer, selection)
         if self._listener is not None and self._lease is not None:
             self._inviter = Inviter(scope, pool, self._lease, self._listener, take_in)
 
@@ -98,10 +100,10 @@ class PartialService:
         if self._seeder is not None:
             self._seeder.add(store, here, knows)
 
-    def gained(self, first: int, count: int) -> None:
-        """Serve these pieces as well."""
+    def gained(self, first: int, count: int, is_import: bool = False) -> None:
+        """Serve these pieces as well. ``is_import`` says that they are new in this peer's zone."""
         if self._seeder is not None and not self._is_replaced():
-            self._seeder.gained(self._content, first, count)
+            self._seeder.gained(self._content, first, count, is_import)
 
     def _is_replaced(self) -> bool:
         added = None if self._seeder is None else self._seeder.added(self._content)

@@ -1,16 +1,18 @@
 """The loop of a download that talks to the trackers: it looks for peers and announces this one.
 
 Trackers that are away cost the download nothing but further peers. A download asks once, and again
-only while it lacks peers, or after a long pause.
+only while it lacks peers, or after a long pause. If it seems to be the first of its zone, it joins
+the swarm and asks again before it dials (:mod:`peer.transfer.swarm.zone_order`).
 """
 
 from __future__ import annotations
 
 import math
+from concurrent.futures import wait
 
 from peer.limits import PeerLimits
 from peer.support.boundary import BOUNDARY
-from peer.tasks import Loop, Scope
+from peer.tasks import Loop, Scope, interrupted_by
 from peer.tasks.foreign import call_aside
 from peer.transfer.download.connections import DownloadConnections
 from peer.transfer.download.interfaces import FindPeers
@@ -63,6 +65,9 @@ class PeerSearch:
         """Whether the first request for peers has ended."""
         self.is_held_back = False
         """Whether the first request for peers waits for those of other downloads."""
+        self.finds_place = False
+        """Whether the download must not dial yet, because another host of its zone may be ahead."""
+        self._has_place = False
         self._retries = 0
         self._repeat_at_s: float | None = None
         """The time that the budget has reserved for the next request."""
@@ -96,6 +101,8 @@ class PeerSearch:
             wants_network = self._peers.wants_network
         if wants_network and not task.stopped:
             self._take_turn()
+        if self.finds_place:
+            self._find_place()
         with task.changed:
             task.changed.notify_all()
             self._idle = self._loop
@@ -145,7 +152,27 @@ class PeerSearch:
             self.trouble, self.has_asked = trouble, True
             if not trouble:
                 self.asked_at_s = started_s
-            return self._peers.add(records) and not self._connections.payload_bytes
+            has_new = self._peers.add(records)
+            if not self._has_place and not self._service.is_announced:
+                self.finds_place = self._peers.may_be_importer
+            return has_new and not self._connections.payload_bytes
+
+    def _find_place(self) -> None:
+        """Join the swarm, and learn who has joined before. Trackers without a leader cost one
+        patience."""
+
+        def join() -> None:
+            with interrupted_by(self._scope.cancel):
+                self._service.announce()
+
+        self._has_place = True
+        try:
+            if self._peers.relies_on_zone:
+                patience_s = self._task.pool.budget.patience_s(self._scope.now_s())
+                wait([self._scope.spawn("fetch-announce", join, abandon=True)], patience_s)
+                self._ask(self._scope.now_s())
+        finally:
+            self.finds_place = False
 
     def _find(self) -> list[PeerRecord]:
         try:
@@ -163,6 +190,7 @@ class PeerSearch:
                 self._peers.uses_network = True
             else:
                 self._peers.learn_from_peer(holder, named_locally=True)
+            self._peers.relies_on_zone = holder is None
 
     def _has_work(self, now_s: float) -> bool:
         if self._can_announce() and now_s >= self._announce_at_s:

@@ -10,7 +10,7 @@ import random
 from collections.abc import Iterable
 from dataclasses import replace
 from enum import Enum, auto
-from typing import Any
+from typing import Any, NamedTuple
 
 from peer.transfer.download.connection import DownloadConnection
 from peer.transfer.download.neighbours import Neighbours
@@ -18,7 +18,9 @@ from peer.transfer.download.pool import PeerPool, Target
 from peer.transfer.swarm.brain import Swarm
 from peer.transfer.swarm.known_peers import KnownPeer, KnownPeers
 from peer.transfer.swarm.peer_selection import Candidate, PeerSelection
+from peer.transfer.swarm.places import FEW_PEERS, Load, Places, split
 from peer.transfer.swarm.reach import Dials
+from peer.transfer.swarm.zone_order import NO_SELECTION, ZoneOrder
 from tracker_raft.protocol.commands import INVITED_MAX, PeerRecord
 
 DIALLED_MAX = 64
@@ -27,9 +29,6 @@ DIALS_PER_SILENT = 3
 """A download without a source dials this many more peers for each one that is silent."""
 
 Entry = KnownPeer[DownloadConnection]
-
-FEW_PEERS = 5
-"""The places of a download that is short of CPU time. Each further peer only costs it more."""
 
 
 class Outlook(Enum):
@@ -40,6 +39,13 @@ class Outlook(Enum):
     BUSY = auto()
     """Data will come once a peer or this host's pool has room."""
     NOTHING = auto()
+
+
+class _Count(NamedTuple):
+    held: int
+    dialled: int
+    silent: int
+    failed: int
 
 
 class PeerTable(KnownPeers[DownloadConnection]):
@@ -66,6 +72,14 @@ class PeerTable(KnownPeers[DownloadConnection]):
         self._neighbours = neighbours
         self.uses_network = neighbours is None
         """Whether peers on other machines may be dialled yet."""
+        self.order = ZoneOrder(own)
+        self.relies_on_zone = True
+        """Whether to wait for the zone. A fetch that takes from another process of this machine
+        leaves that to it."""
+        self._leads: list[str] = []
+        """The near peers that bring the content into the zone."""
+        self._near_peers = 0
+        self._load = Load()
         self.dials = Dials(swarm.tuning)
         self.is_idle = False
         """Whether the download waits for its readers, so that it needs no further peer."""
@@ -78,7 +92,8 @@ class PeerTable(KnownPeers[DownloadConnection]):
 
     def add(self, records: Iterable[PeerRecord]) -> bool:
         """Add peers that the trackers named, and return whether any of them is new."""
-        before = len(self)
+        before, records = len(self), [*records]
+        self.order.listed(records)
         for record in records:
             if self.learn(record):
                 self._swarm.forgive(record.peer)
@@ -91,10 +106,56 @@ class PeerTable(KnownPeers[DownloadConnection]):
 
     # -- deciding ---------------------------------------------------------------------------------
 
+    def is_far(self, entry: Entry) -> bool:
+        """Return whether this peer has a zone, and the other one is not in it."""
+        return bool(self._zone) and entry.record.zone != self._zone
+
+    def watch_zone(self, near_bytes: int, now_s: float) -> bool:
+        """Tell the swarm on how many near peers it can rely, which have sent ``near_bytes`` so far.
+        Return whether idle connections should ask again what to do."""
+        if not self._zone:
+            return False
+        alive = {one.peer for one in self if not self.is_far(one) and self._is_alive(one, now_s)}
+        earlier = self.order.earlier(alive.__contains__)
+        has_complete = any(self[peer].record.complete for peer in alive)
+        rank = len(earlier) + has_complete if self.relies_on_zone else 0
+        patience_s = self._pool.budget.patience_s(now_s)
+        has_changed = self._swarm.watch_zone(rank, near_bytes, patience_s, now_s)
+        is_late = self._swarm.crossing.wants_far
+        self._leads = earlier if is_late else earlier[: 0 if has_complete else 1]
+        self._near_peers = len(alive)
+        return has_changed
+
+    def _is_alive(self, entry: Entry, now_s: float) -> bool:
+        """Return whether nothing says yet that a peer is gone or out of reach."""
+        if self.useless(entry):
+            return False
+        if entry.is_busy or any(one.greeted for one in entry.connections):
+            return True
+        return not entry.failures and (_is_accepted(entry) or not self._is_overdue(entry, now_s))
+
+    @property
+    def may_be_importer(self) -> bool:
+        """Whether the trackers have named peers, but none of the own zone that comes first."""
+        if not (self._zone and self.relies_on_zone) or self.order.selection == NO_SELECTION:
+            return False
+        has_complete = any(one.record.complete and not self.is_far(one) for one in self)
+        return len(self) > 0 and not has_complete and not self.order.earlier(lambda _: True)
+
+    @property
+    def imports(self) -> bool:
+        """Whether the download is its zone's importer, and knows of far peers."""
+        return not self._swarm.crossing.rank and self._split(self._places_max).far > 0
+
+    @property
+    def waits_for_zone(self) -> bool:
+        """Whether far peers are known, but left to another host of the zone."""
+        return not self._swarm.crossing.wants_far and any(map(self.is_far, self))
+
     def usable(self, now_s: float) -> tuple[list[Candidate], int]:
-        """Return the candidate peers, and the number of peers that were not given up. The
-        candidates are the connected peers, and one peer for each address that may be dialled
-        now."""
+        """Return the candidate peers, and the number of peers that may deliver. The candidates are
+        the connected peers, and one peer for each address that may be dialled now."""
+        crossing = self._swarm.crossing
         useless = {entry.peer for entry in self if self.useless(entry)}
         found, addresses = [], set[str]()
         for one in self.candidates(useless, now_s):
@@ -102,42 +163,68 @@ class PeerTable(KnownPeers[DownloadConnection]):
             if not one.connected:
                 if address in addresses or not self.dials.may(address, one.peer, now_s):
                     continue
-                if not self._may_reach(address):
+                if not self._may_reach(address) or not (one.near or crossing.wants_far):
                     continue
                 addresses.add(address)
-            found.append(one)
-        return found, len(self) - len(useless)
+            found.append(replace(one, complete=True) if one.peer in self._leads else one)
+        far = sum(self.is_far(one) for one in self if one.peer not in useless)
+        return found, far if far and not crossing.rank else len(self) - len(useless) - far
 
     def choose(self, candidates: list[Candidate], wanted: int, now_s: float) -> list[Entry]:
         """Return the peers to connect to now, for a download that needs ``wanted`` of them.
 
         An overdue peer holds no place. Peers that have nothing do not keep out a complete one.
         While there is no source, each silent peer allows more dials, so hundreds of dead peers hide
-        a live one for a few periods of patience. A host that is short of CPU time dials few.
+        a live one for a few periods of patience. A host that is short of CPU time dials few. Near
+        and far peers have their own places.
         """
-        held = dialled = silent = 0
+        held = sum(map(_is_greeted, self))
+        self._load.update(self._swarm.asked_peers, held, now_s)
         most, dials_max = self._places(now_s), DIALLED_MAX
         if self._swarm.is_short_of_cpu:
             dials_max = self._pool.budget.handshakes_max(now_s)
-            most = min(most, dials_max) if most < self._places_max else most
-        wanted = min(wanted, most)
-        for entry in self:
-            if any(connection.greeted for connection in entry.connections):
+            most = min(most, dials_max) if most == FEW_PEERS < self._places_max else most
+        wanted, limits = min(wanted, most), self._split(self._places_max)
+        needed, chosen = self._split(wanted), list[Entry]()
+        self.has_all_places, self.lacks_peers = held >= most, False
+        for is_far in (True, False):
+            if limits[is_far]:
+                side = [one for one in candidates if one.near is not is_far]
+                places = needed[is_far], limits[is_far], dials_max
+                chosen += self._choose_on(is_far, side, *places, now_s)
+        return chosen
+
+    def _count(self, is_far: bool, now_s: float) -> _Count:
+        held = dialled = silent = failed = 0
+        for entry in self._side(is_far):
+            failed += bool(entry.failures)
+            if _is_greeted(entry):
                 held += 1
             elif entry.connections and not self._is_overdue(entry, now_s):
                 dialled += 1
             else:
                 silent += bool(entry.connections) or entry.silent
+        return _Count(held, dialled, silent, failed)
+
+    def _choose_on(
+        self,
+        is_far: bool,
+        candidates: list[Candidate],
+        wanted: int,
+        limit: int,
+        dials_max: int,
+        now_s: float,
+    ) -> list[Entry]:
+        """Choose among the near or among the far peers."""
+        held, dialled, silent, failed = self._count(is_far, now_s)
         # The first answer names the others that fetch, so that not all dial the same few seeders.
-        is_first = not held and not any(entry.failures for entry in self)
-        places = (1 if is_first else wanted) - held - dialled
-        if held < self._places_max and not any(self._swarm.sources(now_s)):
+        places = (min(wanted, 1) if not held and not failed else wanted) - held - dialled
+        if held < limit and not any(self._swarm.sources(now_s, far=is_far)):
             if places <= 0 and not silent:
                 candidates = [one for one in candidates if one.complete or one.connected]
             places = max(places, min(1 + DIALS_PER_SILENT * silent, dials_max) - dialled)
-        self.has_all_places = held >= most
         untried = sum(not one.connected and not one.silent for one in candidates)
-        self.lacks_peers = untried < places
+        self.lacks_peers |= untried < places
         if places <= 0:
             return []
         idle = self._pool.idle_targets()
@@ -149,24 +236,40 @@ class PeerTable(KnownPeers[DownloadConnection]):
         ]
         return [self[peer] for peer in self._selection.choose(candidates, places)]
 
+    def _side(self, is_far: bool) -> Iterable[Entry]:
+        if not self._zone:
+            return () if is_far else self
+        return [entry for entry in self if self.is_far(entry) is is_far]
+
+    def _split(self, places: int) -> Places:
+        if not any(not self.useless(one) for one in self._side(True)):
+            return Places(places, 0)
+        return split(places, self._swarm.crossing, self._near_peers, self._tuning.far_peers_min)
+
     def _places(self, now_s: float) -> int:
         """Return how many peers to keep. Without a complete one, any may have a missing piece."""
         if self._swarm.is_short_of_cpu:
             complete = (one for one in self if one.record.complete and not one.silent)
             failures = [one.failures for one in complete if not self.useless(one)]
             if failures and (0 in failures or any(self._swarm.sources(now_s))):
-                return min(FEW_PEERS, self._places_max)
+                return self._load.places(self._places_max)
         return self._places_max
 
     def surplus(self, now_s: float) -> list[Entry]:
         """Return the connected peers for which there is no place any more. The fastest ones stay,
-        and so do invited ones. One more may have been dialled when the others had nothing."""
+        and so do invited ones."""
+        most = self._places(now_s) if self._load.is_known else self._places_max
+        places = self._split(most)
+        return [one for side in (False, True) for one in self._surplus(side, places[side], now_s)]
+
+    def _surplus(self, is_far: bool, places: int, now_s: float) -> list[Entry]:
         held = [
             entry
-            for entry in self
+            for entry in self._side(is_far)
             if any(c.greeted and not (c.is_retired or c.was_invited) for c in entry.connections)
         ]
-        if len(held) <= (places := self._places(now_s)) + 1:
+        # One more may have been dialled when the others had nothing.
+        if len(held) <= places + (0 < places < self._split(self._places_max)[is_far]):
             return []
         for entry in held:
             self.measure(entry, now_s)
@@ -179,7 +282,7 @@ class PeerTable(KnownPeers[DownloadConnection]):
     def outlook(self, now_s: float) -> Outlook:
         """Return what the download can expect of the peers that it knows."""
         ready, busy = self._swarm.sources(now_s)
-        if ready:
+        if ready or (not busy and self.waits_for_zone):
             return Outlook.SOURCE
         if busy or any(entry.is_busy and not self.useless(entry) for entry in self):
             return Outlook.BUSY
@@ -208,8 +311,9 @@ class PeerTable(KnownPeers[DownloadConnection]):
         connected = [entry for entry in self if entry.connections]
         for entry in connected:
             self.measure(entry, now_s)
-        held = [self.candidate(entry) for entry in connected]
-        released = self._selection.release(held, waiting)
+        is_near = not self._swarm.crossing.imports or not self._split(self._places_max).far
+        held = [one for one in map(self.candidate, connected) if one.near is is_near]
+        released = self._selection.release(held, [one for one in waiting if one.near is is_near])
         if released is None:
             return None
         self.rest(self[released], now_s)
@@ -236,12 +340,9 @@ class PeerTable(KnownPeers[DownloadConnection]):
 
     def is_full(self, newcomer: Entry) -> bool:
         """Return whether the limit of connected peers was reached before ``newcomer`` answered."""
-        held = sum(
-            any(connection.greeted for connection in entry.connections)
-            for entry in self
-            if entry is not newcomer
-        )
-        return held >= self._places_max
+        is_far = self.is_far(newcomer)
+        held = sum(_is_greeted(entry) for entry in self._side(is_far) if entry is not newcomer)
+        return held >= self._split(self._places_max)[is_far]
 
     def unreached(self, now_s: float) -> list[str]:
         """Return peers that do not answer and are to be invited now
@@ -256,10 +357,7 @@ class PeerTable(KnownPeers[DownloadConnection]):
                 continue
             # A peer that accepts connections is not behind a router, and is invited only once its
             # handshake has failed.
-            is_accepted = any(
-                (one.loan.behind or one.loan).is_accepted for one in entry.connections
-            )
-            waited = not is_accepted and self._is_overdue(entry, now_s)
+            waited = not _is_accepted(entry) and self._is_overdue(entry, now_s)
             if not (waited or entry.silent) or self.useless(entry) is not None:
                 continue
             if self.invite(entry, now_s):
@@ -335,3 +433,11 @@ class PeerTable(KnownPeers[DownloadConnection]):
 
     def __repr__(self) -> str:
         return f"<PeerTable {self.connected} of {len(self)} peers connected>"
+
+
+def _is_greeted(entry: Entry) -> bool:
+    return any(one.greeted for one in entry.connections)
+
+
+def _is_accepted(entry: Entry) -> bool:
+    return any((one.loan.behind or one.loan).is_accepted for one in entry.connections)

@@ -52,6 +52,8 @@ Rules, each tested under its name (``tests/unit/peer/transfer/swarm/test_brain.p
 * **blocks in a crowd**: a request costs the same CPU time whatever its size. So a crowd trades a
   large content in whole blocks if links are fast or this host is short of CPU time, unless a reader
   waits or the peer offers no long runs. On slow links, single pieces spread sooner.
+* **the zone first**: a peer of another zone gets only the requests that
+  :mod:`peer.transfer.swarm.crossing` allows, and first those for pieces that the own zone lacks.
 * **wrong bytes ban a peer**: it gets no further request in this download, and the reason is kept.
 * **false announcements**: announcing a piece that does not exist is a protocol violation.
 * **a refusal ends a source**: a peer that answers a request with an error gets no further requests,
@@ -68,13 +70,14 @@ test: it compares every step with a model of the outstanding requests.
 from __future__ import annotations
 
 import random
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from types import MappingProxyType
 
 from peer.content.pieces import PieceMap, Run
 from peer.content.ranges import Ranges
 from peer.limits import DEFAULT_TUNING, Tuning
 from peer.transfer.swarm.availability import Availability
+from peer.transfer.swarm.crossing import Crossing, Mode, Situation
 from peer.transfer.swarm.decisions import (
     LOOK_AGAIN_PIECES,
     LOOK_AGAIN_S,
@@ -128,8 +131,13 @@ class Swarm:
         *,
         sequential: bool = False,
         tuning: Tuning = DEFAULT_TUNING,
+        crossing: Crossing | None = None,
     ) -> None:
         self.tuning = tuning
+        self.crossing = crossing or Crossing()
+        self._in_zone: Ranges | None = None
+        """The pieces that connected peers of the own zone have, or None until that is needed."""
+        self._far_peers = 0
         self._random = random_source
         self._sequential = sequential
         self._pieces: PieceMap | None = None
@@ -166,16 +174,18 @@ class Swarm:
         *,
         start_at: int | None = None,
         distance: int = 1,
+        is_far: bool = False,
     ) -> None:
         """Record that ``peer`` is connected and accepts requests. ``has`` is its pieces, or None
-        for all.
+        for all. ``is_far`` says that this peer has a zone, and that ``peer`` is not in it.
 
         A second connection can only add to its pieces.
         """
-        state = self._peers.get(peer)
+        state, self._in_zone = self._peers.get(peer), None
         if state is None:
             state = self._peers[peer] = PeerState(self._clipped(has), start_at, distance=distance)
-            state.is_fetcher = state.has is not None
+            state.is_fetcher, state.is_far = state.has is not None, is_far
+            self._far_peers += is_far
             self._count_in(state.has)
         elif state.has is not None:
             before, now = state.has, self._clipped(has)
@@ -196,6 +206,8 @@ class Swarm:
         new = Ranges(*state.has.gaps(first, first + count))
         self._count_in(new)
         state.has.add(first, first + count)
+        if self._in_zone is not None and not state.is_far:
+            self._in_zone.add(first, first + count)
         if self._pieces is not None and state.has.count == self._pieces.count:
             self._count_out(state.has)
             state.has = None
@@ -204,7 +216,7 @@ class Swarm:
     def described(self, pieces: PieceMap, wanted: Ranges | None = None) -> None:
         """Record that a valid manifest has arrived. Call it once. ``wanted`` is the pieces to
         fetch, or None for all."""
-        self._pieces = pieces
+        self._pieces, self._in_zone = pieces, None
         is_large = block_pieces(pieces) * pieces.piece_bytes >= self.tuning.run_bytes_target
         self._block = block_pieces(pieces) if is_large and self.tuning.lengthens_runs else 1
         self._manifest_asked.clear()
@@ -248,6 +260,7 @@ class Swarm:
         self.manifest_ended(peer)
         state = self._peers.pop(peer, None)
         if state is not None:
+            self._far_peers, self._in_zone = self._far_peers - state.is_far, None
             self._count_out(state.has)
             for request in state.outstanding:
                 self._free_again(request)
@@ -273,6 +286,7 @@ class Swarm:
         state.bytes += size
         self._piece_time.measured(state.rate.silent_s(now_s) / count)
         state.rate.delivered(size, now_s)
+        self.crossing.delivered(size, count, now_s, is_far=state.is_far)
         if (request := state.request_for(run)) is not None:
             request.got = first + count - run.first
             state.is_crowded = state.is_crowded and request.in_turn
@@ -354,6 +368,24 @@ class Swarm:
         run = Run(first, count)
         self._preferred = [run, *(old for old in self._preferred if old != run)][:PREFERENCES_MAX]
 
+    def watch_zone(self, rank: int, near_bytes: int, patience_s: float, now_s: float) -> bool:
+        """Record how the own zone delivers (:class:`~peer.transfer.swarm.crossing.Situation`).
+        Return whether far peers may get other requests than before."""
+        crossing, left_bytes, offered_bytes, awaited = self.crossing, min(rank, 1), 0, None
+        before = crossing.imports, crossing.mode, crossing.serves_reader
+        if self._pieces is not None:
+            left = self.missing().minus(self._withheld)
+            parts = (left.within(run.first, run.end) for run in self._preferred)
+            awaited = next((part[0][0] for part in parts if part), None)
+            left = left if rank else left.overlap(self._near_pieces())
+            left_bytes = self._size(left)
+            if crossing.mode is Mode.LOOKING:
+                far = (one for one in self._peers.values() if one.is_far)
+                offered_bytes = max((self._size(left, one) for one in far), default=0)
+        seen = Situation(rank, patience_s, near_bytes, left_bytes, offered_bytes, awaited)
+        crossing.update(seen, now_s)
+        return before != (crossing.imports, crossing.mode, crossing.serves_reader)
+
     # -- decisions --------------------------------------------------------------------------------
 
     def next(self, peer: str, now_s: float, *, long_bytes_max: int = 0) -> Decision:
@@ -377,9 +409,12 @@ class Swarm:
             return self._rest_or_wait(state, now_s)
         if not self._has_room(state, now_s, self._pieces) or self._is_spared(state, now_s):
             return self._look_again()
-        request = self._pick(
-            state, now_s, self._pieces, long_bytes_max
-        ) or self._steal_or_duplicate(peer, now_s, self._pieces)
+        if state.is_far:
+            request = self._import(peer, now_s, self._pieces, long_bytes_max)
+        else:
+            request = self._pick(
+                state, self._free, now_s, self._pieces, long_bytes_max
+            ) or self._steal_or_duplicate(self._peers, peer, now_s, self._pieces)
         if request is None:
             return self._rest_or_wait(state, now_s)
         request.in_turn, state.has_turn = state.has_turn, False
@@ -409,13 +444,14 @@ class Swarm:
         """Return the connected peers that accept no requests now."""
         return [peer for peer, state in self._peers.items() if now_s < state.busy_until_s]
 
-    def sources(self, now_s: float) -> tuple[int, int]:
+    def sources(self, now_s: float, *, far: bool | None = None) -> tuple[int, int]:
         """Count the connected peers that have the manifest or a missing piece: those that can send
-        now, and those that serve others first."""
+        now, and those that serve others first. ``far`` counts only far or only near ones."""
         missing = None if self._pieces is None else self.missing()
         are_busy = [
             state.queued or now_s < state.busy_until_s
             for state in self._peers.values()
+            if far in (None, state.is_far)
             if state.has is None
             or state.outstanding
             or (state.has if missing is None else state.has.overlap(missing))
@@ -436,9 +472,12 @@ class Swarm:
         now.
 
         That holds with many peers. It also holds if another peer fetches too, unless a seeder is
-        far away and so needs many requests ahead.
+        far away and so needs many requests ahead. Near peers that only take from an importer do not
+        count for it.
         """
-        peers = self._peers.values()
+        peers: Collection[PeerState] = self._peers.values()
+        if self._far_peers and not self.crossing.rank:
+            peers = [one for one in peers if one.is_far or one.bytes or one.outstanding]
         if len(peers) >= int(self.tuning.many_peers):
             return True
         is_shared = len(peers) > 1 and any(one.has is not None for one in peers)
@@ -526,8 +565,51 @@ class Swarm:
         )
         return delivering < DELIVERING_MAX
 
+    def _import(
+        self, peer: str, now_s: float, pieces: PieceMap, long_bytes_max: int
+    ) -> OutstandingRequest | None:
+        """Return the next request to a peer of another zone, if it may get one."""
+        state, crossing, request = self._peers[peer], self.crossing, None
+        far = {name: one for name, one in self._peers.items() if one.is_far}
+        lacking = self._free.minus(self._near_pieces())
+        if not crossing.rank:
+            request = self._pick(state, lacking, now_s, pieces, long_bytes_max)
+            request = request or self._steal_or_duplicate(far, peer, now_s, pieces)
+        elif crossing.serves_reader:
+            awaited = lacking.overlap(Ranges(*((run.first, run.end) for run in self._preferred)))
+            request = self._pick(state, awaited, now_s, pieces, 0)
+        if request is not None or crossing.mode is not Mode.CROSSING:
+            return request
+        requests = sum(len(one.outstanding) for one in far.values())
+        if not crossing.takes(self._size(self.missing(), state), far_requests=requests):
+            return None
+        long_bytes_max = long_bytes_max if crossing.imports else 0
+        request = (
+            self._pick(state, lacking, now_s, pieces, long_bytes_max)
+            or self._pick(state, self._free, now_s, pieces, long_bytes_max)
+            or self._steal_or_duplicate(self._peers, peer, now_s, pieces)
+        )
+        if request is not None:
+            crossing.asked(pieces.bytes_of(request.run.first, request.run.count), now_s)
+        return request
+
+    def _near_pieces(self) -> Ranges:
+        if self._in_zone is None:
+            self._in_zone = Ranges()
+            for peer, state in self._peers.items():
+                if not state.is_far:
+                    self._in_zone = self._in_zone.plus(self.has_of(peer))
+        return self._in_zone
+
+    def _size(self, some: Ranges, at: PeerState | None = None) -> int:
+        """Return the bytes of these pieces, or of those that the peer ``at`` has."""
+        assert self._pieces is not None
+        if at is not None and at.has is not None:
+            some = some.overlap(at.has)
+        return sum(self._pieces.bytes_of(first, end - first) for first, end in some)
+
     def _pick(
-        self, state: PeerState, now_s: float, pieces: PieceMap, long_bytes_max: int
+        self, state: PeerState, free: Ranges, now_s: float, pieces: PieceMap, long_bytes_max: int
     ) -> OutstandingRequest | None:
         rate = state.connection_rate(now_s)
         bytes_max = run_bytes(rate, self.tuning)
@@ -549,7 +631,7 @@ class Swarm:
         )
         preferred = [Ranges((preferred.first, preferred.end)) for preferred in self._preferred]
         priorities = Priorities(preferred, self._started, self._sequential)
-        run = pick(self._free, asked, self._availability, pieces, self._random, priorities)
+        run = pick(free, asked, self._availability, pieces, self._random, priorities)
         if run is None:
             return None
         self._free.remove(run.first, run.end)
@@ -565,13 +647,11 @@ class Swarm:
         return self.in_crowd or bool(self._preferred) or self._sequential
 
     def _steal_or_duplicate(
-        self, peer: str, now_s: float, pieces: PieceMap
+        self, among: Mapping[str, PeerState], peer: str, now_s: float, pieces: PieceMap
     ) -> OutstandingRequest | None:
-        """Return a request that takes over pieces from a slow peer, or else one that asks for a
-        late piece a second time. Return None if neither is worth it."""
-        around = StealContext(
-            self._peers, peer, self._verified, pieces, now_s, self.tuning, self.piece_s
-        )
+        """Return a request that takes over pieces from a slow peer ``among`` these, or else one
+        that asks for a late piece a second time. Return None if neither is worth it."""
+        around = StealContext(among, peer, self._verified, pieces, now_s, self.tuning, self.piece_s)
         request = steal(around, run_bytes(self._peers[peer].rate.bytes_s(now_s), self.tuning))
         if request is not None:
             self.pieces_stolen += request.run.count
@@ -618,6 +698,16 @@ class Swarm:
     def free_count(self) -> int:
         """The number of missing pieces that can be requested, and have no outstanding request."""
         return self._free.count
+
+    @property
+    def is_importing(self) -> bool:
+        """Whether the download brings pieces into its zone. Any thread may read it."""
+        return self._far_peers > 0 and self.crossing.imports
+
+    @property
+    def asked_peers(self) -> int:
+        """The number of peers with outstanding requests."""
+        return sum(bool(state.outstanding) for state in self._peers.values())
 
     @property
     def bytes_left(self) -> int:

@@ -5,8 +5,8 @@ so a selection only assigns places: a download holds at most ``fetch_peers_max``
 of a selection stay connected until :meth:`PeerSelection.release`.
 
 :class:`UcbSelection` is the default. ``bench/swarm_sim`` compares it with others, with the results
-in ``docs/internals/swarms.md``. :class:`AnsweringFirst`, :class:`NearFirst` and
-:class:`ReadyFirst` wrap any selection, and :func:`layered` puts them in order.
+in ``docs/internals/swarms.md``. :class:`AnsweringFirst` and :class:`ReadyFirst` wrap any selection,
+and :func:`layered` puts them in order.
 """
 
 from __future__ import annotations
@@ -17,7 +17,6 @@ import random
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
-from peer.limits import DEFAULT_TUNING
 from tracker_raft.support.structs import dataclass
 
 FADE = 0.8
@@ -41,7 +40,7 @@ class Candidate:
     silent: bool = False
     """Whether the peer was dialled and has never answered."""
     complete: bool = False
-    """Whether the trackers list the peer with all pieces."""
+    """Whether the trackers list the peer with all pieces, or it brings all into the own zone."""
     pooled: bool = False
     """Whether an idle connection to the peer is open."""
 
@@ -135,33 +134,6 @@ class AnsweringFirst:
         return self._selection.release(connected, waiting) if waiting else None
 
 
-class NearFirst:
-    """Prefers peers of the own zone. ``far_min`` places, but at most half, are reserved for other
-    zones, so that no zone is cut off from pieces that only others have."""
-
-    def __init__(
-        self, selection: PeerSelection, far_min: int = DEFAULT_TUNING.far_peers_min
-    ) -> None:
-        self._selection = selection
-        self._far_min = far_min
-
-    def choose(self, candidates: Sequence[Candidate], places: int) -> list[str]:
-        far = [one for one in candidates if not one.near]
-        near = [one for one in candidates if one.near]
-        far_connected = sum(one.connected for one in far)
-        reserved = min(self._far_min, (places + sum(one.connected for one in candidates)) // 2)
-        for_far = min(max(reserved - far_connected, 0), places)
-        chosen = self._selection.choose(far, for_far) if far and for_far else []
-        chosen = self._selection.choose(near, places - len(chosen)) + chosen
-        if len(chosen) < places and far:
-            rest = [one for one in far if one.peer not in chosen]
-            chosen += self._selection.choose(rest, places - len(chosen))
-        return chosen
-
-    def release(self, connected: Sequence[Candidate], waiting: Sequence[Candidate]) -> str | None:
-        return self._selection.release(connected, waiting)
-
-
 class ReadyFirst:
     """Takes one peer that has all pieces first, and prefers peers that need no handshake. More
     complete peers get no priority, or a whole fleet would crowd the first few."""
@@ -188,6 +160,6 @@ class ReadyFirst:
         return self._selection.release(connected, waiting)
 
 
-def layered(selection: PeerSelection, far_min: int = DEFAULT_TUNING.far_peers_min) -> PeerSelection:
+def layered(selection: PeerSelection) -> PeerSelection:
     """Return the selection of a download, in which ``selection`` decides among equal peers."""
-    return AnsweringFirst(NearFirst(ReadyFirst(selection), far_min))
+    return AnsweringFirst(ReadyFirst(selection))

@@ -60,6 +60,8 @@ class PeerState:
     connection brings its own."""
     is_fetcher: bool = False
     """Whether the peer lacked pieces when it connected, and so is downloading too."""
+    is_far: bool = False
+    """Whether the download has a zone, and the peer is not in it."""
     sends_first_copies: bool = False
     """Whether the peer, in answer to a request, has proposed pieces that it had sent to nobody."""
     distance: int = 1

@@ -119,9 +119,10 @@ class Announcements:
                 }
                 self._fell_behind()
 
-    def gained(self, content: bytes, first: int, count: int) -> None:
+    def gained(self, content: bytes, first: int, count: int, is_import: bool = False) -> None:
         """Serve these pieces as well. A piece that arrived twice is announced once, because a
-        listener bans a peer that announces more pieces than the content has."""
+        listener bans a peer that announces more pieces than the content has. Imported pieces are
+        proposed to the own zone."""
         with self._lock:
             served = self._served.get(content)
             if served is None or served.here is None:
@@ -131,6 +132,9 @@ class Announcements:
             for unsent in served.unsent.values():
                 for start, end in new:
                     unsent.add(start, end)
+            if is_import and served.content is not None:
+                for start, end in new:
+                    self._copies_of(served.content, is_empty=True).gained(start, end - start)
             if new and served.unsent:
                 self._fell_behind()
 
@@ -210,28 +214,31 @@ class Announcements:
         if not content.complete:
             return None
         with self._lock:
-            copies = self._first_copies.get(content.id)
-            if copies is None:
-                pieces = content.manifest.pieces
-                copies = FirstCopies(pieces.count, self._begin, block_pieces(pieces))
-                self._first_copies[content.id] = copies
-            self._first_copies.move_to_end(content.id)
-            if len(self._first_copies) > FIRST_COPIES_MAX:
-                self._first_copies.popitem(last=False)
-            return copies.propose()
+            return self._copies_of(content).propose()
 
-    def next_start(self, content: bytes) -> int | None:
+    def _copies_of(self, content: Content, *, is_empty: bool = False) -> FirstCopies:
+        copies = self._first_copies.get(content.id)
+        if copies is None:
+            pieces = content.manifest.pieces
+            copies = FirstCopies(pieces.count, self._begin, block_pieces(pieces), is_empty=is_empty)
+            self._first_copies[content.id] = copies
+        self._first_copies.move_to_end(content.id)
+        if len(self._first_copies) > FIRST_COPIES_MAX:
+            self._first_copies.popitem(last=False)
+        return copies
+
+    def next_start(self, content: bytes, *, is_far: bool = False) -> int | None:
         """Propose the piece at which one of many peers should continue, or return None if any will
-        do."""
+        do. ``is_far`` says that the peer is outside this one's zone."""
         with self._lock:
             copies = self._first_copies.get(content)
-            return None if copies is None else copies.propose_next()
+            return None if copies is None else copies.propose_next(is_far=is_far)
 
-    def sent(self, content: bytes, run: Run) -> None:
+    def sent(self, content: bytes, run: Run, *, is_far: bool = False) -> None:
         """Record that these pieces are being sent to a peer, so that others are proposed next."""
         with self._lock:
             if (copies := self._first_copies.get(content)) is not None:
-                copies.sent(run.first, run.count)
+                copies.sent(run.first, run.count, is_far=is_far)
 
     def unsent_runs(self, content: bytes, listener: Listener) -> list[Run]:
         """Remove and return the unannounced pieces that ``listener`` lacks, as many as fit one

@@ -528,7 +528,7 @@ class UploadConnection:
         except Busy:
             self._host.end_turn(self)
             raise
-        self.in_crowd = request.queue
+        self.in_crowd, is_far = request.queue, self._host.is_far(self)
         if request.queue and not self._host.may_send(self, total):
             for waiting in (number, *self._requests_behind(content.id)):
                 self._reply(waiting, {"bytes": 0, "queued": True})
@@ -537,7 +537,7 @@ class UploadConnection:
                 self._host.wait_turn(self)
             finally:
                 self._is_queued = False
-            if (start := self._host.announcements.next_start(content.id)) is None:
+            if (start := self._host.announcements.next_start(content.id, is_far=is_far)) is None:
                 start = self._host.announcements.start(content)
             with self._sending:
                 self._send_unsent()
@@ -545,7 +545,7 @@ class UploadConnection:
                 self._throttled(messages.encode_turn(content.id, start))
             return
         run = Run(request.first, request.count)
-        self._host.announcements.sent(content.id, run)
+        self._host.announcements.sent(content.id, run, is_far=is_far)
         self.sent_last.append((request.content, run))
         payload: Sequence[Span | bytes] = spans
         if content.manifest.piece_bytes > SMALL_BYTES:  # smaller pieces are gathered in a buffer
@@ -554,8 +554,8 @@ class UploadConnection:
         with self._host.turn(self, total):
             if isinstance(request, GetDelta):
                 result, payload = self._deltas(content, spans, request)
-            start = self._host.announcements.next_start(content.id) if request.queue else None
-            if start is not None:
+            propose = self._host.announcements.next_start
+            if request.queue and (start := propose(content.id, is_far=is_far)) is not None:
                 result["start"] = start
             before = self.bytes_sent
             self._send(content, messages.encode_ok(number, result), payload)

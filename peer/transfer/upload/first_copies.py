@@ -6,6 +6,8 @@ its link allows, as with the "super seeding" of BitTorrent (BEP 16), and "Sugges
 A peer cannot know which pieces are on their way to others, so in a crowd each run comes with a
 proposal for the next one. Those go round the content block by block: a piece is proposed again only
 after all other blocks with unsent pieces were.
+
+The importer of a zone is that zone's seeder. It proposes the pieces that it has brought in.
 """
 
 from __future__ import annotations
@@ -21,15 +23,18 @@ class FirstCopies:
     """Proposes pieces of one content that the seeder has not yet sent to any peer.
 
     ``begin`` decides which pieces come first. ``block`` comes from
-    :func:`peer.transfer.swarm.picker.block_pieces`.
+    :func:`peer.transfer.swarm.picker.block_pieces`. One that ``is_empty`` has only what it has
+    :meth:`gained`, and ignores peers that are far, which means outside its zone.
     """
 
-    def __init__(self, pieces: int, begin: float = 0.0, block: int = 1) -> None:
+    def __init__(
+        self, pieces: int, begin: float = 0.0, block: int = 1, *, is_empty: bool = False
+    ) -> None:
         self._pieces = pieces
         self._block = block
-        self._at = begin
+        self._at, self._is_for_zone = begin, is_empty
         self._next = int(begin * pieces) // block * block
-        self._unsent = Ranges((0, pieces))
+        self._unsent = Ranges() if is_empty else Ranges((0, pieces))
 
     def propose(self) -> int:
         """Return a piece for a new peer to begin with, far from those of others. Once all were
@@ -39,16 +44,24 @@ class FirstCopies:
         found = self._unsent.after(start) or self._unsent.after(0)
         return start if found is None else found[0]
 
-    def propose_next(self) -> int | None:
+    def propose_next(self, *, is_far: bool = False) -> int | None:
         """Return the next unsent piece to propose, or None once all were sent."""
+        if is_far and self._is_for_zone:
+            return None
         found = self._unsent.after(self._next) or self._unsent.after(0)
         if found is None:
             return None
         self._next = (found[0] // self._block + 1) * self._block
         return found[0]
 
-    def sent(self, first: int, count: int) -> None:
+    def gained(self, first: int, count: int) -> None:
+        """Record that these pieces have just arrived here."""
+        self._unsent.add(first, first + count)
+
+    def sent(self, first: int, count: int, *, is_far: bool = False) -> None:
         """Record that these pieces are being sent to a peer."""
+        if is_far and self._is_for_zone:
+            return
         self._unsent.remove(first, first + count)
 
     def __repr__(self) -> str:

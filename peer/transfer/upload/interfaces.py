@@ -40,6 +40,9 @@ class UploadHost(Protocol[Connection]):
     def deltas(self) -> DeltaSender: ...
     @property
     def up(self) -> Throttle: ...
+    def is_far(self, upload: Connection) -> bool:
+        """Return whether the seeder has a zone, and the other side is not in it."""
+
     def slot(self, upload: Connection) -> None:
         """Take an upload slot for the connection, or raise :class:`Busy` if it has to wait."""
 

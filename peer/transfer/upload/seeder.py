@@ -179,9 +179,10 @@ class Seeder:
         """
         self.announcements.add(content, here, knows)
 
-    def gained(self, content: bytes, first: int, count: int) -> None:
-        """Serve these pieces of an added content as well, and announce them soon."""
-        self.announcements.gained(content, first, count)
+    def gained(self, content: bytes, first: int, count: int, is_import: bool = False) -> None:
+        """Serve these pieces of an added content as well, and announce them soon. ``is_import``
+        says that they are new in this peer's zone."""
+        self.announcements.gained(content, first, count, is_import)
 
     def remove(self, content: bytes) -> None:
         """Stop serving a content, and disconnect the peers that wait for its new pieces."""
@@ -247,6 +248,10 @@ class Seeder:
 
     def _relation(self, session: UploadConnection) -> str:
         return "same" if self._zone and session.zone == self._zone else "other"
+
+    def is_far(self, upload: UploadConnection) -> bool:
+        """Return whether this peer has a zone, and the other side is not in it."""
+        return bool(self._zone) and upload.zone != self._zone
 
     @property
     def connections(self) -> int:
@@ -314,6 +319,7 @@ class Seeder:
                 size=size,
                 patience_s=patience_s,
                 is_brief=upload.is_brief,
+                is_far=self.is_far(upload),
             )
 
     def wait_turn(self, upload: UploadConnection) -> None:

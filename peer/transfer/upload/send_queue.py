@@ -8,6 +8,8 @@ Rules, each tested in ``tests/unit/peer/transfer/upload/test_send_queue.py``:
 
 * Connections that wait go in their order of arrival. But every other turn goes to a *brief* one, if
   one waits: it needs only this run, so large transfers must not hold it up.
+* The seeder's own zone goes first: *far* connections get one turn after :data:`NEAR_TURNS` others.
+  They can also fetch from the seeder's neighbours, whereas those would have to take a piece back.
 * While all runs go to one peer, none waits: its connections share the link with nobody.
 * A connection that waited keeps its turn until it has sent a run.
 * Of those that wait, an owner with fewer runs under way goes first. So many connections give it no
@@ -24,12 +26,14 @@ from __future__ import annotations
 
 import math
 from collections import Counter
+from collections.abc import Collection
 from typing import Generic, NamedTuple, TypeVar
 
 from peer.limits import DEFAULT_TUNING, Tuning
 from peer.transfer.upload.uplink import SENDING_MIN, Uplink
 
 EXTRA_RUNS_MAX = 4
+NEAR_TURNS = 8
 FORGET_S = 10.0
 """The idle time after which the seeder measures its uplink anew, because the next receivers may
 differ."""
@@ -43,6 +47,7 @@ class _Request(NamedTuple):
     size: int
     until_s: float
     is_brief: bool
+    is_far: bool
 
 
 class _Clocks(NamedTuple):
@@ -62,7 +67,7 @@ class SendQueue(Generic[Holder]):
         self._sending_max = tuning.turns_max
         self._sending_s = tuning.turn_s
         self._uplink = Uplink()
-        self._was_brief = False
+        self._was_brief, self._near_turns = False, 0
         self._now = _Clocks(real_s=0.0, share_s=0.0)
         self._requests: dict[Holder, _Request] = {}
         """The request of each connection that is sending or waiting."""
@@ -82,16 +87,18 @@ class SendQueue(Generic[Holder]):
         size: int = 0,
         patience_s: float = math.inf,
         is_brief: bool = False,
+        is_far: bool = False,
     ) -> bool:
         """Return whether ``holder`` may send ``size`` bytes now. If not, it waits for :meth:`next`.
 
         ``owner`` is the party at the other end, and ``peer`` is its name. With an empty name it
-        takes turns even if it is alone. It waits no longer than ``patience_s``.
+        takes turns even if it is alone. It waits no longer than ``patience_s``. ``is_far`` says
+        that the seeder has a zone, and that the receiver is not in it.
         """
         if not self._sending and now_s - self._now.real_s > FORGET_S:
             self._uplink = Uplink()
         self._advance(now_s)
-        self._requests[holder] = _Request(owner, peer, size, now_s + patience_s, is_brief)
+        self._requests[holder] = _Request(owner, peer, size, now_s + patience_s, is_brief, is_far)
         has_turn = holder in self._sending or self.is_alone(holder)
         if has_turn or (not self.waiting and self._room(owner, self._counted())):
             self.waiting.pop(holder, None)
@@ -110,14 +117,20 @@ class SendQueue(Generic[Holder]):
         if now_s < self._requests[holder].until_s:
             busy = self._counted()
             brief = [one for one in self.waiting if self._requests[one].is_brief]
-            line = self.waiting if self._was_brief or not brief else brief
+            line = self._by_zone() if self._was_brief or not brief else brief
             holder = min(line, key=lambda one: busy[self.waiting[one]])  # the first one
             if not self._room(self.waiting[holder], busy) and not self.is_alone(holder):
                 return None
         del self.waiting[holder]
         self._was_brief = self._requests[holder].is_brief
+        self._near_turns = 0 if self._requests[holder].is_far else self._near_turns + 1
         self._sending[holder] = self._now
         return holder
+
+    def _by_zone(self) -> Collection[Holder]:
+        """Return the waiting connections of which one gets the next turn."""
+        is_far = self._near_turns >= NEAR_TURNS
+        return [one for one in self.waiting if self._requests[one].is_far is is_far] or self.waiting
 
     def sent(self, holder: Holder, size: int, now_s: float) -> None:
         """Measure the uplink by a run of ``size`` bytes that has left this host. :meth:`leave`

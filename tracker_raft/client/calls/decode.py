@@ -118,4 +118,5 @@ def swarm_of(body: dict[str, Any]) -> PeerPage:
     for record in body["peers"]:
         with suppress(BadRequest):
             peers.append(PeerRecord.from_wire(record))
-    return PeerPage(tuple(peers), count_of(body, "total"))
+    zone = body.get("zone")
+    return PeerPage(tuple(peers), count_of(body, "total"), zone if isinstance(zone, str) else "")

@@ -25,6 +25,7 @@ from __future__ import annotations
 import heapq
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import field
+from itertools import islice
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
@@ -36,6 +37,7 @@ from tracker_raft.machine.part import TimedPart
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest, Item
 from tracker_raft.machine.snapshot.table import Row, Table
+from tracker_raft.machine.swarm.zones import Zones, rotated
 from tracker_raft.machine.wide_dict import WideDict
 from tracker_raft.protocol.commands import (
     CONTENT_ID_BYTES,
@@ -55,6 +57,8 @@ _AFTER: Final = b"\x02"
 """A key suffix that sorts after all peers of a content."""
 ENDED_MAX: Final = 2_000
 """The most leases and memberships that one entry ends, which takes about 20 ms."""
+SEEDER_COST: Final = 16
+"""A look at one complete peer of a swarm takes as long as at this many leases of a zone."""
 
 
 @dataclass(slots=True)
@@ -113,6 +117,7 @@ class SwarmTable(TimedPart):
         """Number of peers of each content that has any."""
         self.hosts: dict[str, int] = {}
         """The number of leases at each host, for reads. It is neither stored nor in the digest."""
+        self._zones = Zones()
 
     def __len__(self) -> int:
         return len(self._leases)
@@ -133,9 +138,13 @@ class SwarmTable(TimedPart):
         if lease is None:
             lease = Lease(wanted.peer, wanted.address, wanted.zone, wanted.lease_ms, now_ms)
             self._leases[wanted.peer] = lease
+            self._zones.enter(lease.zone, lease.peer, lease.contents)
         else:
             self._unlist(lease)
             self._count_host(lease, -1)
+        if lease.zone != wanted.zone:
+            self._zones.leave(lease.zone, lease.peer)
+            self._zones.enter(wanted.zone, lease.peer, lease.contents)
         lease.address, lease.zone, lease.ttl_ms = wanted.address, wanted.zone, wanted.lease_ms
         lease.expires_ms = now_ms + wanted.lease_ms
         self._count_host(lease, 1)
@@ -250,6 +259,7 @@ class SwarmTable(TimedPart):
     def _forget(self, lease: Lease) -> None:
         self._unlist(lease)
         self._count_host(lease, -1)
+        self._zones.leave(lease.zone, lease.peer)
         del self._leases[lease.peer]
 
     def _count_host(self, lease: Lease, step: int) -> None:
@@ -265,7 +275,9 @@ class SwarmTable(TimedPart):
         self.memberships += 1
         self._swarms.add(_key(content, complete, lease.peer))
         self._digest.add("member", lease.peer, content, complete)
-        if complete and self.on_seeder:
+        if not complete:
+            self._zones.began(lease.zone, lease.peer, content)
+        elif self.on_seeder:
             self.on_seeder(lease.peer, content)
 
     def _remove(self, lease: Lease, content: bytes) -> None:
@@ -276,7 +288,9 @@ class SwarmTable(TimedPart):
         self._sizes[content] -= 1
         if not self._sizes[content]:
             del self._sizes[content]
-        if complete and self.on_seeder:
+        if not complete:
+            self._zones.ended(lease.zone, lease.peer, content)
+        elif self.on_seeder:
             self.on_seeder(lease.peer, content)
 
     def _promote(self, lease: Lease, content: bytes) -> None:
@@ -286,7 +300,8 @@ class SwarmTable(TimedPart):
     # -- reads ------------------------------------------------------------------------------------
 
     def peers(self, wanted: Peers) -> dict[str, Any]:
-        """Up to ``limit`` peers from ``skip`` on, wrapping around at the end."""
+        """Up to ``limit`` peers from ``skip`` on, wrapping around at the end. Those of the given
+        zone come first."""
         total = self._sizes.get(wanted.content) or 0
         if not total:
             return {"peers": [], "total": 0}
@@ -297,7 +312,35 @@ class SwarmTable(TimedPart):
         keys = [*self._swarms.islice(start, min(stop, end))]
         if stop > end:
             keys += self._swarms.islice(first, first + stop - end)
-        return {"peers": [self._record(key).to_wire() for key in keys], "total": total}
+        if not wanted.zone:
+            return {"peers": [self._record(key).to_wire() for key in keys], "total": total}
+        keys = self._zone_first(wanted, first, keys)
+        peers = [self._record(key).to_wire() for key in keys]
+        return {"peers": peers, "total": total, "zone": wanted.zone}
+
+    def _zone_first(self, wanted: Peers, first: int, page: list[bytes]) -> list[bytes]:
+        """Return the keys of a zone's complete peers, then of its fetching ones, then of others.
+
+        Other zones keep a third of the page, and a complete peer leads them. ``page`` is the answer
+        without a zone, and ``first`` the place of the swarm.
+        """
+        content, zone, skip, limit = wanted.content, wanted.zone, wanted.skip, wanted.limit
+        seeders = self._swarms.bisect_left(content + _PARTIAL) - first
+        if seeders:
+            page = [*dict.fromkeys([self._swarms[first + skip % seeders], *page])]
+        far = [key for key in page if self._leases[_parts(key)[2]].zone != zone]
+        room = limit - min(len(far), limit // 3)
+        if seeders * SEEDER_COST < self._zones.size(zone):
+            named = (_parts(key)[2] for key in self._swarms.islice(first, first + seeders))
+            near = rotated([peer for peer in named if self._leases[peer].zone == zone], skip)
+        else:
+            near = self._zones.complete(zone, content, skip)
+        complete = [*islice(near, room)]
+        fetching = self._zones.fetching(
+            zone, content, skip, room - min(len(complete), -(-room // 2))
+        )
+        keys = [_key(content, True, peer) for peer in complete[: room - len(fetching)]]
+        return [*keys, *(_key(content, False, peer) for peer in fetching), *far][:limit]
 
     def capacity_for(self, wanted: Join) -> SwarmCapacity | None:
         """Return the use and limit of each table to which this join adds a row, or None if it only
@@ -402,6 +445,7 @@ class SwarmTable(TimedPart):
         for row in rows:
             lease = Lease(*row)
             self._leases[lease.peer] = lease
+            self._zones.enter(lease.zone, lease.peer, lease.contents)
             self._list(lease)
             self._count_host(lease, 1)
 
