@@ -28,6 +28,7 @@ from bench.report import (
     training,
     transfers,
     turns,
+    zones,
 )
 from bench.report.figure import Figure, Measured
 
@@ -42,6 +43,8 @@ CASES: dict[str, Case] = {
     **{name: shape.measure for name, shape in fleet.SHAPES.items()},
     **{name: crowd.measure for name, crowd in crowds.CROWDS.items()},
     **_named(
+        zones.zones,
+        zones.zones_trunk,
         busy.names_40,
         busy.names_400,
         busy.hosts_40,

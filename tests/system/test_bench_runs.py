@@ -82,6 +82,16 @@ RUNS = [
         needs_namespaces,
     ),
     run(
+        "report --case zones --runs 1 --scale 0.01",
+        "sent between two zones for 1 MB on 16 agents, unlimited links",
+        needs_namespaces,
+    ),
+    slow(
+        "report --case zones-trunk --runs 1 --scale 0.02",
+        "1 MB on the last of 16 agents, trunk of 40 Mbit/s",
+        needs_namespaces,
+    ),
+    run(
         "report --case model-5 --runs 1 --scale 0.05",
         "a host's user time among 5",
         needs_namespaces,
