@@ -138,7 +138,7 @@ def _ends_at_close(*, has_token: bool = False) -> Callable[[_Method], _Method]:
     },
     internal="settings scope trackers host sources fetcher serve unlisted add_pages own_store "
     "open_content index locate resolve_first has is_offline read_origin publish_read "
-    "verified verify_staged verify_earlier",
+    "verified verify_staged verify_earlier default_zone",
 )
 @checked_methods
 @managed
@@ -172,7 +172,8 @@ class Peer:
             ``bind``.
         peer_id: The name of this peer in swarms. None generates one. With an identity, the peer
             appends the start of its key id, and only that key can use the name.
-        zone: A label for the location. Peers prefer peers in the same zone.
+        zone: The name of the location. One host of a zone brings each byte in, and the others get
+            it from within the zone.
         insecure: Serve other machines without authentication or encryption.
         client: A client to use instead of ``trackers`` (:mod:`peer.trackers`). The caller closes
             it.
@@ -202,7 +203,8 @@ class Peer:
     id: str
     """The name of this peer in swarms."""
     zone: str
-    """The label for this peer's location."""
+    """The name of this peer's location. If none was given, the peer of an agent follows the agent's
+    label ``zone``."""
     settings: Settings
     scope: Scope
     trackers: Trackers
@@ -1175,6 +1177,12 @@ class Peer:
     def own_store(self, store: ContentStore) -> None:
         """Make this peer the agent of ``store``. It then ignores the setting ``offline``."""
         self.host.own = store
+
+    def default_zone(self, zone: str) -> None:
+        """Put this peer in ``zone``, or in none for "", unless it was given a zone. Downloads that
+        have begun keep theirs."""
+        self.zone = self.settings.zone or zone
+        self._service.set_zone(self.zone)
 
     def _request(
         self,

@@ -93,6 +93,8 @@ agents:
   # Labels of all agents, for 'place --on': {site: berlin}
   labels: {}
   # Labels that each agent copies from its node, also later: {gpu: nvidia.com/gpu.product}
+  # With {zone: topology.kubernetes.io/zone}, one node of a zone brings each byte in, the others get
+  # it from within the zone, and copies spread over zones.
   # With any of these, the agents may read Node objects.
   nodeLabels: {}
   # The switch command, which /bin/sh runs in the agent's container. The image has Python and the

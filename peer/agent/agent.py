@@ -35,12 +35,19 @@ from peer.store.reserve_watch import watch_reserve
 from peer.trackers import Trackers
 from peer.transfer.upload.borrowers import RETURN_S
 from tracker_raft.errors import LocalError
+from tracker_raft.protocol.agents import ZONE_LABEL
 from tracker_raft.support.system.user_dirs import user_state
 
 WATCH_S: Final = 1.0
 """The interval at which the agent checks that it still has its store, socket and threads."""
 
 _log = logging.getLogger(__name__)
+
+
+def _share_zone(peer: AgentPeer, labels: Mapping[str, str]) -> dict[str, str]:
+    """Let the zone of ``peer`` and the label ``zone`` default to each other. Return all labels."""
+    peer.default_zone(labels.get(ZONE_LABEL, ""))
+    return with_zone(labels, peer.zone)
 
 
 class Agent:
@@ -88,7 +95,7 @@ class Agent:
             ends.enter_context(advertised(store.directory, socket))
             peer.listen()
             self.scope = ends.enter_context(peer.scope.child())
-            labels = with_zone(file.labels if file else labels or {}, peer.zone)
+            labels = _share_zone(peer, file.labels if file else labels or {})
             self.workers = Workers(self.paths, store.directory / LOCKS, commands, switch_limit_s)
             self.core = AgentCore(
                 self.scope,
@@ -109,7 +116,7 @@ class Agent:
                 self.scope.every("agent-signers", signers.step, first_s=signers.step(0.0))
                 relabel = signers.relabel
             if file is not None:
-                step = partial(file.step, lambda found: relabel(with_zone(found, peer.zone)))
+                step = partial(file.step, lambda found: relabel(_share_zone(peer, found)))
                 self.scope.every("agent-labels", step)
             ends.callback(Upkeep(store, self.scope).close)
             # The store measures the disk before the content is withdrawn, and an open file frees

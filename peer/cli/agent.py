@@ -195,7 +195,7 @@ def _share_or_size(text: str) -> Reserve | int:
     callback=_labels,
     metavar="KEY=VALUE",
     help="Label this host for 'place --on': gpu=h200. The label 'host' always holds the host's "
-    "name. Repeatable.",
+    "name. The label 'zone' and --zone default to each other. Repeatable.",
 )
 @click.option(
     "--labels-file",

@@ -50,7 +50,8 @@ def peer_options(function: _Function) -> _Function:
         click.option(
             "--zone",
             metavar="Z",
-            help="Name of this location. Peers in the same zone are asked first.",
+            help="Name of this location. One host of a zone brings each byte in, and the others "
+            "get it from within the zone. An agent's default is its label 'zone'.",
         ),
         click.option(
             "--up", type=RATE, metavar="RATE", help="Upload limit: 12M, 50MiB/s, 100Mbit."

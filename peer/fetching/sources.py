@@ -162,7 +162,7 @@ class Sources:
             None if is_guest else self.service.for_download(seed=request.seed, local=takes_turns)
         )
         peer = _guest_of(self.peer) if is_guest else self.peer
-        own, service, neighbours = PeerRecord(peer, "", False, self.settings.zone), None, None
+        own, service, neighbours = PeerRecord(peer, "", False, self.service.zone), None, None
         if running is not None:
             service = PartialService(
                 content,

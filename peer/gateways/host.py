@@ -70,6 +70,9 @@ class HostAgent:
     ``readers`` says who else may read that directory. The followers of the Unix group
     ``server_group`` may take part in rollouts, and must be among those readers.
 
+    The label ``zone`` and the zone of ``peer`` default to each other. If both are given, the label
+    selects the host and spreads copies, and the peer's zone steers transfers.
+
     ``mirror`` adds a mirror of the Hugging Face Hub, ``oci`` a mirror of container registries, and
     ``s3`` an S3 gateway.
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -50,6 +50,8 @@ def running_agent(
     *,
     limit_bytes: int | None = None,
     reserve: str | None = None,
+    labels: Mapping[str, str] = LABELS,
+    labels_file: Path | None = None,
     **options: Any,
 ) -> Iterator[RunningAgent]:
     """An agent of the store in ``directory``. ``trackers``: a :class:`MachineClient`, or any
@@ -60,6 +62,11 @@ def running_agent(
         owned(store.directory) as peer_id,
         listening(str(socket)) as (place, listener),
         Peer(peer_id=peer_id, **options) as peer,
-        HostAgent(store, peer, peer.trackers, listener, labels=LABELS, on_event=said.append) as one,
+        HostAgent(
+            *(store, peer, peer.trackers, listener),
+            labels=labels,
+            labels_file=labels_file,
+            on_event=said.append,
+        ) as one,
     ):
         yield RunningAgent(one, peer, store, place, said)

@@ -79,7 +79,7 @@ class Settings:
     insecure: bool = False
     """Allow listening on other than loopback addresses, without authentication."""
     zone: str = ""
-    """A label of the location. Peers prefer peers with the same label."""
+    """The name of the location. One host of a zone brings each byte in, for all of them."""
     up_bytes_s: int | None = None
     """The highest upload rate for pieces. None means no limit."""
     down_bytes_s: int | None = None

@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import islice
-from typing import Final
+from typing import Final, NamedTuple
 
 from peer.tasks import Loop, Scope, interrupted_by
 from peer.trackers import Trackers, adapted
@@ -45,6 +45,13 @@ JOINS_MAX: Final = JOINED_MAX
 _log = logging.getLogger(__name__)
 
 
+class _Place(NamedTuple):
+    """Where a peer is. A lease has one place for all its contents."""
+
+    address: str
+    zone: str
+
+
 class PeerLease:
     """The lease of ``peer``, opened by the first :meth:`join`, renewed until :meth:`close`."""
 
@@ -61,9 +68,8 @@ class PeerLease:
         self._scope = Scope() if scope is None else scope.child()
         self._trackers = adapted(trackers)
         self._peer = peer
-        self._address = self._listed_at = address
-        """The address to announce, and the address that the last join sent to the trackers."""
-        self._zone = zone
+        self._place = self._listed_at = _Place(address, zone)
+        """The place to announce, and the place that the last join sent to the trackers."""
         self._lease_s = lease_s
         self._granted_s = lease_s
         self._renewed_s = self._tried_s = self._scope.now_s()
@@ -94,7 +100,7 @@ class PeerLease:
             if complete:  # else the swarm must first forget that it was
                 self._stale.discard(content)
             loop = self._running_loop()
-            if self._unlisted or self._listed_at != self._address:
+            if self._unlisted or self._listed_at != self._place:
                 loop.wake()
 
     def join_later(self, content: bytes) -> None:
@@ -145,7 +151,14 @@ class PeerLease:
         """Announce another address for all contents, as soon as a tracker answers. Any thread may
         call it."""
         with self._lock:
-            self._address = address
+            self._place = self._place._replace(address=address)
+            if self._loop is not None:
+                self._loop.wake()
+
+    def set_zone(self, zone: str) -> None:
+        """Announce another zone, as :meth:`move` announces an address."""
+        with self._lock:
+            self._place = self._place._replace(zone=zone)
             if self._loop is not None:
                 self._loop.wake()
 
@@ -160,7 +173,7 @@ class PeerLease:
 
         Raises :class:`UnknownOperation` if the trackers do not support invitations.
         """
-        self._trackers.invite(peers, self._address, token)
+        self._trackers.invite(peers, self._place.address, token)
 
     def close(self) -> None:
         """Leave all swarms, if a tracker answers within a second."""
@@ -187,29 +200,29 @@ class PeerLease:
 
     def _join(self, contents: Sequence[bytes], complete: bool) -> Sequence[bytes]:
         """Join the swarms of the first ``contents``, at least one, and return those."""
-        asked_s, address = self._scope.now_s(), self._address
-        granted_s, count = self._join_many(contents, address, complete) or (
-            self._join_one(contents[0], address, complete),
+        asked_s, place = self._scope.now_s(), self._place
+        granted_s, count = self._join_many(contents, place, complete) or (
+            self._join_one(contents[0], place, complete),
             1,
         )
         with self._lock:
-            self._listed_at = address
+            self._listed_at = place
             if self._has_ended():  # the join took that long
                 self._lose_all()
             self._granted(granted_s, asked_s)
         return contents[:count]
 
     def _join_many(
-        self, contents: Sequence[bytes], address: str, complete: bool
+        self, contents: Sequence[bytes], place: _Place, complete: bool
     ) -> tuple[float, int] | None:
         """Return the granted time and the number of joined swarms, or None for older trackers."""
         if self._scope.now_s() < self._joins_singly_until_s:
             return None
         join = partial(
             self._trackers.join_many,
-            *(self._peer, address, contents),
+            *(self._peer, place.address, contents),
             complete=complete,
-            zone=self._zone,
+            zone=place.zone,
             lease_s=self._lease_s,
         )
         with if_supported():
@@ -221,7 +234,7 @@ class PeerLease:
         self._joins_singly_until_s = self._scope.now_s() + OLD_TRACKERS_S
         return None
 
-    def _join_one(self, content: bytes, address: str, complete: bool) -> float:
+    def _join_one(self, content: bytes, place: _Place, complete: bool) -> float:
         """Join one swarm before cluster version 8, and return the granted time.
 
         If the lease has expired, a join silently opens a new one that lacks the other contents. So
@@ -230,8 +243,9 @@ class PeerLease:
         is_old = self._scope.now_s() - self._renewed_s > min(RETRY_S, self._pause_s)
         if self._contents and is_old:
             self._renew(deadline_s=None)  # with the patience of the join
+        address, zone = place
         return self._trackers.join(
-            self._peer, address, content, complete=complete, zone=self._zone, lease_s=self._lease_s
+            self._peer, address, content, complete=complete, zone=zone, lease_s=self._lease_s
         )
 
     def _renew(self, deadline_s: float | None = CALL_DEADLINE_S) -> None:
@@ -282,10 +296,10 @@ class PeerLease:
         return 0.0 if self._unlisted or self._stale else self._pause_s
 
     def _announce_move(self) -> None:
-        """Send this peer's address to the trackers if it has changed. A lease has one address, so
-        one join moves all contents. They stay listed meanwhile."""
+        """Send this peer's address and zone to the trackers if they have changed. A lease has one
+        of each, so one join moves all contents. They stay listed meanwhile."""
         with self._lock:
-            if self._listed_at == self._address or not self._contents:
+            if self._listed_at == self._place or not self._contents:
                 return
             content, complete = next(iter(self._contents.items()))
         self._join([content], complete)

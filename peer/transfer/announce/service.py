@@ -159,6 +159,22 @@ class SharingService:
                     self._scope.every("peer-address", self._follow_address, first_s=FOLLOW_S)
             return self._running
 
+    @property
+    def zone(self) -> str:
+        """The zone that this peer announces, or ""."""
+        return self._zone
+
+    def set_zone(self, zone: str) -> None:
+        """Announce ``zone`` from now on, also for the contents that are served already."""
+        with self._lock:
+            if zone == self._zone:
+                return
+            self._zone = zone
+            if (running := self._running) is not None:
+                running.seeder.set_zone(zone)
+                if running.lease is not None:
+                    running.lease.set_zone(zone)
+
     def _follow_address(self, _now_s: float) -> float:
         assert self._running is not None
         before, problem = self._running.seeder.address, ""

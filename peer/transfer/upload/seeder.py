@@ -138,7 +138,9 @@ class Seeder:
         """A callback that gets the last runs of pieces sent to a peer, when that peer
         disconnects."""
         self._zone = zone
-        self._ended_bytes_sent = {"same": 0, "other": 0}
+        self._sent_by_zone = {"same": 0, "other": 0}
+        self._counted: dict[UploadConnection, int] = {}
+        """The bytes of each connection that those sums hold. They stay there if a zone changes."""
         self._slots = Slots(self.limits.upload_slots_max, self._tuning)
         self._brief_slots = Slots(self.limits.upload_slots_max, self._tuning)
         """The slots for small contents, which would wait seconds for one of the others."""
@@ -240,13 +242,21 @@ class Seeder:
         """The payload bytes sent to peers in this peer's zone (``same``) and elsewhere
         (``other``)."""
         with self._lock:
-            sent = dict(self._ended_bytes_sent)
             for session in self._sessions:
-                sent[self._relation(session)] += session.bytes_sent
-            return sent
+                self._count_sent(session)
+            return dict(self._sent_by_zone)
 
-    def _relation(self, session: UploadConnection) -> str:
-        return "same" if self._zone and session.zone == self._zone else "other"
+    def set_zone(self, zone: str) -> None:
+        """Count the bytes that are sent from now on as those of a peer in ``zone``."""
+        with self._lock:
+            for session in self._sessions:
+                self._count_sent(session)
+            self._zone = zone
+
+    def _count_sent(self, session: UploadConnection) -> None:
+        relation = "same" if self._zone and session.zone == self._zone else "other"
+        before, self._counted[session] = self._counted.get(session, 0), session.bytes_sent
+        self._sent_by_zone[relation] += self._counted[session] - before
 
     @property
     def connections(self) -> int:
@@ -518,7 +528,8 @@ class Seeder:
     def _forget(self, session: UploadConnection) -> None:
         with self._lock:
             if self._sessions.pop(session, None) is not None:
-                self._ended_bytes_sent[self._relation(session)] += session.bytes_sent
+                self._count_sent(session)
+                del self._counted[session]
             if (place := self._places.pop(session, None)) is not None:
                 self._admission.leave(place)
             self._dismissed.pop(session, None)
