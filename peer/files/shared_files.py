@@ -16,11 +16,12 @@ from peer.content.pieces import Span
 from peer.files.hash_cache import stamps_of
 from peer.files.open_files import OpenFiles, fill
 from peer.files.scan import Scanned
-from tracker_raft.errors import Busy, Damaged, LocalError
+from tracker_raft.errors import Busy, Damaged, LocalError, P2PError
 from tracker_raft.support.system.descriptors import SHORT
 
 RENEWALS_MAX = 3
 """The most times in a row that a file is hashed again while its time stamps keep changing."""
+MOVED_S = 0.05
 
 _log = logging.getLogger(__name__)
 
@@ -180,7 +181,7 @@ class SharedFiles:
         """Close idle descriptors, which would keep the space of removed files."""
         self._open_files.forget(lambda key: key[0] is self)
 
-    def _damage(self, file: int, error: Exception) -> Damaged:
+    def _damage(self, file: int, error: Exception) -> P2PError:
         """Log ``error``, and return the error to send for a changed file. Other peers get the name
         of the file in the content, not its path on this machine."""
         _log.info("not served: %s", error)  # the file monitor notifies the caller that shared it
@@ -194,4 +195,8 @@ class SharedFiles:
 
 class MovingFiles(SharedFiles):
     """A complete content whose owner is about to move its files, and then serves them from the new
-    place. Reads are checked as usual, but the file monitor does not take the move for damage."""
+    place. Reads are checked as usual, but the file monitor does not take the move for damage.
+    Neither do other peers, which would never ask this one again."""
+
+    def _damage(self, file: int, error: Exception) -> P2PError:
+        return Busy("it is moving these files", retry_after_s=MOVED_S)

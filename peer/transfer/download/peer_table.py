@@ -127,12 +127,15 @@ class PeerTable(KnownPeers[DownloadConnection]):
         return has_changed
 
     def _is_alive(self, entry: Entry, now_s: float) -> bool:
-        """Return whether nothing says yet that a peer is gone or out of reach."""
+        """Return whether nothing says yet that a peer is gone or out of reach. One that has
+        answered before may lose one connection."""
         if self.useless(entry):
             return False
         if entry.is_busy or any(one.greeted for one in entry.connections):
             return True
-        return not entry.failures and (_is_accepted(entry) or not self._is_overdue(entry, now_s))
+        if entry.failures > entry.answered:
+            return False
+        return _is_accepted(entry) or not self._is_overdue(entry, now_s)
 
     @property
     def may_be_importer(self) -> bool:

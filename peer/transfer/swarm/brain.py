@@ -377,10 +377,13 @@ class Swarm:
             left = self.missing().minus(self._withheld)
             parts = (left.within(run.first, run.end) for run in self._preferred)
             awaited = next((part[0][0] for part in parts if part), None)
-            left = left if rank else left.overlap(self._near_pieces())
+            far = [one for one in self._peers.values() if one.is_far]
+            if not rank:
+                runs = (request.run for one in far for request in one.outstanding)
+                coming = Ranges(*((run.first, run.end) for run in runs))
+                left = left.overlap(self._near_pieces()).minus(coming)
             left_bytes = self._size(left)
             if crossing.mode is Mode.LOOKING:
-                far = (one for one in self._peers.values() if one.is_far)
                 offered_bytes = max((self._size(left, one) for one in far), default=0)
         seen = Situation(rank, patience_s, near_bytes, left_bytes, offered_bytes, awaited)
         crossing.update(seen, now_s)

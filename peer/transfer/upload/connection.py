@@ -424,7 +424,7 @@ class UploadConnection:
 
     def _answer_have(self, number: int, have: Have) -> None:
         announcements, content = self._host.announcements, have.content
-        self.zone = have.zone or self.zone
+        self.zone = have.zone if have.address else self.zone
         here = announcements.here(content, self if have.follow else None)
         result: dict[str, object] = {}
         if have.address:
