@@ -93,6 +93,8 @@ BUSY_STALLS = 20
 ever."""
 ZONE_PART = 1 / 4
 """The most of its stall time-out that a download waits for its zone before it dials far peers."""
+HAND_OVER_PART = 1 / 2
+"""An importer that does not seed serves its zone for at most this part of its own time longer."""
 TINY_PIECES = 1 / 32
 """A content up to this part of a piece is smaller than the messages that would keep it in a
 zone."""
@@ -354,6 +356,8 @@ class Download:
                 self._source.check(store)
             store.finish(self._verifying, self._options.confirm)
             seconds = time.monotonic() - started_s
+            until_s = started_s + (1 + HAND_OVER_PART) * seconds
+            self._service.hand_over(min(until_s, self._options.until_s or math.inf), self._cancel)
             if self._neighbours is not None:
                 self._neighbours.linger()
         finally:

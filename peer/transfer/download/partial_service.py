@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+import math
 import threading
 from collections.abc import Callable, Sequence
 
 from peer.content.ranges import Ranges
 from peer.files.store import PieceFiles
-from peer.tasks import Scope, interrupted_by
+from peer.tasks import Cancel, Scope, interrupted_by
 from peer.transfer.delta.sending import DeltaSender
 from peer.transfer.download.interfaces import Announcer, PieceServer
 from peer.transfer.download.inviting import Inviter
@@ -16,10 +17,14 @@ from peer.transfer.download.pool import PeerPool
 from peer.transfer.protocol.channel import Channel
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.support.system import real_time as time
 
 ANNOUNCING_S = 2.0
 """The longest that an ending download waits for an announcement in progress, which could otherwise
 list the peer again. A slower announcement hangs in a call, and is interrupted there."""
+OWED_LOOK_S, OWED_LAST_S, OWED_PAUSE_S = 0.02, 0.25, 1.0
+"""An importer looks this often at what it owes its zone. It gives the last runs the second time to
+arrive, and leaves if nothing is requested for the third."""
 
 
 class PartialService:
@@ -129,6 +134,20 @@ class PartialService:
         """Ask peers that do not answer to connect here, one request to the trackers at a time."""
         if self._inviter is not None and self._inviter.is_free and (peers := unreached()):
             self._inviter.ask(peers)
+
+    def hand_over(self, until_s: float, cancel: Cancel) -> None:
+        """Keep serving a complete download until its zone has the pieces that it has imported.
+        Otherwise they would cross again once this peer has left."""
+        if self._seeder is None or self._seed:
+            return
+        before, changed_s = 0, -math.inf
+        while (owed := self._seeder.owed(self._content)) is not None:
+            now_s = time.monotonic()
+            if owed != before:
+                before, changed_s = owed, now_s
+            ends_s = min(until_s, changed_s + (OWED_PAUSE_S if owed else OWED_LAST_S))
+            if now_s >= ends_s or cancel.wait(OWED_LOOK_S):
+                return
 
     def end(self, store: PieceFiles | None, *, failed: bool) -> None:
         """Keep serving the completed content if ``seed`` was set, and otherwise leave the swarm."""

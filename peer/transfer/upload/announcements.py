@@ -240,6 +240,14 @@ class Announcements:
             if (copies := self._first_copies.get(content)) is not None:
                 copies.sent(run.first, run.count, is_far=is_far)
 
+    def owed(self, content: bytes, zone: str) -> int | None:
+        """Return how many imported pieces no peer of ``zone`` has got, or None if none of them
+        fetches from here."""
+        with self._lock:
+            copies, asking = self._first_copies.get(content), self._asking.get(content, {})
+            is_asked = any(record.zone == zone for record in asking.values())
+            return copies.owed if copies is not None and is_asked else None
+
     def unsent_runs(self, content: bytes, listener: Listener) -> list[Run]:
         """Remove and return the unannounced pieces that ``listener`` lacks, as many as fit one
         frame."""

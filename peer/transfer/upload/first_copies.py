@@ -54,6 +54,11 @@ class FirstCopies:
         self._next = (found[0] // self._block + 1) * self._block
         return found[0]
 
+    @property
+    def owed(self) -> int:
+        """The number of imported pieces that nobody in the zone has got yet."""
+        return self._unsent.count if self._is_for_zone else 0
+
     def gained(self, first: int, count: int) -> None:
         """Record that these pieces have just arrived here."""
         self._unsent.add(first, first + count)

@@ -186,6 +186,11 @@ class Seeder:
         says that they are new in this peer's zone."""
         self.announcements.gained(content, first, count, is_import)
 
+    def owed(self, content: bytes) -> int | None:
+        """Return how many imported pieces this peer's zone has not got from it, or None if nobody
+        there waits for them."""
+        return self.announcements.owed(content, self._zone) if self._zone else None
+
     def remove(self, content: bytes) -> None:
         """Stop serving a content, and disconnect the peers that wait for its new pieces."""
         for listener in self.announcements.remove(content):
