@@ -4,14 +4,16 @@ import random
 
 import pytest
 
+from peer.content.pieces import PieceMap
 from peer.content.ranges import Ranges
 from peer.limits import PeerLimits
-from peer.transfer.download.peer_table import FEW_PEERS, Outlook, PeerTable
+from peer.transfer.download.peer_table import Outlook, PeerTable
 from peer.transfer.download.pool import PeerPool, Target
 from peer.transfer.swarm.brain import Swarm
 from peer.transfer.swarm.budget import ANSWER_S, CONNECT_S, HANDSHAKES_MIN
 from peer.transfer.swarm.lending import Loan, LoanState
 from peer.transfer.swarm.peer_selection import UcbSelection, layered
+from peer.transfer.swarm.places import FEW_PEERS
 from tracker_raft.protocol.commands import PeerRecord
 
 
@@ -27,8 +29,8 @@ class Dialled:
 class Table(PeerTable):
     """It knows the complete peers ``seeder0`` to ``seeder2``, and twenty that are fetching."""
 
-    def __init__(self):
-        chance, own = random.Random(1), PeerRecord("me", "10.0.0.1:1", False)
+    def __init__(self, zone=""):
+        chance, own = random.Random(1), PeerRecord("me", "10.0.0.1:1", False, zone)
         self.swarm, self.pool = Swarm(chance), PeerPool(PeerLimits())
         super().__init__(own, self.swarm, layered(UcbSelection(chance)), 16, chance, self.pool)
         self.add(PeerRecord(f"seeder{n}", f"10.0.1.{n}:1", True) for n in range(3))
@@ -37,9 +39,10 @@ class Table(PeerTable):
     def greet(self, peer, has=None):
         self[peer].connections.add(connection := Dialled(LoanState.LENT))
         connection.greeted = True
-        self.swarm.connected(peer, has)
+        self.swarm.connected(peer, has, is_far=self.is_far(self[peer]))
 
     def chosen(self, wanted, now_s=0.0):
+        self.watch_zone(0, now_s)
         return [one.peer for one in self.choose(self.usable(now_s)[0], wanted, now_s)]
 
 
@@ -122,10 +125,30 @@ def lag(table, seconds):
         table.swarm.lagged(seconds)
 
 
+def ask(table, *peers):
+    """Let these peers have requests for a second."""
+    table.swarm.described(PieceMap([2**30], 2**19))
+    for peer in peers:
+        table.swarm.connected(peer)
+        table.swarm.next(peer, 0.0)
+    table.chosen(16, -1.0)
+    table.chosen(16, 0.0)
+
+
+def test_a_host_with_late_timers_keeps_the_peers_that_deliver(table):
+    for peer in (peers := [f"other{number}" for number in range(14)]):
+        table.greet(peer)
+    lag(table, 1.0)
+    assert table.surplus(0.0) == [], "nothing is known of them yet"
+    ask(table, *peers)
+    assert table.surplus(0.0) == [] and len(table.chosen(16)) == 2
+
+
 def test_a_host_keeps_few_peers_and_a_complete_one_while_it_is_short_of_cpu_time(table):
     table.greet("seeder0")
     for number in range(11):
         table.greet(f"other{number}", Ranges())
+    ask(table, "seeder0")
     lag(table, 1.0)
     assert [one.peer[:5] for one in table.surplus(0.0)] == ["other"] * (12 - FEW_PEERS)
     assert table.chosen(16) == [] and table.has_all_places
@@ -138,6 +161,7 @@ def test_the_fastest_peers_and_invited_ones_stay(table):
         table.greet(f"other{number}", Ranges())
         table[f"other{number}"].rate_bytes_s = number
     next(iter(table["other0"].connections)).was_invited = True
+    ask(table, "other15")
     lag(table, 1.0)
     dropped = {one.peer for one in table.surplus(0.0)}
     assert len(dropped) == 15 - FEW_PEERS and dropped.isdisjoint({"other0", "other14", "other15"})
@@ -147,6 +171,8 @@ def test_all_peers_stay_if_no_complete_one_is_left(table):
     for number in range(11):
         table.greet(f"other{number}", Ranges())
         table[f"seeder{number % 3}"].failures = table[f"seeder{number % 3}"].answered = 1
+    ask(table, "other0")
+    table.swarm.lost("other0")
     lag(table, 1.0)
     assert table.surplus(0.0) == []
 
@@ -157,3 +183,55 @@ def test_silent_peers_do_not_multiply_the_dials_of_a_starved_host(table):
     lag(table, 2.0)
     table.pool.budget.delayed(2.0, 60.0)
     assert len(table.chosen(16, 60.0)) == HANDSHAKES_MIN
+
+
+def in_zone(*peers):
+    """A table in a zone whose hosts fetch in this order. One that is called ``whole`` is done."""
+    table = Table("a")
+    table.add(PeerRecord(one, f"10.0.3.{n}:1", one == "whole", "a") for n, one in enumerate(peers))
+    return table
+
+
+def test_a_host_behind_others_dials_the_importer_and_no_far_peer():
+    table = in_zone("first", "second", "me", "last")
+    assert table.chosen(16) == ["first"] and not table.may_be_importer
+    table.greet("first", Ranges())
+    assert sorted(table.chosen(16)) == ["last", "second"]
+    assert table.waits_for_zone and table.outlook(0.0) is Outlook.SOURCE
+
+
+def test_the_importer_dials_a_far_seeder_and_keeps_places_for_its_zone():
+    table = in_zone("me", *(f"near{number}" for number in range(20)))
+    far, near = table.chosen(16)
+    assert far.startswith("seeder") and table.may_be_importer
+    table.greet(far)
+    table.greet(near, Ranges())
+    assert sum(peer.startswith("near") for peer in table.chosen(16)) == 7
+    assert len(table.chosen(16)) == 14
+
+
+@pytest.mark.parametrize("ahead", ["first", "whole"])
+def test_a_host_imports_once_those_before_it_prove_out_of_reach(ahead):
+    table = in_zone(ahead, "me")
+    table[ahead].connections.add(Dialled())
+    assert table.chosen(16, 0.1) == []
+    assert table.chosen(16, 0.3)[0].startswith("seeder")
+
+
+def test_one_broken_connection_or_a_full_importer_makes_no_second_importer():
+    table = in_zone("first", "me")
+    table["first"].answered, table["first"].failures = True, 1
+    assert table.chosen(16) == ["first"]
+    table["first"].failures, table["first"].is_busy = 5, True
+    assert table.chosen(16) == ["first"]
+    table["first"].is_busy = False
+    assert table.chosen(16)[0].startswith("seeder")
+
+
+def test_far_peers_go_when_the_zone_has_a_complete_peer():
+    table = in_zone("me")
+    table.greet(*table.chosen(16))
+    assert table.surplus(0.0) == []
+    table.add([PeerRecord("whole", "10.0.3.9:1", True, "a")])
+    assert table.chosen(16) == ["whole"]
+    assert [one.peer[:6] for one in table.surplus(0.0)] == ["seeder"]

@@ -18,7 +18,7 @@ from peer.support import throttle
 from peer.support.throttle import Throttle, TokenBucket
 from peer.transfer.announce.trackers import PeerFinder
 from peer.transfer.swarm.known_peers import KNOWN_PEERS_MAX, KnownPeers
-from peer.transfer.swarm.peer_selection import Candidate, NearFirst, UcbSelection
+from peer.transfer.swarm.peer_selection import Candidate
 from peer.transfer.swarm.rates import Rate, run_bytes
 from peer.transfer.upload.slots import Slots
 from tracker_raft.protocol.commands import PeerRecord
@@ -89,17 +89,6 @@ def test_bounded() -> None:
 
 def some(count: int, **what: object) -> list[Candidate]:
     return [Candidate(f"p{number:02}", **what) for number in range(count)]  # type: ignore[arg-type]
-
-
-def test_near_peers_first_and_a_few_far_ones() -> None:
-    """Broken if traffic leaves the zone without need, or a zone lives in a world of its own."""
-    selection = NearFirst(UcbSelection(random.Random(1)), far_min=2)
-    near, far = some(10, near=True), [Candidate(f"far{n}", near=False) for n in range(10)]
-    chosen = selection.choose([*near, *far], 6)
-    assert sum(peer.startswith("far") for peer in chosen) == 2
-    held = [Candidate("far8", True, near=False), Candidate("far9", True, near=False)]
-    assert not any(peer.startswith("far") for peer in selection.choose([*near, *far[:8], *held], 6))
-    assert len(selection.choose([*near[:1], *far], 6)) == 6, "places are not left empty"
 
 
 def test_zones_make_peers_near() -> None:

@@ -49,3 +49,13 @@ def test_a_proposal_that_was_not_followed_comes_again():
     assert copies.propose_next() == 0
     copies.sent(1, 2)
     assert copies.propose_next() == 0
+
+
+def test_an_importer_proposes_to_its_zone_what_it_has_brought_in():
+    copies = FirstCopies(100, is_empty=True)
+    assert copies.propose_next() is None
+    copies.gained(40, 2)
+    copies.sent(40, 2, is_far=True)
+    assert (copies.propose_next(is_far=True), copies.propose_next(), copies.owed) == (None, 40, 2)
+    copies.sent(40, 2)
+    assert (copies.propose_next(), copies.owed) == (None, 0)

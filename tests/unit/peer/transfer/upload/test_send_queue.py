@@ -136,3 +136,15 @@ def test_only_a_few_runs_whose_patience_has_ended_fit_beside_the_others():
         else:
             sending.append(number)
     assert sending == [2, 3, 4, 5]
+
+
+def test_the_own_zone_goes_first_and_other_zones_do_not_starve():
+    turns, order = SendQueue(), []
+    assert turns.ask("one", 0.0) and turns.ask("two", 0.0)
+    for name in "far1", "far2", *map(str, range(20)):
+        turns.ask(name, 0.0, is_far=name.startswith("far"))
+    turns.leave("one")
+    while (name := turns.next(0.0)) is not None:
+        order.append(name)
+        turns.leave(name)
+    assert [order.index("far1"), order.index("far2")] == [8, 17] and len(order) == 22

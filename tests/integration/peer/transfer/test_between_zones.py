@@ -1,0 +1,147 @@
+"""Peers with zones, over real connections. Their waits for the zone never end, unless a test says
+so."""
+
+import random
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from dataclasses import replace
+
+import pytest
+from machine_client import MachineClient
+from peer_limits import be_patient
+from waiting import LIMIT_S, wait_until
+
+from peer import Peer, PeerLimits
+from peer.transfer.download import downloader
+from peer.transfer.download.connection import DownloadConnection
+from peer.transfer.swarm import budget
+from tracker_raft.protocol.commands import Peers
+
+pytestmark = pytest.mark.full
+
+SIZE = 6 * 2**19
+
+
+class OlderTrackers(MachineClient):
+    def call(self, operation, **options):
+        is_peers = isinstance(operation, Peers)
+        return super().call(replace(operation, zone="") if is_peers else operation, **options)
+
+
+class OlderSubclass(MachineClient):
+    def peers(self, content, *, limit=50, skip=0, level=None, deadline_s=None):
+        return super().peers(content, limit=limit, skip=skip, level=level, deadline_s=deadline_s)
+
+
+class Fleet:
+    """A publisher without a zone, from which nothing arrives until ``go`` is set."""
+
+    def __init__(self, folder, ends, monkeypatch):
+        self.folder, self.ends, self.trackers = folder, ends, MachineClient()
+        self.go, self.downloads = threading.Event(), []
+        self.threads = ends.enter_context(ThreadPoolExecutor(8))
+        receive = DownloadConnection._receive_run
+
+        def held(connection):
+            assert connection.is_same_zone or self.go.wait(LIMIT_S)
+            receive(connection)
+
+        monkeypatch.setattr(DownloadConnection, "_receive_run", held)
+
+    def peer(self, zone):
+        limits = PeerLimits(stall_timeout_s=4 * LIMIT_S)
+        peer = Peer(client=self.trackers, zone=zone, agent=False, limits=limits)
+        return self.ends.enter_context(peer)
+
+    def publish(self, **sizes):
+        (source := self.folder / "source").mkdir()
+        for name, size in sizes.items():
+            (source / name).write_bytes(random.Random(name).randbytes(size))
+        self.publisher = self.peer("")
+        self.content = self.publisher.share(source, "m").content
+
+    def begin(self, zone, **options):
+        """Begin a fetch, and return once it has a connection."""
+        started, to = [], self.folder / f"copy{len(self.downloads)}"
+        options = {"seed": True, "on_start": started.append} | options
+        job = self.threads.submit(self.peer(zone).fetch, "m", to, **options)
+        wait_until(
+            lambda: started and (started[0].store or started[0].swarm._peers), "it is connected"
+        )
+        self.downloads += started
+        return job
+
+    def finish(self, *jobs):
+        """Return how many bytes each fetch has taken from outside its zone."""
+        self.go.set()
+        for job in jobs:
+            files = [*job.result(LIMIT_S).path.iterdir()]
+            assert files and all(
+                one.read_bytes() == (self.folder / "source" / one.name).read_bytes()
+                for one in files
+            )
+        # Without the manifest, which is far smaller than a piece.
+        return [one.counts().other_bytes // 2**16 * 2**16 for one in self.downloads]
+
+
+@pytest.fixture
+def fleet(tmp_path, monkeypatch):
+    be_patient(monkeypatch.setattr)
+    monkeypatch.setattr(budget.Budget, "patience_s", lambda *_, **__: LIMIT_S)
+    monkeypatch.setattr(budget.Budget, "handshakes_max", lambda *_: budget.HANDSHAKES_MAX)
+    with ExitStack() as ends:
+        fleet = Fleet(tmp_path, ends, monkeypatch)
+        ends.callback(fleet.go.set)
+        yield fleet
+
+
+@pytest.mark.parametrize("size", [2**17, SIZE])
+def test_the_first_host_of_each_zone_brings_the_version_in(fleet, size):
+    fleet.publish(model=size)
+    jobs = [fleet.begin(zone) for zone in "abab"]
+    assert fleet.finish(*jobs) == [size, size, 0, 0]
+    assert fleet.finish(fleet.begin("a"))[-1] == 0, "a new host takes all from its neighbours"
+
+
+def test_fetches_with_the_same_patterns_share_an_importer(fleet):
+    fleet.publish(one=SIZE, two=SIZE // 2)
+    patterns = ["one"], ["two"], ["one"]
+    jobs = [fleet.begin("a", include=one, seed=False) for one in patterns]
+    wait_until(lambda: [one.swarm.crossing.rank for one in fleet.downloads] == [0, 0, 1], "ranks")
+    assert fleet.finish(*jobs)[1] == SIZE // 2
+
+
+def test_the_next_host_takes_over_from_an_importer_that_ends(fleet):
+    fleet.publish(model=SIZE)
+    first, *others = (fleet.begin("a") for _ in range(3))
+    fleet.downloads[0].cancel()
+    fleet.go.set()
+    assert first.exception(LIMIT_S).code == "cancelled"
+    assert fleet.finish(*others)[1] > 0
+
+
+def test_a_fetch_outlasts_an_importer_that_sends_nothing(fleet, monkeypatch):
+    fleet.publish(model=SIZE)
+    first = fleet.begin("a")
+    monkeypatch.setattr(downloader, "ZONE_PART", 0.001)
+    second = fleet.begin("a")
+    wait_until(lambda: fleet.downloads[1].swarm.asked_peers, "it asks the publisher")
+    assert fleet.finish(first, second)[1] > 0
+
+
+def test_an_importer_that_does_not_seed_passes_its_pieces_on(fleet, monkeypatch):
+    for name in "OWED_LAST_S", "OWED_PAUSE_S":
+        monkeypatch.setattr(f"peer.transfer.download.partial_service.{name}", LIMIT_S)
+    monkeypatch.setattr(downloader, "HAND_OVER_PART", 10**6)
+    fleet.publish(model=SIZE)
+    jobs = [fleet.begin("a", seed=False) for _ in range(2)]
+    assert fleet.finish(*jobs) == [SIZE, 0]
+
+
+@pytest.mark.parametrize("kind", [OlderTrackers, OlderSubclass])
+def test_zones_work_with_trackers_that_know_no_order(fleet, kind):
+    fleet.trackers = kind()
+    fleet.publish(model=SIZE)
+    assert sum(fleet.finish(*[fleet.begin("a") for _ in range(3)])) >= SIZE
+    assert fleet.finish(fleet.begin("a"))[-1] == 0
