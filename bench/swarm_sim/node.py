@@ -33,7 +33,7 @@ from peer.transfer.swarm.known_peers import FRUITLESS_MAX, KnownPeer, KnownPeers
 from peer.transfer.swarm.need import Need
 from peer.transfer.swarm.peer_selection import Candidate, PeerSelection, layered
 from peer.transfer.swarm.picker import block_pieces
-from peer.transfer.upload.first_copies import FirstCopies
+from peer.transfer.upload.first_copies import FirstCopies, Proposals
 from peer.transfer.upload.seeder import CONNECT_AGAIN_S
 from peer.transfer.upload.slots import Slots
 from tracker_raft.protocol.commands import PeerRecord
@@ -93,7 +93,7 @@ class Node:
         self.here = Ranges((0, world.pieces.count)) if complete else Ranges()
         self.mask = (1 << world.pieces.count) - 1 if complete else 0
         """The same as a number: what one has and another lacks is one operation."""
-        self.slots = Slots(world.limits.upload_slots_max)
+        self.slots = {is_far: Slots(world.limits.upload_slots_max) for is_far in (False, True)}
         self.line: Line[Node] = Line(world, self._give_turn)
         self.followers: dict[Pipe[Node], None] = {}
         """Who fetches from here."""
@@ -101,12 +101,11 @@ class Node:
         """Not told yet."""
         self.told_s = 0.0
         self.zone = world.zone_of(self)
-        self.copies = FirstCopies(
-            world.pieces.count,
-            self.random.random(),
-            block_pieces(world.pieces),
-            is_empty=bool(self.zone) and not complete,
+        self.proposals = Proposals(
+            world.pieces.count, self.random.random(), block_pieces(world.pieces)
         )
+        if complete:
+            self.proposals.completed()
         self.sent_bytes = self.near_bytes = self.crossed_bytes = 0
         """Sent; received from its zone; received from other racks."""
         self.began_s = 0.0
@@ -261,7 +260,9 @@ class Node:
             source.followers[pipe] = None
             is_far = self.table.is_far(self.table[source.name])
             if source.complete:
-                brain.connected(source.name, start_at=source.copies.propose(), is_far=is_far)
+                source.proposals.completed()
+                start_at = copies.propose() if (copies := self._copies_at(source)) else None
+                brain.connected(source.name, start_at=start_at, is_far=is_far)
             else:
                 brain.connected(source.name, source.here.copy(), is_far=is_far)
             self._introduce(source)
@@ -360,8 +361,10 @@ class Node:
         if not self._has_slot(pipe, brain):
             return
         run, is_far = pipe.queue[0][0], self._is_far_for(pipe.source)
-        if pipe.source.line.ask(pipe, self.world.pieces.bytes_of(run.first, run.count), is_far):
-            pipe.source.copies.sent(run.first, run.count, is_far=is_far)
+        size, is_held = self.world.pieces.bytes_of(run.first, run.count), pipe.source.feeds_zone
+        if pipe.source.line.ask(pipe, size, is_far and is_held):
+            if copies := self._copies_at(pipe.source):
+                copies.sent(run.first, run.count)
             if brain.in_crowd:
                 brain.proposed(pipe.source.name, self._proposal_of(pipe.source))
             pipe.began_s = self.world.now_s
@@ -373,20 +376,26 @@ class Node:
         pipe.queue.clear()
         self.wake()
 
+    @property
+    def feeds_zone(self) -> bool:
+        return self.complete or self.proposals.imports
+
     def _is_far_for(self, source: Node) -> bool:
         return bool(source.zone) and source.zone != self.zone
 
+    def _copies_at(self, source: Node) -> FirstCopies | None:
+        return source.proposals.to(is_far=self._is_far_for(source))
+
     def _proposal_of(self, source: Node) -> int | None:
-        if not (source.complete or source.zone):
-            return None
-        return source.copies.propose_next(is_far=self._is_far_for(source))
+        copies = self._copies_at(source)
+        return None if copies is None else copies.propose_next()
 
     def _has_slot(self, pipe: Pipe[Node], brain: Swarm) -> bool:
         """Whether the source has a slot for us; if not, it is asked again when it said."""
         source, now_s = pipe.source, self.world.now_s
         if len(source.followers) <= self.world.limits.upload_slots_max:
             return True
-        wait_s = source.slots.take(pipe, now_s)
+        wait_s = source.slots[self._is_far_for(source)].take(pipe, now_s)
         if wait_s <= 0:
             return True
         source.line.leave(pipe)
@@ -503,7 +512,7 @@ class Node:
         self.pipes.pop(pipe, None)
         self.idle.pop(pipe, None)
         pipe.source.followers.pop(pipe, None)
-        pipe.source.slots.leave(pipe)
+        pipe.source.slots[self._is_far_for(pipe.source)].leave(pipe)
         pipe.source.line.leave(pipe)
 
     def _measure(self, pipe: Pipe[Node]) -> None:
@@ -516,8 +525,8 @@ class Node:
 
     def _tell(self, piece: int) -> None:
         """The first new piece is announced at once, the next ones together."""
-        if self.brain is not None and self.brain.is_importing:
-            self.copies.gained(piece, 1)
+        if self.zone and self.brain is not None:
+            self.proposals.gained(piece, 1, is_import=self.brain.crossing.imports)
         if not self.gained:
             now_s = self.world.now_s
             self.told_s = max(

@@ -454,7 +454,7 @@ class Download:
 
     def gained(self, first: int, count: int, *, holds: bool = False) -> None:
         if not holds:
-            self._service.gained(first, count, self.swarm.is_importing)
+            self._service.gained(first, count, self.swarm.crossing.imports)
         with self.changed:
             if holds:
                 self._held.hold(Run(first, count), time.monotonic())
@@ -467,7 +467,7 @@ class Download:
         with self.changed:
             runs = self._held.take(time.monotonic(), ended)
         for run in runs:
-            self._service.gained(run.first, run.count, self.swarm.is_importing)
+            self._service.gained(run.first, run.count, self.swarm.crossing.imports)
 
     @property
     def pieces_max(self) -> int:

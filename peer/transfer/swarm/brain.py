@@ -703,11 +703,6 @@ class Swarm:
         return self._free.count
 
     @property
-    def is_importing(self) -> bool:
-        """Whether the download brings pieces into its zone. Any thread may read it."""
-        return self._far_peers > 0 and self.crossing.imports
-
-    @property
     def asked_peers(self) -> int:
         """The number of peers with outstanding requests."""
         return sum(bool(state.outstanding) for state in self._peers.values())

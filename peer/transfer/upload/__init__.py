@@ -11,6 +11,7 @@ connections give an owner no larger share.
 * :mod:`.access` decides which contents a peer may get.
 * :mod:`.slots` hands out the slots.
 * :mod:`.send_queue` decides who sends next, and :mod:`.uplink` how many send at a time.
+  :mod:`.own_zone` lets the seeder's own zone go first.
 * :mod:`.first_copies` proposes pieces that no peer has received yet.
 * :mod:`.announcements` announces new pieces, and introduces peers to each other.
 * :mod:`.borrowers` remembers which contents peers are downloading.

@@ -24,7 +24,7 @@ from peer.files.shared_files import Content
 from peer.transfer.protocol.messages import EXCHANGED_MAX
 from peer.transfer.swarm.picker import block_pieces
 from peer.transfer.swarm.zone_order import NO_SELECTION
-from peer.transfer.upload.first_copies import FirstCopies
+from peer.transfer.upload.first_copies import FirstCopies, Proposals
 from tracker_raft.errors import NotFound
 from tracker_raft.protocol.commands import PeerRecord
 
@@ -87,7 +87,7 @@ class Announcements:
         self._lock = threading.Lock()
         self._served: dict[bytes, _Served] = {}
         self._asking: dict[bytes, dict[Listener, PeerRecord]] = {}
-        self._first_copies: OrderedDict[bytes, FirstCopies] = OrderedDict()
+        self._proposals: OrderedDict[bytes, Proposals] = OrderedDict()
         self._begin = random.random()
         self._on_behind, self._is_behind = on_behind, False
 
@@ -119,10 +119,12 @@ class Announcements:
                 }
                 self._fell_behind()
 
-    def gained(self, content: bytes, first: int, count: int, is_import: bool = False) -> None:
+    def gained(self, content: bytes, first: int, count: int, is_import: bool | None = None) -> None:
         """Serve these pieces as well. A piece that arrived twice is announced once, because a
-        listener bans a peer that announces more pieces than the content has. Imported pieces are
-        proposed to the own zone."""
+        listener bans a peer that announces more pieces than the content has.
+
+        ``is_import`` is None without a zone (:meth:`Proposals.gained`).
+        """
         with self._lock:
             served = self._served.get(content)
             if served is None or served.here is None:
@@ -132,9 +134,10 @@ class Announcements:
             for unsent in served.unsent.values():
                 for start, end in new:
                     unsent.add(start, end)
-            if is_import and served.content is not None:
+            if is_import is not None and served.content is not None:
+                proposals = self._proposals_of(served.content)
                 for start, end in new:
-                    self._copies_of(served.content, is_empty=True).gained(start, end - start)
+                    proposals.gained(start, end - start, is_import=is_import)
             if new and served.unsent:
                 self._fell_behind()
 
@@ -208,45 +211,56 @@ class Announcements:
         count = shared.manifest.pieces.count
         return Ranges(*((piece, piece + 1) for piece in range(count) if shared.has(piece, 1)))
 
-    def start(self, content: Content) -> int | None:
+    def start(self, content: Content, *, is_far: bool = False) -> int | None:
         """Propose a piece at which a new peer should begin, apart from the others. Return None if
-        the content is incomplete."""
+        the content is incomplete. ``is_far`` says that the peer is outside this one's zone."""
         if not content.complete:
             return None
         with self._lock:
-            return self._copies_of(content).propose()
+            self._proposals_of(content).completed()
+            copies = self._copies(content.id, is_far)
+            return None if copies is None else copies.propose()
 
-    def _copies_of(self, content: Content, *, is_empty: bool = False) -> FirstCopies:
-        copies = self._first_copies.get(content.id)
-        if copies is None:
+    def _proposals_of(self, content: Content) -> Proposals:
+        proposals = self._proposals.get(content.id)
+        if proposals is None:
             pieces = content.manifest.pieces
-            copies = FirstCopies(pieces.count, self._begin, block_pieces(pieces), is_empty=is_empty)
-            self._first_copies[content.id] = copies
-        self._first_copies.move_to_end(content.id)
-        if len(self._first_copies) > FIRST_COPIES_MAX:
-            self._first_copies.popitem(last=False)
-        return copies
+            proposals = Proposals(pieces.count, self._begin, block_pieces(pieces))
+            self._proposals[content.id] = proposals
+        self._proposals.move_to_end(content.id)
+        if len(self._proposals) > FIRST_COPIES_MAX:
+            self._proposals.popitem(last=False)
+        return proposals
+
+    def _copies(self, content: bytes, is_far: bool) -> FirstCopies | None:
+        proposals = self._proposals.get(content)
+        return None if proposals is None else proposals.to(is_far=is_far)
 
     def next_start(self, content: bytes, *, is_far: bool = False) -> int | None:
         """Propose the piece at which one of many peers should continue, or return None if any will
-        do. ``is_far`` says that the peer is outside this one's zone."""
+        do."""
         with self._lock:
-            copies = self._first_copies.get(content)
-            return None if copies is None else copies.propose_next(is_far=is_far)
+            copies = self._copies(content, is_far)
+            return None if copies is None else copies.propose_next()
 
     def sent(self, content: bytes, run: Run, *, is_far: bool = False) -> None:
         """Record that these pieces are being sent to a peer, so that others are proposed next."""
         with self._lock:
-            if (copies := self._first_copies.get(content)) is not None:
-                copies.sent(run.first, run.count, is_far=is_far)
+            if (copies := self._copies(content, is_far)) is not None:
+                copies.sent(run.first, run.count)
+
+    def feeds_zone(self, content: Content) -> bool:
+        """Return whether this peer's zone depends on it for ``content``."""
+        proposals = self._proposals.get(content.id)
+        return content.complete or (proposals is not None and proposals.imports)
 
     def owed(self, content: bytes, zone: str) -> int | None:
         """Return how many imported pieces no peer of ``zone`` has got, or None if none of them
         fetches from here."""
         with self._lock:
-            copies, asking = self._first_copies.get(content), self._asking.get(content, {})
+            proposals, asking = self._proposals.get(content), self._asking.get(content, {})
             is_asked = any(record.zone == zone for record in asking.values())
-            return copies.owed if copies is not None and is_asked else None
+            return proposals.owed if proposals is not None and is_asked else None
 
     def unsent_runs(self, content: bytes, listener: Listener) -> list[Run]:
         """Remove and return the unannounced pieces that ``listener`` lacks, as many as fit one

@@ -126,6 +126,10 @@ class UploadConnection:
         self.in_crowd = False
         """Whether the peer's last request for pieces asked to be notified of its turn, instead of
         waiting."""
+        self.content = b""
+        """The content that the peer has asked for last."""
+        self.yields = False
+        """Whether the peer is in another zone, and this one's needs that content from here."""
         self.is_brief = False
         """Whether the peer's last request for pieces was for a whole, small content."""
         self.bytes_sent = 0
@@ -361,7 +365,7 @@ class UploadConnection:
         self._buffer, self._base = memoryview(bytearray(0)), None
         self.sent_last.clear()  # a peer that got a wrong piece disconnects instead
         self._host.released(self)
-        self.in_crowd = self.is_brief = False
+        self.in_crowd = self.is_brief = self.yields = False
         self.released_s = time.monotonic()
 
     def _resume(self) -> None:
@@ -430,7 +434,8 @@ class UploadConnection:
         if have.address:
             result["others"] = messages.encode_exchange(self._meet(have))
         if here is None:
-            result.update(complete=True, start=announcements.start(announcements.find(content)))
+            start = announcements.start(announcements.find(content), is_far=self._host.is_far(self))
+            result.update(complete=True, start=start)
             self._reply(number, result)
             return
         bitmap = here.to_bitmap(announcements.find(content).manifest.pieces.count) if here else b""
@@ -505,7 +510,7 @@ class UploadConnection:
     # -- pieces -----------------------------------------------------------------------------------
 
     def _borrowed(self, content: bytes) -> Content:
-        found = self._host.announcements.find(content)
+        found, self.content = self._host.announcements.find(content), content
         self._host.borrowers.asked(self, content, time.monotonic())
         return found
 
@@ -529,6 +534,7 @@ class UploadConnection:
             self._host.end_turn(self)
             raise
         self.in_crowd, is_far = request.queue, self._host.is_far(self)
+        self.yields = is_far and self._host.announcements.feeds_zone(content)
         if request.queue and not self._host.may_send(self, total):
             for waiting in (number, *self._requests_behind(content.id)):
                 self._reply(waiting, {"bytes": 0, "queued": True})
@@ -538,7 +544,7 @@ class UploadConnection:
             finally:
                 self._is_queued = False
             if (start := self._host.announcements.next_start(content.id, is_far=is_far)) is None:
-                start = self._host.announcements.start(content)
+                start = self._host.announcements.start(content, is_far=is_far)
             with self._sending:
                 self._send_unsent()
                 self._send_announcements()

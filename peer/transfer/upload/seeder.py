@@ -144,6 +144,8 @@ class Seeder:
         self._slots = Slots(self.limits.upload_slots_max, self._tuning)
         self._brief_slots = Slots(self.limits.upload_slots_max, self._tuning)
         """The slots for small contents, which would wait seconds for one of the others."""
+        self._far_slots = Slots(self.limits.upload_slots_max, self._tuning)
+        """The slots for other zones, so that neither they nor the own zone can take all."""
         self._full_until_s = 0.0
         """The time until which a newcomer would probably be refused after its handshake."""
         self._dismissed: dict[UploadConnection, None] = {}
@@ -184,7 +186,7 @@ class Seeder:
     def gained(self, content: bytes, first: int, count: int, is_import: bool = False) -> None:
         """Serve these pieces of an added content as well, and announce them soon. ``is_import``
         says that they are new in this peer's zone."""
-        self.announcements.gained(content, first, count, is_import)
+        self.announcements.gained(content, first, count, is_import if self._zone else None)
 
     def owed(self, content: bytes) -> int | None:
         """Return how many imported pieces this peer's zone has not got from it, or None if nobody
@@ -282,7 +284,8 @@ class Seeder:
     def slot(self, upload: UploadConnection) -> None:
         """Take an upload slot for the connection, or raise :class:`Busy` if it has to wait."""
         with self._lock:
-            slots = self._brief_slots if upload.is_brief else self._slots
+            slots = self._far_slots if self.is_far(upload) else self._slots
+            slots = self._brief_slots if upload.is_brief else slots
             retry_s = slots.take(upload, time.monotonic(), _share_of(upload))
         if retry_s:
             raise Busy(
@@ -334,7 +337,8 @@ class Seeder:
                 size=size,
                 patience_s=patience_s,
                 is_brief=upload.is_brief,
-                is_far=self.is_far(upload),
+                is_far=upload.yields,
+                content=upload.content,
             )
 
     def wait_turn(self, upload: UploadConnection) -> None:
@@ -427,6 +431,7 @@ class Seeder:
         with self._lock:
             self._slots.leave(upload)
             self._brief_slots.leave(upload)
+            self._far_slots.leave(upload)
         self.end_turn(upload)
         self.announcements.forget(upload)
         self.borrowers.left(upload, time.monotonic())

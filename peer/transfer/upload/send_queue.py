@@ -8,8 +8,7 @@ Rules, each tested in ``tests/unit/peer/transfer/upload/test_send_queue.py``:
 
 * Connections that wait go in their order of arrival. But every other turn goes to a *brief* one, if
   one waits: it needs only this run, so large transfers must not hold it up.
-* The seeder's own zone goes first: *far* connections get one turn after :data:`NEAR_TURNS` others.
-  They can also fetch from the seeder's neighbours, whereas those would have to take a piece back.
+* The seeder's own zone goes first (:mod:`peer.transfer.upload.own_zone`).
 * While all runs go to one peer, none waits: its connections share the link with nobody.
 * A connection that waited keeps its turn until it has sent a run.
 * Of those that wait, an owner with fewer runs under way goes first. So many connections give it no
@@ -30,10 +29,10 @@ from collections.abc import Collection
 from typing import Generic, NamedTuple, TypeVar
 
 from peer.limits import DEFAULT_TUNING, Tuning
+from peer.transfer.upload.own_zone import OwnZone
 from peer.transfer.upload.uplink import SENDING_MIN, Uplink
 
 EXTRA_RUNS_MAX = 4
-NEAR_TURNS = 8
 FORGET_S = 10.0
 """The idle time after which the seeder measures its uplink anew, because the next receivers may
 differ."""
@@ -48,6 +47,7 @@ class _Request(NamedTuple):
     until_s: float
     is_brief: bool
     is_far: bool
+    content: bytes
 
 
 class _Clocks(NamedTuple):
@@ -67,7 +67,8 @@ class SendQueue(Generic[Holder]):
         self._sending_max = tuning.turns_max
         self._sending_s = tuning.turn_s
         self._uplink = Uplink()
-        self._was_brief, self._near_turns = False, 0
+        self._was_brief = False
+        self._own_zone = OwnZone()
         self._now = _Clocks(real_s=0.0, share_s=0.0)
         self._requests: dict[Holder, _Request] = {}
         """The request of each connection that is sending or waiting."""
@@ -88,6 +89,7 @@ class SendQueue(Generic[Holder]):
         patience_s: float = math.inf,
         is_brief: bool = False,
         is_far: bool = False,
+        content: bytes = b"",
     ) -> bool:
         """Return whether ``holder`` may send ``size`` bytes now. If not, it waits for :meth:`next`.
 
@@ -98,11 +100,12 @@ class SendQueue(Generic[Holder]):
         if not self._sending and now_s - self._now.real_s > FORGET_S:
             self._uplink = Uplink()
         self._advance(now_s)
-        self._requests[holder] = _Request(owner, peer, size, now_s + patience_s, is_brief, is_far)
+        until_s = now_s + patience_s
+        self._requests[holder] = _Request(owner, peer, size, until_s, is_brief, is_far, content)
         has_turn = holder in self._sending or self.is_alone(holder)
-        if has_turn or (not self.waiting and self._room(owner, self._counted())):
-            self.waiting.pop(holder, None)
-            self._sending[holder] = self._now
+        is_next = not has_turn and not self._due(self.waiting) and self._due([holder])
+        if has_turn or (is_next and self._room(owner, self._counted())):
+            self._begin(holder)
             return True
         self.waiting[holder] = owner
         return False
@@ -117,20 +120,37 @@ class SendQueue(Generic[Holder]):
         if now_s < self._requests[holder].until_s:
             busy = self._counted()
             brief = [one for one in self.waiting if self._requests[one].is_brief]
-            line = self._by_zone() if self._was_brief or not brief else brief
+            line = (self._due(self.waiting) or brief) if self._was_brief or not brief else brief
+            if not line:
+                return None
             holder = min(line, key=lambda one: busy[self.waiting[one]])  # the first one
             if not self._room(self.waiting[holder], busy) and not self.is_alone(holder):
                 return None
-        del self.waiting[holder]
         self._was_brief = self._requests[holder].is_brief
-        self._near_turns = 0 if self._requests[holder].is_far else self._near_turns + 1
-        self._sending[holder] = self._now
+        self._begin(holder)
         return holder
 
-    def _by_zone(self) -> Collection[Holder]:
-        """Return the waiting connections of which one gets the next turn."""
-        is_far = self._near_turns >= NEAR_TURNS
-        return [one for one in self.waiting if self._requests[one].is_far is is_far] or self.waiting
+    def _begin(self, holder: Holder) -> None:
+        self.waiting.pop(holder, None)
+        self._sending[holder] = self._now
+        if (request := self._requests[holder]).is_far:
+            self._own_zone.far_began(request.content)
+
+    def _due(self, holders: Collection[Holder]) -> Collection[Holder]:
+        """Return those of these connections that need not wait for the seeder's own zone."""
+        requests = self._requests
+        if not any(requests[one].is_far for one in holders):
+            return holders
+        timely = (one for one in self._sending if self._late_in_s(one) > 0.0)
+        near = (requests[one] for one in (*self.waiting, *timely) if not requests[one].is_far)
+        asked = {request.content for request in near}
+
+        def is_held_back(request: _Request) -> bool:
+            return request.is_far and self._own_zone.holds_back(
+                request.content, self._now.real_s, is_near_asking=request.content in asked
+            )
+
+        return [one for one in holders if not is_held_back(requests[one])]
 
     def sent(self, holder: Holder, size: int, now_s: float) -> None:
         """Measure the uplink by a run of ``size`` bytes that has left this host. :meth:`leave`
@@ -140,6 +160,8 @@ class SendQueue(Generic[Holder]):
             self._uplink.measured(
                 size, seconds=now_s - began.real_s, share_s=self._now.share_s - began.share_s
             )
+            if not (request := self._requests[holder]).is_far:
+                self._own_zone.ended(request.content, began.real_s, now_s)
 
     def leave(self, holder: Holder) -> None:
         """Remove a connection that has sent its run or has disconnected."""
@@ -150,7 +172,7 @@ class SendQueue(Generic[Holder]):
     def wait_s(self, now_s: float) -> float:
         """Return the time until another connection may send, if no run ends before."""
         self._advance(now_s)
-        left_s = map(self._late_in_s, self._sending)
+        left_s = *map(self._late_in_s, self._sending), self._own_zone.wait_s(now_s) or 0.0
         free_s = min((one for one in left_s if one > 0.0), default=0.0)
         until_s = min((self._requests[one].until_s for one in self.waiting), default=math.inf)
         return min(free_s, max(until_s - now_s, 0.0)) + 0.001

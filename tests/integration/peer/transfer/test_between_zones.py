@@ -118,7 +118,7 @@ def test_the_next_host_takes_over_from_an_importer_that_ends(fleet):
     fleet.downloads[0].cancel()
     fleet.go.set()
     assert first.exception(LIMIT_S).code == "cancelled"
-    assert fleet.finish(*others)[1] > 0
+    assert sum(fleet.finish(*others)[1:]) > 0
 
 
 def test_a_fetch_outlasts_an_importer_that_sends_nothing(fleet, monkeypatch):

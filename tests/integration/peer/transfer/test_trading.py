@@ -277,7 +277,7 @@ def test_what_is_read_is_fetched_first(world: World, monkeypatch: pytest.MonkeyP
     announcements = world.seeders["seeder"].announcements
     sent = announcements.sent
 
-    def hold_the_others(content: bytes, run: Run) -> None:
+    def hold_the_others(content: bytes, run: Run, **side) -> None:
         """What is requested behind one of them on its connection does not come either."""
         if not 150 <= run.first < 160:
             wait_until(lambda: seen, "the preferred pieces have come")

@@ -34,14 +34,14 @@ def test_a_thin_trunk_carries_one_copy_in_little_more_than_its_time():
     assert outcome.last_s <= 1.15 * scenario.size / outcome.uplinks[0]
 
 
-@pytest.mark.parametrize(("racks", "most"), [(13, 1.05), (3, 1.25)])
-def test_zones_cost_little_time_where_only_the_hosts_links_count(racks, most):
+@pytest.mark.parametrize(("racks", "more_s"), [(13, 0.03), (3, 0.25)])
+def test_zones_cost_little_time_where_only_the_hosts_links_count(racks, more_s):
     scenario = ZONES.but(racks=racks, pieces=128)
-    assert simulate(scenario, 1).last_s <= most * simulate(scenario.but(zones=False), 1).last_s
+    assert simulate(scenario, 1).last_s <= more_s + simulate(scenario.but(zones=False), 1).last_s
 
 
 def test_no_zone_starves_while_others_fill_the_slots_of_the_seeder():
-    outcome = simulate(scenario := ZONES.but(peers=50, racks=25, pieces=16, seeder=THIN), 1)
+    outcome = simulate(scenario := ZONES.but(peers=44, racks=22, pieces=32, seeder=THIN), 1)
     assert outcome.last_s <= 1.5 * scenario.size / THIN.up_bytes_s
 
 
@@ -51,7 +51,7 @@ def test_a_sick_importer_costs_seconds(fault):
     sick = []
 
     def strike(_):
-        (node,) = (one for one in world.fetchers if one.rack and one.brain.is_importing)
+        (node,) = (one for one in world.fetchers if one.rack and one.brain.crossing.imports)
         sick.append(node)
         if fault == "dead":
             world._break_off(node)

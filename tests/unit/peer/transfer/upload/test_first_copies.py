@@ -5,7 +5,9 @@ from __future__ import annotations
 
 import itertools
 
-from peer.transfer.upload.first_copies import FirstCopies
+import pytest
+
+from peer.transfer.upload.first_copies import FirstCopies, Proposals
 
 
 def test_every_piece_is_proposed_before_any_is_sent_twice() -> None:
@@ -51,11 +53,14 @@ def test_a_proposal_that_was_not_followed_comes_again():
     assert copies.propose_next() == 0
 
 
-def test_an_importer_proposes_to_its_zone_what_it_has_brought_in():
-    copies = FirstCopies(100, is_empty=True)
-    assert copies.propose_next() is None
-    copies.gained(40, 2)
-    copies.sent(40, 2, is_far=True)
-    assert (copies.propose_next(is_far=True), copies.propose_next(), copies.owed) == (None, 40, 2)
+@pytest.mark.parametrize("is_import", [True, False])
+def test_a_fetching_peer_proposes_its_new_pieces_to_the_other_side(is_import):
+    proposals = Proposals(100)
+    proposals.gained(40, 2, is_import=is_import)
+    copies = proposals.to(is_far=not is_import)
+    assert copies.propose_next() == 40 and proposals.to(is_far=is_import) is None
+    assert proposals.owed == (2 if is_import else None)
     copies.sent(40, 2)
-    assert (copies.propose_next(), copies.owed) == (None, 0)
+    proposals.completed()
+    assert proposals.to(is_far=not is_import).propose_next() is None
+    assert proposals.to(is_far=is_import).unsent == 100, "for these it is a seeder like any other"

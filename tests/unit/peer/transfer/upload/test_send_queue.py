@@ -139,12 +139,31 @@ def test_only_a_few_runs_whose_patience_has_ended_fit_beside_the_others():
 
 
 def test_the_own_zone_goes_first_and_other_zones_do_not_starve():
-    turns, order = SendQueue(), []
-    assert turns.ask("one", 0.0) and turns.ask("two", 0.0)
-    for name in "far1", "far2", *map(str, range(20)):
-        turns.ask(name, 0.0, is_far=name.startswith("far"))
-    turns.leave("one")
-    while (name := turns.next(0.0)) is not None:
+    turns, order = SendQueue(), ["near"]
+    assert turns.ask("near", 0.0) and not turns.ask("far", 0.0, is_far=True)
+    for step in range(1, 12):
+        turns.sent(order[-1], 1, step / 10)
+        turns.leave(order[-1])
+        if (name := turns.next(step / 10 + 0.005)) is None:
+            name = "near"
+            assert turns.ask(name, step / 10 + 0.005)
         order.append(name)
-        turns.leave(name)
-    assert [order.index("far1"), order.index("far2")] == [8, 17] and len(order) == 22
+    assert order == [*8 * ["near"], "far", *3 * ["near"]]
+
+
+def test_other_zones_wait_only_for_a_moment_and_only_for_the_same_content():
+    turns = SendQueue()
+    assert turns.ask("near", 0.0, content=b"x")
+    assert turns.ask("other", 0.0, is_far=True, content=b"y")
+    turns.leave("other")
+    assert not turns.ask("far", 0.0, is_far=True, content=b"x")
+    turns.sent("near", 1, 0.1)
+    turns.leave("near")
+    assert turns.next(0.1) is None and turns.wait_s(0.1) < 0.025
+    assert turns.next(0.1 + turns.wait_s(0.1)) == "far"
+
+
+def test_a_slow_neighbour_does_not_hold_other_zones_back():
+    turns = SendQueue()
+    assert turns.ask("slow", 0.0) and not turns.ask("far", 0.0, is_far=True)
+    assert turns.next(0.51) == "far"
