@@ -155,9 +155,6 @@ class Node:
         before = len(self.known_peers)
         if self.table.lacks_peers or not brain.sources(world.now_s)[0]:
             self.table.add(self.finder())
-        if not self.joined and self.table.may_be_importer:
-            world.join(self)
-            self.table.add(self.finder())
         self.connect()
         if len(self.known_peers) == before or self.here:
             self.ask_interval_s *= 2
@@ -209,6 +206,11 @@ class Node:
 
     def _watch_zone(self) -> None:
         now_s = self.world.now_s
+        if self.table.may_be_importer(now_s):
+            if not self.joined:
+                self.world.join(self)
+            self.table.add(self.finder())
+            self.table.order.has_tried = True
         under_way = (one for one in self.pipes if one.active and one.source.zone == self.zone)
         near_bytes = self.near_bytes + sum(map(self.world.received, under_way))
         if self.table.watch_zone(near_bytes, now_s):

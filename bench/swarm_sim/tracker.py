@@ -28,6 +28,7 @@ class Found:
     peers: Sequence[PeerRecord]
     total: int
     zone: str
+    only_peer: str
 
 
 class Tracker:
@@ -50,7 +51,8 @@ class Tracker:
         self._count("peers")
         self._expire()
         answer = self._table.peers(Peers(content, limit, skip, zone=zone))
-        return Found([self._record(wire) for wire in answer["peers"]], answer["total"], zone)
+        records = [self._record(wire) for wire in answer["peers"]]
+        return Found(records, answer["total"], zone, answer.get("only_peer", ""))
 
     def join(self, peer: str, *, complete: bool, zone: str) -> None:
         self._count("join")

@@ -405,7 +405,8 @@ class Reader:
     def _from_peers(self, wanted: _Wanted, cancel: Cancel) -> FileSource:
         content, request = wanted.content, wanted.request
         kind = content, request.stall_timeout_s, request.offline
-        shared = self._downloads.join(kind, wanted.path, partial(self._download, content, request))
+        start = partial(self._download, content, request, wanted.eager and not wanted.path)
+        shared = self._downloads.join(kind, wanted.path, start)
         leave = partial(self._downloads.leave, shared, linger=wanted.linger)
         with ExitStack() as ends:
             ends.callback(leave)
@@ -421,10 +422,11 @@ class Reader:
         return source
 
     def _download(
-        self, content: bytes, request: FetchRequest, to: Path, demand: Demand
+        self, content: bytes, request: FetchRequest, is_whole: bool, to: Path, demand: Demand
     ) -> Download:
         """Build an on-demand download of ``content``. It outlasts the request that begins it, so it
         has neither that request's deadline nor its cancellation token."""
+        demand.is_whole = is_whole
         record = request.record if isinstance(request, ResolvedRequest) else None
         if not isinstance(request, ResolvedRequest) and not request.offline:
             self._check_right(content)

@@ -480,6 +480,8 @@ class PeerPage(AsJson):
     total: int
     zone: str = ""
     """The zone whose peers come first. It is empty unless the tracker has sorted them so."""
+    only_peer: str = ""
+    """The id of that zone's peer, if it has only one in all swarms."""
 
     def __iter__(self) -> Iterator[PeerRecord]:
         return iter(self.peers)

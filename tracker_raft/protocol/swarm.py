@@ -141,7 +141,8 @@ class Peers(Operation):
     (:mod:`tracker_raft.identity.tickets`).
 
     The peers of ``zone`` come before all others, its partial ones in the order of their joins. The
-    reply then repeats ``zone``, which trackers before 0.9.0 ignore.
+    reply then repeats ``zone``, which trackers before 0.9.0 ignore. Its ``only_peer`` names the
+    zone's peer if there is only one.
     """
 
     content: bytes

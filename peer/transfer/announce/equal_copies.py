@@ -7,7 +7,7 @@ from contextlib import AbstractContextManager, suppress
 
 from peer.content.pieces import Span
 from peer.files.shared_files import Content, SharedFiles
-from tracker_raft.errors import Damaged
+from tracker_raft.errors import Busy, Damaged
 
 
 class EqualCopies(SharedFiles):
@@ -21,7 +21,7 @@ class EqualCopies(SharedFiles):
 
     def _intact(self, file: int) -> SharedFiles:
         for copy in self._copies[:-1]:
-            with suppress(Damaged):
+            with suppress(Damaged, Busy):  # busy: that copy is moving
                 copy.check(file)
                 return copy
         self._copies[-1].check(file)

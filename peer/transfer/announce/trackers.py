@@ -10,7 +10,7 @@ from peer.trackers import Trackers, lists_by_zone
 from peer.transfer.protocol.replies import checked_peers
 from tracker_raft.errors import NotFound
 from tracker_raft.identity.tickets import Tickets
-from tracker_raft.protocol.commands import Level, PeerRecord
+from tracker_raft.protocol.commands import PeerRecord
 
 MAY_READ_S = 2.0
 SKIP_MAX = 2**31
@@ -61,7 +61,7 @@ class PeerFinder:
     def __call__(self) -> Iterable[PeerRecord]:
         ask, zone = self._trackers.peers, self._own.zone if self._own else ""
         if by_zone := zone and lists_by_zone(self._trackers):
-            ask = partial(ask, zone=zone, level=Level.SESSION)  # to see this peer's own join
+            ask = partial(ask, zone=zone)
         found = ask(
             self._content, limit=self.PEERS_MAX, skip=self._skip, deadline_s=self._deadline_s
         )
@@ -71,11 +71,13 @@ class PeerFinder:
             named = {self._own.peer: self._own} if self._own.address else {}
             named |= {record.peer: record for record in records}
             records = [named[peer] for peer in sorted(named)]
+        elif records and self._own and zone and found.only_peer == self._own.peer:
+            records = [self._own, *records]  # nobody can join before it
         if not records or self._tickets is None or self._tickets.of(self._content):
             return records
         own = [
             record for record in records if record.peer.endswith(self._tickets.holder.peer_suffix)
         ]
-        if not own or own == [self._own]:
+        if all(record == self._own for record in own):
             raise NotFound("gave no ticket: no name that you may read has this content")
         return own

@@ -41,6 +41,8 @@ class Demand:
 
     encoded = b""
     is_reading = False
+    is_whole = False
+    """Whether the first reader asks for the whole content, as a fetch would."""
 
     def __init__(self) -> None:
         self.waiting = 0

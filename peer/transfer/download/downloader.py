@@ -258,7 +258,7 @@ class Download:
         self._neighbours, self._progress, self._source = neighbours, progress, source
         selection, places = layered(selection or UcbSelection(chance)), limits.fetch_peers_max
         self._peers = PeerTable(own, self.swarm, selection, places, chance, self.pool, neighbours)
-        is_alone = isinstance(source, Demand) or options.only_manifest
+        is_alone = (isinstance(source, Demand) and not source.is_whole) or options.only_manifest
         is_tiny = trackers.pieces <= TINY_PIECES
         self._peers.order.selection = (
             NO_SELECTION if is_alone or is_tiny else selection_of(options.include)
@@ -676,12 +676,11 @@ class Download:
         )
         if self._peers.is_idle or self._works_here():
             self.swarm.crossing.rested(now_s)
-        if not self._peers.is_idle and not self._search.finds_place:
+        if not self._peers.is_idle:
             self._connections.connect(now_s)
         self._service.invite(partial(self._peers.unreached, now_s))
         self._search.wake()  # a neighbour ends without a notification
-        is_held_back = self._search.is_held_back or self._search.finds_place
-        outlook = Outlook.BUSY if is_held_back else self._peers.outlook(now_s)
+        outlook = Outlook.BUSY if self._search.is_held_back else self._peers.outlook(now_s)
         is_hopeful = outlook is not Outlook.NOTHING or not self._search.has_asked
         self.expects_data = is_hopeful or self._works_here()
         self.changed.wait(tick_s := self._tick_s())

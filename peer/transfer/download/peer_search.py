@@ -65,9 +65,6 @@ class PeerSearch:
         """Whether the first request for peers has ended."""
         self.is_held_back = False
         """Whether the first request for peers waits for those of other downloads."""
-        self.finds_place = False
-        """Whether the download must not dial yet, because another host of its zone may be ahead."""
-        self._has_place = False
         self._retries = 0
         self._repeat_at_s: float | None = None
         """The time that the budget has reserved for the next request."""
@@ -101,7 +98,9 @@ class PeerSearch:
             wants_network = self._peers.wants_network
         if wants_network and not task.stopped:
             self._take_turn()
-        if self.finds_place:
+        with task.changed:
+            wants_place = self._peers.wants_place = self._peers.may_be_importer(self._scope.now_s())
+        if wants_place and not task.stopped:
             self._find_place()
         with task.changed:
             task.changed.notify_all()
@@ -152,10 +151,7 @@ class PeerSearch:
             self.trouble, self.has_asked = trouble, True
             if not trouble:
                 self.asked_at_s = started_s
-            has_new = self._peers.add(records)
-            if not self._has_place and not self._service.is_announced:
-                self.finds_place = self._peers.may_be_importer
-            return has_new and not self._connections.payload_bytes
+            return self._peers.add(records) and not self._connections.payload_bytes
 
     def _find_place(self) -> None:
         """Join the swarm, and learn who has joined before. Trackers without a leader cost one
@@ -165,14 +161,14 @@ class PeerSearch:
             with interrupted_by(self._scope.cancel):
                 self._service.announce()
 
-        self._has_place = True
         try:
-            if self._peers.relies_on_zone:
+            if self._service.can_be_reached:
                 patience_s = self._task.pool.budget.patience_s(self._scope.now_s())
                 wait([self._scope.spawn("fetch-announce", join, abandon=True)], patience_s)
                 self._ask(self._scope.now_s())
         finally:
-            self.finds_place = False
+            with self._task.changed:
+                self._peers.order.has_tried, self._peers.wants_place = True, False
 
     def _find(self) -> list[PeerRecord]:
         try:
@@ -193,7 +189,7 @@ class PeerSearch:
             self._peers.relies_on_zone = holder is None
 
     def _has_work(self, now_s: float) -> bool:
-        if self._can_announce() and now_s >= self._announce_at_s:
+        if self._peers.wants_place or (self._can_announce() and now_s >= self._announce_at_s):
             return True
         neighbours = self._neighbours
         return not self._peers.uses_network and neighbours is not None and neighbours.left_alone

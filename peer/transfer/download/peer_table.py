@@ -20,7 +20,7 @@ from peer.transfer.swarm.known_peers import KnownPeer, KnownPeers
 from peer.transfer.swarm.peer_selection import Candidate, PeerSelection
 from peer.transfer.swarm.places import FEW_PEERS, Load, Places, split
 from peer.transfer.swarm.reach import Dials
-from peer.transfer.swarm.zone_order import NO_SELECTION, ZoneOrder
+from peer.transfer.swarm.zone_order import ZoneOrder
 from tracker_raft.protocol.commands import INVITED_MAX, PeerRecord
 
 DIALLED_MAX = 64
@@ -76,6 +76,8 @@ class PeerTable(KnownPeers[DownloadConnection]):
         self.relies_on_zone = True
         """Whether to wait for the zone. A fetch that takes from another process of this machine
         leaves that to it."""
+        self.wants_place = False
+        """What :meth:`may_be_importer` gave in the last pass. The download does not import yet."""
         self._leads: list[str] = []
         """The near peers that bring the content into the zone."""
         self._near_peers = 0
@@ -115,16 +117,23 @@ class PeerTable(KnownPeers[DownloadConnection]):
         Return whether idle connections should ask again what to do."""
         if not self._zone:
             return False
-        alive = {one.peer for one in self if not self.is_far(one) and self._is_alive(one, now_s)}
-        earlier = self.order.earlier(alive.__contains__)
-        has_complete = any(self[peer].record.complete for peer in alive)
-        rank = len(earlier) + has_complete if self.relies_on_zone else 0
+        alive, earlier, rank = self._rank(now_s)
+        self.wants_place = self.may_be_importer(now_s)
         patience_s = self._pool.budget.patience_s(now_s)
-        has_changed = self._swarm.watch_zone(rank, near_bytes, patience_s, now_s)
-        is_late = self._swarm.crossing.wants_far
+        has_changed = self._swarm.watch_zone(
+            rank or self.wants_place, near_bytes, patience_s, now_s
+        )
+        is_late, has_complete = self._swarm.crossing.wants_far, rank > len(earlier)
         self._leads = earlier if is_late else earlier[: 0 if has_complete else 1]
         self._near_peers = len(alive)
         return has_changed
+
+    def _rank(self, now_s: float) -> tuple[set[str], list[str], int]:
+        """Return the live near peers, those of them that fetch before this one, and its rank."""
+        alive = {one.peer for one in self._side(False) if self._is_alive(one, now_s)}
+        earlier = self.order.earlier(alive.__contains__)
+        has_complete = any(self[peer].record.complete for peer in alive)
+        return alive, earlier, len(earlier) + has_complete if self.relies_on_zone else 0
 
     def _is_alive(self, entry: Entry, now_s: float) -> bool:
         """Return whether nothing says yet that a peer is gone or out of reach. One that has
@@ -137,13 +146,11 @@ class PeerTable(KnownPeers[DownloadConnection]):
             return False
         return _is_accepted(entry) or not self._is_overdue(entry, now_s)
 
-    @property
-    def may_be_importer(self) -> bool:
-        """Whether the trackers have named peers, but none of the own zone that comes first."""
-        if not (self._zone and self.relies_on_zone) or self.order.selection == NO_SELECTION:
+    def may_be_importer(self, now_s: float) -> bool:
+        """Return whether the download knows nobody before it, but has not joined to make sure."""
+        if not (self._zone and self.relies_on_zone and self.order.needs_join):
             return False
-        has_complete = any(one.record.complete and not self.is_far(one) for one in self)
-        return len(self) > 0 and not has_complete and not self.order.earlier(lambda _: True)
+        return any(map(self.is_far, self)) and not self._rank(now_s)[2]
 
     @property
     def imports(self) -> bool:
@@ -357,6 +364,8 @@ class PeerTable(KnownPeers[DownloadConnection]):
             if any(
                 connection.greeted or connection.was_invited for connection in entry.connections
             ):
+                continue
+            if self.is_far(entry) and not self._swarm.crossing.wants_far:
                 continue
             # A peer that accepts connections is not behind a router, and is invited only once its
             # handshake has failed.

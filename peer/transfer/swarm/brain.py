@@ -377,6 +377,8 @@ class Swarm:
             left = self.missing().minus(self._withheld)
             parts = (left.within(run.first, run.end) for run in self._preferred)
             awaited = next((part[0][0] for part in parts if part), None)
+            if left and rank and self._preferred:  # a reader will want the withheld pieces next
+                left = self.missing()
             far = [one for one in self._peers.values() if one.is_far]
             if not rank:
                 runs = (request.run for one in far for request in one.outstanding)

@@ -12,7 +12,8 @@ Rules, each tested under its name (``tests/unit/peer/transfer/swarm/test_crossin
   something for it for half as long again. A higher rank waits longer, so one host crosses.
 * **pauses are learned**: a zone whose pieces come in bursts may be silent for longer.
 * **a slow zone**: the first ranks try far peers if the zone needs long for what those have. A trial
-  has one request at a time and few bytes. After a trial in vain, the next one comes later.
+  has one request at a time and few bytes. After a trial in vain, the next one comes twice as late,
+  unless the zone becomes much slower.
 * **crossing must pay**: it goes on while far peers are :data:`FASTER` times as fast as the zone.
 * **crossing has a term**: then the zone gets another chance. Each term is longer than the last.
 * **a reader comes first**: once a reader has waited while other pieces came, its pieces may cross.
@@ -25,13 +26,12 @@ from enum import Enum, auto
 from typing import Final, NamedTuple
 
 FASTER: Final = 3.0
-SPARES: Final = 3
+SPARES: Final = 8
 """The highest rank that tries far peers while the zone delivers."""
 SLOW: Final = 2.0
 """A zone is measured for this many patiences. It is slow if it needs longer for the rest."""
-TRIAL_PART: Final = 1 / 200
+TRIAL_PART: Final = 1 / 400
 """A trial requests this part of the missing bytes, or one run."""
-TRIALS_APART_MAX: Final = 8
 TERM, TERM_GROWTH = 4.0, 4.0
 PAUSE_HALF_LIFE_S: Final = 30.0
 READER_PIECES: Final = 16
@@ -80,7 +80,8 @@ class Crossing:
         self._offered_since_s: float | None = None
         self._measurements, self._trials_apart, self._term = 0, 1, TERM
         self._trial_bytes = self._asked_bytes = self._far_bytes = 0
-        self._pays = False
+        self._has_asked = self._pays = False
+        self._seen_s = 0.0
         self._awaited: tuple[int | None, float, int] = None, 0.0, 0
 
     @property
@@ -98,12 +99,15 @@ class Crossing:
         zone. That peer has ``offered_bytes`` of what is missing."""
         if self.mode is not Mode.CROSSING or not self._is_worth(offered_bytes):
             return False
-        has_bytes = not self._asked_bytes or self._asked_bytes < self._trial_bytes
+        has_bytes = not self._far_bytes or self._asked_bytes < self._trial_bytes
         return self._pays or (has_bytes and not far_requests)
 
     def asked(self, size: int, now_s: float) -> None:
-        """Record a request that :meth:`takes` has allowed."""
-        if not self._asked_bytes:
+        """Record a request that :meth:`takes` has allowed. Its peer may answer without a piece."""
+        if not self._far_bytes:
+            self._asked_bytes = 0
+        if not self._has_asked:
+            self._has_asked = True
             self._since = now_s, self._near_bytes
         self._asked_bytes += size
 
@@ -116,8 +120,12 @@ class Crossing:
 
     def rested(self, now_s: float) -> None:
         """Record that the download did not wait for its zone, such as while it hashed files."""
-        if self.mode is not Mode.CROSSING:
-            self.mode, self._since, self._heard_s = Mode.HOME, None, now_s
+        passed_s, self._seen_s = now_s - self._seen_s, now_s
+        if self.mode is Mode.LOOKING and not self._zone_bytes_s:
+            self.mode, self._since = Mode.HOME, None
+        if self._since is not None:
+            self._since = min(self._since[0] + passed_s, now_s), self._since[1]
+        self._heard_s = now_s
 
     def update(self, seen: Situation, now_s: float) -> None:
         """Take in the observations of one pass."""
@@ -125,6 +133,7 @@ class Crossing:
         has_heard, self._near_bytes = seen.near_bytes > self._near_bytes, seen.near_bytes
         if self._heard_s is None or not seen.left_bytes:
             self.rested(now_s)
+        self._seen_s = now_s
         if has_heard:
             self._note_pause(now_s)
         self._watch_reader(seen.awaited, now_s)
@@ -148,7 +157,7 @@ class Crossing:
         silent_s = self._silent_s(now_s)
         self._pause_s *= 0.5 ** (silent_s / PAUSE_HALF_LIFE_S)
         if self.mode is not Mode.CROSSING or not self._pays:
-            self._pause_s = max(self._pause_s, min(silent_s, SLOW * self._patience_s))
+            self._pause_s = max(self._pause_s, min(silent_s, self._wait_max_s))
         self._heard_s = now_s
 
     def _at_home(self, seen: Situation, now_s: float, *, has_heard: bool) -> None:
@@ -160,6 +169,8 @@ class Crossing:
             bytes_s = (self._near_bytes - self._since[1]) / (now_s - self._since[0])
             self._since = now_s, self._near_bytes
             self._measurements += 1
+            if FASTER * bytes_s < self._zone_bytes_s:
+                self._trials_apart = 1
             is_due = self._measurements >= max(self.rank, 1) * self._trials_apart
             is_slow = 0 < bytes_s * SLOW * self._patience_s < seen.left_bytes
             if is_due and is_slow and self.rank <= SPARES:
@@ -208,8 +219,8 @@ class Crossing:
     def _go_home(self, now_s: float, *, in_vain: bool = False) -> None:
         self.mode, self._since, self._heard_s = Mode.HOME, None, now_s
         self._measurements = self._asked_bytes = self._far_bytes = 0
-        self._pays = False
-        self._trials_apart = min(2 * self._trials_apart, TRIALS_APART_MAX) if in_vain else 1
+        self._has_asked = self._pays = False
+        self._trials_apart = 2 * self._trials_apart if in_vain else 1
 
     def _watch_reader(self, awaited: int | None, now_s: float) -> None:
         piece, since_s, pieces_before = self._awaited

@@ -63,4 +63,5 @@ def split(places: int, crossing: Crossing, near_peers: int, looking: int) -> Pla
     far = places - min(near_peers, places // 2)
     if not crossing.imports and near_peers:
         far = min(far, max(looking, 1))
+        return Places(max(places - far, 1), far)
     return Places(places - far, far)

@@ -9,6 +9,7 @@ Rules, each tested under its name (``tests/unit/peer/transfer/swarm/test_zone_or
 * **earlier peers come first**: a download relies on those that are listed before it. One that is
   not listed comes last.
 * **a complete peer comes before all**, and any number of them count as one.
+* **a place needs a join**: a download that is not listed cannot know that it is the first.
 * **a place is kept** if a later answer omits this peer.
 * **only the same files count**: a peer that leaves files out serves those that leave out the same.
 * **a reader waits for no fetch**: a download with :data:`NO_SELECTION` relies on complete peers
@@ -43,6 +44,8 @@ class ZoneOrder:
         self._own, self.selection = own, selection
         self._earlier: list[str] = []
         self._was_listed = False
+        self.has_tried = not own.address
+        """Whether the download has tried to get a place, or cannot get one."""
         self._selective: set[str] = set()
 
     def listed(self, records: Iterable[PeerRecord]) -> None:
@@ -53,6 +56,11 @@ class ZoneOrder:
             self._earlier, self._was_listed = fetching[: fetching.index(self._own.peer)], True
         elif not self._was_listed:
             self._earlier = fetching
+
+    @property
+    def needs_join(self) -> bool:
+        """Whether the download must join the swarm and ask again before it may import."""
+        return not (self._was_listed or self.has_tried or self.selection == NO_SELECTION)
 
     def greeted(self, peer: str, selection: str) -> None:
         """Record what a peer has said that it fetches."""

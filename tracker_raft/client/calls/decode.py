@@ -118,5 +118,5 @@ def swarm_of(body: dict[str, Any]) -> PeerPage:
     for record in body["peers"]:
         with suppress(BadRequest):
             peers.append(PeerRecord.from_wire(record))
-    zone = body.get("zone")
-    return PeerPage(tuple(peers), count_of(body, "total"), zone if isinstance(zone, str) else "")
+    texts = (one if isinstance(one := body.get(key), str) else "" for key in ("zone", "only_peer"))
+    return PeerPage(tuple(peers), count_of(body, "total"), *texts)

@@ -316,7 +316,8 @@ class SwarmTable(TimedPart):
             return {"peers": [self._record(key).to_wire() for key in keys], "total": total}
         keys = self._zone_first(wanted, first, keys)
         peers = [self._record(key).to_wire() for key in keys]
-        return {"peers": peers, "total": total, "zone": wanted.zone}
+        only_peer = self._zones.only_peer(wanted.zone)
+        return {"peers": peers, "total": total, "zone": wanted.zone, "only_peer": only_peer}
 
     def _zone_first(self, wanted: Peers, first: int, page: list[bytes]) -> list[bytes]:
         """Return the keys of a zone's complete peers, then of its fetching ones, then of others.

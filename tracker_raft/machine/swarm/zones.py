@@ -54,6 +54,10 @@ class Zones:
     def size(self, zone: str) -> int:
         return len(self._contents.get(zone, ()))
 
+    def only_peer(self, zone: str) -> str:
+        """Return the peer of a zone that has exactly one, or else empty text."""
+        return next(iter(self._contents[zone])) if self.size(zone) == 1 else ""
+
     def complete(self, zone: str, content: bytes, skip: int) -> Iterator[str]:
         """Iterate over the peers of a zone that have all of ``content``, rotated by ``skip``."""
         peers = rotated(self._contents.get(zone, {}).items(), skip)

@@ -194,7 +194,7 @@ def in_zone(*peers):
 
 def test_a_host_behind_others_dials_the_importer_and_no_far_peer():
     table = in_zone("first", "second", "me", "last")
-    assert table.chosen(16) == ["first"] and not table.may_be_importer
+    assert table.chosen(16) == ["first"] and not table.may_be_importer(0.0)
     table.greet("first", Ranges())
     assert sorted(table.chosen(16)) == ["last", "second"]
     assert table.waits_for_zone and table.outlook(0.0) is Outlook.SOURCE
@@ -203,7 +203,7 @@ def test_a_host_behind_others_dials_the_importer_and_no_far_peer():
 def test_the_importer_dials_a_far_seeder_and_keeps_places_for_its_zone():
     table = in_zone("me", *(f"near{number}" for number in range(20)))
     far, near = table.chosen(16)
-    assert far.startswith("seeder") and table.may_be_importer
+    assert far.startswith("seeder")
     table.greet(far)
     table.greet(near, Ranges())
     assert sum(peer.startswith("near") for peer in table.chosen(16)) == 7
@@ -235,3 +235,20 @@ def test_far_peers_go_when_the_zone_has_a_complete_peer():
     table.add([PeerRecord("whole", "10.0.3.9:1", True, "a")])
     assert table.chosen(16) == ["whole"]
     assert [one.peer[:6] for one in table.surplus(0.0)] == ["seeder"]
+
+
+@pytest.mark.parametrize("stale", ["first", "whole"])
+def test_a_host_that_is_not_listed_joins_before_it_imports(stale):
+    table = in_zone(stale)
+    assert not table.may_be_importer(0.0)
+    table[stale].failures = 1
+    assert not any(peer.startswith("seeder") for peer in table.chosen(16)) and table.wants_place
+    table.order.has_tried = True
+    assert table.chosen(16)[0].startswith("seeder")
+
+
+def test_a_host_that_waits_for_its_zone_invites_no_far_peer():
+    table = in_zone("first", "me")
+    table["seeder0"].failures = 1
+    table.chosen(16)
+    assert table.unreached(0.0) == []

@@ -114,10 +114,10 @@ def test_pauses_are_learned():
     assert host.changes == []
 
 
-@pytest.mark.parametrize("rank", range(1, SPARES + 2))
+@pytest.mark.parametrize("rank", [1, 2, SPARES, SPARES + 1])
 def test_a_slow_zone(rank):
     host = Host(rank)
-    host.run(8, near=MB, far=10 * MB)
+    host.run(2 * rank + 2, near=MB, far=10 * MB)
     assert host.times(Mode.LOOKING)[:1] == ([2.0 * rank] if rank <= SPARES else [])
     assert (host.far_bytes > 10 * MB) is (rank <= SPARES)
 
@@ -132,6 +132,30 @@ def test_crossing_must_pay():
     assert host.run(100, near=4 * MB, far=8 * MB, left=400 * MB) <= 0.05 * 400 * MB
     tried = host.times(Mode.LOOKING)
     assert [round(b - a) for a, b in pairwise(tried[:4])] == [4, 8, 16]
+
+
+def test_a_zone_that_becomes_much_slower_is_compared_again_soon():
+    host = Host()
+    host.run(70, near=40 * MB, far=40 * MB, left=4000 * MB)
+    assert not host.crossing.imports
+    host.run(5, near=MB, far=40 * MB, left=4000 * MB)
+    assert host.crossing.imports
+
+
+def test_a_request_that_the_far_peer_puts_off_does_not_use_up_the_trial():
+    host = Host()
+    host.run(2, left=MB)
+    for _ in range(3):
+        assert host.crossing.takes(MB, far_requests=0)
+        host.crossing.asked(MB, host.now_s)
+
+
+def test_a_reader_that_pauses_between_reads_leaves_a_slow_zone_too():
+    host = Host()
+    for _ in range(8):
+        host.run(0.5, near=MB, far=10 * MB)
+        host.run(0.25, left=0)
+    assert host.crossing.imports
 
 
 def test_crossing_ends_when_the_zone_delivers_again():

@@ -37,4 +37,4 @@ def test_a_download_that_only_looks_across_takes_few_far_peers():
     assert split(16, crossing, 40, 2) == (16, 0)
     crossing.mode = Mode.LOOKING
     assert split(16, crossing, 40, 2) == (14, 2)
-    assert split(1, crossing, 40, 0) == (0, 1)
+    assert split(1, crossing, 40, 0) == (1, 1)

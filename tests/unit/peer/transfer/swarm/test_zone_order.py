@@ -24,6 +24,11 @@ def test_earlier_peers_come_first():
     assert earlier(order_after("z", "x")) == ["z", "x"]
 
 
+def test_a_place_needs_a_join():
+    assert order_after("z").needs_join and not order_after("z", "me").needs_join
+    assert not order_after("z", selection=NO_SELECTION).needs_join
+
+
 def test_a_place_is_kept():
     order = order_after("z", "me", "x")
     order.listed(records("z", "x"))
