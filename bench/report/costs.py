@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import resource
 import shutil
 import signal
@@ -132,10 +131,7 @@ def _sampling(pid: int, output: Path, *before: str) -> Iterator[None]:
 
 @contextmanager
 def sampling_favoured(pid: int, output: Path) -> Iterator[None]:
-    """Record who holds the lock in a process that gets a core before all others. New threads
-    inherit that priority. The sampler gets it too."""
-    for thread in psutil.Process(pid).threads():
-        os.setpriority(os.PRIO_PROCESS, thread.id, FAVOURED_NICE)
+    """Record who holds the lock, with a sampler that gets a core before other processes."""
     with _sampling(pid, output, "nice", "-n", str(FAVOURED_NICE)):
         yield
 

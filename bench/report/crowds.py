@@ -11,7 +11,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from bench.harness.hosts import PROGRAM, hosts
-from bench.report import costs
+from bench.report import own_core
 from bench.report.figure import Figure
 from bench.report.fleet import ROUNDS_MAX, TRACKER_NICE, Cost, Fleet
 from bench.report.transfers import Scale
@@ -67,7 +67,7 @@ class Crowd:
                 *(CHAIN, "s/GiB", per_gib(ours, "cpu_s"), per_gib(chain, "cpu_s")),
                 limit=f"each core of a host {among}",
             )
-            yield self._lock(folder, size, len(rounds), piece_bytes)
+            yield from self._alone(folder, size, len(rounds), piece_bytes)
         if not has_rival:
             raise ImportError("the rival libtorrent is absent: pip install '.[bench]'")
         ours_s, rival_s = (statistics.median(per_gib(one, "cpu_s")) for one in (ours, rival))
@@ -80,20 +80,30 @@ class Crowd:
             f"a host's whole CPU time is {ours_s:.1f} s/GiB, and libtorrent's {rival_s:.1f}",
         )
 
-    def _lock(self, folder: Path, size: int, rounds: int, piece_bytes: int) -> Figure:
-        """Sample the first receiver. It gets a core at once, or its waiting would count."""
-        ours, chain = [], []
+    def _alone(self, folder: Path, size: int, rounds: int, piece_bytes: int) -> Iterator[Figure]:
+        """Measure the first receiver on a core of its own, so that no wait for a core counts."""
+        spent: list[own_core.Spent] = []
         for _ in range(rounds):
             with self._fleet(folder, size) as fleet:
-                fleet.watch_first = lambda pid: costs.sampling_favoured(pid, folder / "samples")
+                fleet.watch_first = lambda pid: own_core.watching(pid, size, folder / "spy", spent)
                 fleet.by_chain(piece_bytes)
-                chain.append(costs.held_s(folder / "samples") * 2**30 / size)
                 fleet.by_agents(is_warm=True)
-                ours.append(costs.held_s(folder / "samples") * 2**30 / size)
-        return Figure(
-            f"a host among {self.agents} holds the interpreter lock",
-            *(CHAIN, "s/GiB", ours, chain),
-            limit=f"the interpreter lock of a host among {self.agents}",
+        chain, ours = spent[::2], spent[1::2]
+        host = f"a host among {self.agents}"
+        copies = statistics.median(one.copies_sent for one in ours)
+        yield Figure(
+            f"{host}, on a core of its own, holds the interpreter lock",
+            *(CHAIN, "s/GiB", [one.lock_s for one in ours], [one.lock_s for one in chain]),
+            note=f"it sent {copies:.1f} copies",
+            limit=f"the interpreter lock of {host}",
+        )
+        ours_s, chain_s = ([one.receiving_s for one in some] for some in (ours, chain))
+        mbit = 8 * 2**30 / 1e6 / statistics.median(ours_s)
+        busy = statistics.median(one.cpu_s for one in ours)
+        yield Figure(
+            "that host receives the file, while all others share one core",
+            *(CHAIN, "s/GiB", ours_s, chain_s),
+            note=f"{mbit:.0f} Mbit/s; its CPU time is {busy:.1f} s/GiB",
         )
 
 
