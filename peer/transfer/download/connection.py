@@ -14,6 +14,7 @@ The download appears here as a :class:`~peer.transfer.download.task.Task`.
 from __future__ import annotations
 
 import itertools
+import math
 import select
 from collections import deque
 from collections.abc import Iterator, Sequence
@@ -69,6 +70,9 @@ which counts as progress."""
 EARLY_BITMAP_BYTES = 4096
 """The largest piece bitmap that is parsed before the manifest has arrived. It holds at most some
 16,000 ranges."""
+EARLY_MANIFEST_PIECES = 2048
+"""A far seeder is asked for the manifest with the first request, if that has room for no more
+hashes than this. Several seeders may then send it, at 64 KiB each."""
 EARLY_RUNS_MAX = 16_384
 """The most runs of pieces that a peer may announce before the manifest has arrived."""
 OLD_NEWS_MAX = 4096
@@ -133,6 +137,10 @@ class DownloadConnection:
         self._announced_pieces = 0
         self._announced_runs = 0
         self._early_bitmap = b""
+        self._early_manifest: bytearray | None = None
+        self._asks_manifest = False
+        """Whether a request for the manifest precedes the one for the peer's pieces."""
+        self._early_greeting: Greeting | None = None
         self._tickets: dict[bytes, bytes] = {}
         """The tickets that were shown to the peer, by content id."""
         self._exchange: DeltaExchange | None = None
@@ -190,29 +198,67 @@ class DownloadConnection:
         return link is not None and link.was_used and not self._is_clean and not self.greeted
 
     def open(self, allowed: AddressCheck = allow_all) -> None:
-        """Borrow a connection. Raises the errors of :meth:`PeerPool.borrow`, and
+        """Borrow a connection. Raises the errors of :meth:`PeerPool.borrow` and :meth:`greet`, and
         :class:`BadRequest` for an invalid address."""
         try:
-            self._link = self._task.pool.borrow(self.loan, allowed, self._unwanted, self._recall)
+            self._link = self._task.pool.borrow(
+                self.loan, allowed, self._unwanted, self._recall, self._with_hello
+            )
         except Lost:
             self._is_clean = False
             raise
         self._features = self._link.features
         # Within one machine there is no link to share, and waiting costs more than it gains.
         self._takes_turns = "turns" in self._features and not self.stays_here
+        if self._number:  # read the replies now: the pool can then keep the connection
+            self._early_greeting = self._receive_greeting()
+
+    def _with_hello(self, link: PeerConnection) -> bytes:
+        """Return the first requests if the peer is far, which saves a round trip."""
+        return self._first_requests(link) if self._is_far(link) and not self._task.stopped else b""
+
+    def _is_far(self, link: PeerConnection) -> bool:
+        return not link.stays_here and distance(link.round_trip_s, self._task.swarm.tuning) > 1
+
+    def _first_requests(self, link: PeerConnection) -> bytes:
+        """Encode the request for the peer's pieces. That for the manifest comes before it, because
+        announcements may follow it at once."""
+        task, own = self._task, self._task.own
+        self._is_clean = False
+        self._asks_manifest = (
+            task.store is None
+            and self._record.complete
+            and task.pieces_max <= EARLY_MANIFEST_PIECES
+            and self._is_far(link)
+        )
+        manifest = self._encode(GetManifest(task.content)) if self._asks_manifest else b""
+        zone = own.zone if own.address else ""
+        have = Have(task.content, follow=True, address=own.address, zone=zone)
+        return manifest + self._encode(have)
 
     def greet(self) -> Greeting:
         """Ask for the peer's pieces and its announcements. Raises :class:`Lost`,
         :class:`~peer.transfer.protocol.messages.Answered` and :class:`BadRequest`."""
-        own, link, begun_s = self._task.own, self._connected(), time.monotonic()
-        zone = own.zone if own.address else ""
-        self._is_clean = False
-        self._request_now(Have(self._task.content, follow=True, address=own.address, zone=zone))
-        reply = self._first_reply()
+        if self._early_greeting is not None:
+            return self._early_greeting
+        begun_s = time.monotonic()
+        self._send(self._first_requests(self._connected()))
+        return self._receive_greeting(begun_s)
+
+    def _receive_greeting(self, asked_s: float = -math.inf) -> Greeting:
+        """Receive the replies to the first requests. ``asked_s`` is when they were sent, unless the
+        hello went with them."""
+        link, reply = self._connected(), self._first_reply()
+        took_s = time.monotonic() - asked_s
+        if self._asks_manifest:
+            # After a refusal, the reply to the next request says what is wrong.
+            if "error" not in reply or reply.get("id") != self._number - 1:
+                self._early_manifest = self._receive_manifest(self._number - 1, reply)
+            reply = self._frame()
         self._is_clean = "error" in reply and reply.get("id") == self._number
         result = messages.parse_reply(self._number, reply)
         if not self.stays_here:  # there, a late answer only shows a busy machine
-            link.round_trip_s = min(link.round_trip_s, time.monotonic() - begun_s)
+            link.round_trip_s = min(link.round_trip_s, took_s)
             self.distance = distance(link.round_trip_s, self._task.swarm.tuning)
         greeting = self._greeting(messages.parse_have(result, self._task.pieces_max))
         self._is_clean = True
@@ -455,21 +501,26 @@ class DownloadConnection:
     def _fetch_manifest(self) -> None:
         self.asked = True
         try:
-            self._request_now(GetManifest(self._task.content))
-            result = messages.parse_reply(self._number, self._frame())
-            size = self._task.manifest_size(result.get("bytes"))
-            encoded = bytearray()
-            while len(encoded) < size:
-                step = bytearray(min(size - len(encoded), MANIFEST_STEP_BYTES))
-                self._task.down.wait(len(step), self._task.pause)
-                self._receive(memoryview(step))
-                self.bytes_payload += len(step)
-                encoded += step
+            encoded, self._early_manifest = self._early_manifest, None
+            if encoded is None:
+                self._send(self._encode(GetManifest(self._task.content)))
+                encoded = self._receive_manifest(self._number, self._frame())
             self._task.describe(encoded)
         finally:
             with self._task.changed:
                 self._task.swarm.manifest_ended(self.peer)
                 self._task.wake()
+
+    def _receive_manifest(self, number: int, reply: messages.Result) -> bytearray:
+        size = self._task.manifest_size(messages.parse_reply(number, reply).get("bytes"))
+        encoded = bytearray()
+        while len(encoded) < size:
+            step = bytearray(min(size - len(encoded), MANIFEST_STEP_BYTES))
+            self._task.down.wait(len(step), self._task.pause)
+            self._receive(memoryview(step))
+            self.bytes_payload += len(step)
+            encoded += step
+        return encoded
 
     # -- receiving --------------------------------------------------------------------------------
 
@@ -693,10 +744,11 @@ class DownloadConnection:
 
     # -- frames -----------------------------------------------------------------------------------
 
-    def _request_now(self, operation: Operation) -> None:
+    def _encode(self, operation: Operation) -> bytes:
+        """Return the frames of the next request."""
         self._number += 1
         ticket = self._new_ticket(self._task.content)
-        self._send(ticket + messages.encode_request(self._number, operation))
+        return ticket + messages.encode_request(self._number, operation)
 
     def _new_ticket(self, content: bytes) -> bytes:
         """Return the frame that shows the ticket for a content, or empty bytes if the peer has seen

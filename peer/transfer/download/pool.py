@@ -36,6 +36,9 @@ DESCRIPTORS_PER_IDLE = 32
 """An idle connection takes two descriptors. The pool keeps one for this many of ``ulimit -n``."""
 
 PeerLoan = Loan[PeerConnection]
+Opening = Callable[[PeerConnection], bytes]
+"""A function that returns the requests to send with the hello, to a peer that has just shown the
+right certificate."""
 
 
 class Target(NamedTuple):
@@ -88,7 +91,12 @@ class PeerPool:
             return self._lender.idle_targets
 
     def borrow(
-        self, loan: PeerLoan, allowed: AddressCheck, cancel: Cancel, recall: Callable[[], object]
+        self,
+        loan: PeerLoan,
+        allowed: AddressCheck,
+        cancel: Cancel,
+        recall: Callable[[], object],
+        opening: Opening = lambda _: b"",
     ) -> PeerConnection:
         """Wait until ``loan`` has a connection, and return it. A loan that brings the connection of
         an invited peer does not wait. :meth:`give_back` must follow, also after an error.
@@ -105,7 +113,7 @@ class PeerPool:
         with self._lock:
             self._wakers[loan] = recall
         if loan.state is not LoanState.LENT:
-            return self._establish(loan, target, allowed)
+            return self._establish(loan, target, allowed, opening)
         assert loan.connection is not None
         loan.connection.check_for_reuse(self._tls, allowed)
         if loan.recalled_s is not None:
@@ -167,12 +175,15 @@ class PeerPool:
         if cancel.is_set():
             raise Closing("the download has ended")
 
-    def _establish(self, loan: PeerLoan, target: Target, allowed: AddressCheck) -> PeerConnection:
+    def _establish(
+        self, loan: PeerLoan, target: Target, allowed: AddressCheck, opening: Opening
+    ) -> PeerConnection:
         """Dial unless the peer has connected, and exchange hellos."""
         begun_s = time.monotonic()
         try:
             connection = loan.connection or self._dial(loan, target, allowed)
-            connection.greet(target.own)
+            is_identified = connection.principal is not None and not connection.was_invited
+            connection.greet(target.own, opening(connection) if is_identified else b"")
         except (NotDialled, AddressInUse):
             raise  # another download may judge the address differently
         except P2PError as error:

@@ -103,6 +103,7 @@ class PeerConnection:
         self.features: frozenset[str] = frozenset()
         """What the peer has offered in its hello."""
         self.round_trip_s = 0.0
+        """The shortest time that the peer took to answer, or 0.0 before its first answer."""
         self.was_invited = False
         """Whether the peer has opened the connection, because it cannot be dialled."""
         self.was_used = False
@@ -136,6 +137,7 @@ class PeerConnection:
         """Do the TLS handshake on a new connection, and return the other side's identity. Raises
         :class:`Lost`, and :class:`~peer.transfer.protocol.messages.Answered` if it is busy."""
         timeout_s = HELLO_TIMEOUT_S + self._timeout_s - self._usual_s
+        begun_s = time.monotonic()
         try:
             self._channel = tls.open(self._channel, timeout_s)
         except TimeoutError:
@@ -146,21 +148,24 @@ class PeerConnection:
             raise messages.Answered(error) from error
         except Forbidden as error:
             raise Lost(str(error)) from error
+        self.round_trip_s = time.monotonic() - begun_s
         self._channel.set_timeouts(self._timeout_s, self._timeout_s)
         assert self._channel.principal is not None
         return self._channel.principal
 
-    def greet(self, own: str) -> None:
-        """Exchange hellos as the peer ``own``.
+    def greet(self, own: str, requests: bytes = b"") -> None:
+        """Exchange hellos as the peer ``own``. ``requests`` are frames to send with the hello.
 
-        Until the other side has sent a valid hello, it gets no data that others chose: another kind
-        of server might take a content id for a command. Raises :class:`Lost`,
-        :class:`~peer.transfer.protocol.messages.Answered` and :class:`BadRequest`.
+        Until the other side has shown a certificate or sent a valid hello, it gets no data that
+        others chose: another kind of server might take a content id for a command. Raises
+        :class:`Lost`, :class:`~peer.transfer.protocol.messages.Answered` and :class:`BadRequest`.
         """
+        assert not requests or self.principal is not None
         begun_s = time.monotonic()
-        self.send(messages.encode_request(0, messages.Hello(PEER_PROTOCOL_VERSION, own)))
+        self.send(messages.encode_request(0, messages.Hello(PEER_PROTOCOL_VERSION, own)) + requests)
         self.features = messages.parse_hello(messages.parse_reply(0, self.receive_frame()))
-        self.round_trip_s = time.monotonic() - begun_s
+        took_s = time.monotonic() - begun_s
+        self.round_trip_s = min(self.round_trip_s or took_s, took_s)
 
     def end_use(self) -> bool:
         """Release the connection at the peer, and return whether it may be used again.
