@@ -18,7 +18,10 @@ GROUPS = {
         *("swarm", "swarm-16", "swarm-16-slow", "swarm-32"),
         *("first-push", "turn", "lost-copy", "sick-host"),
     ),
-    "A model on fast links": ("model-5", "model-9", "model-16", "model-16-shard", "model-32"),
+    "A model on fast links": (
+        *("model-5", "model-5-core", "model-9"),
+        *("model-16", "model-16-core", "model-16-shard", "model-32"),
+    ),
     "Busy fleets": ("names-40", "names-400", "hosts-40", "hosts-100", "hosts-200"),
     "One download": ("large-file", "small-file", "many-files", "capped-flows", "far-seeder"),
     "CPU time and memory": ("cpu", "lock", "lock-shard", "memory"),
