@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import resource
 import shutil
 import signal
@@ -138,8 +139,9 @@ def sampling_favoured(pid: int, output: Path) -> Iterator[None]:
 
 def held_s(output: Path) -> float:
     """Reads and removes a recording. Imports are left out, because they do not grow with a file."""
-    stacks = (line.rpartition(" ") for line in output.read_text("utf-8").splitlines())
-    samples = sum(int(count) for stack, _, count in stacks if "_find_and_load" not in stack)
+    # The sampler does not stop the process, so a name in a stack may be any bytes.
+    stacks = re.findall(rb"^(.*) (\d+)$", output.read_bytes(), re.MULTILINE)
+    samples = sum(int(count) for stack, count in stacks if b"_find_and_load" not in stack)
     output.unlink()
     return samples / SAMPLES_PER_S
 

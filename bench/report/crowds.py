@@ -67,7 +67,6 @@ class Crowd:
                 *(CHAIN, "s/GiB", per_gib(ours, "cpu_s"), per_gib(chain, "cpu_s")),
                 limit=f"each core of a host {among}",
             )
-            yield from self._alone(folder, size, len(rounds), piece_bytes)
         if not has_rival:
             raise ImportError("the rival libtorrent is absent: pip install '.[bench]'")
         ours_s, rival_s = (statistics.median(per_gib(one, "cpu_s")) for one in (ours, rival))
@@ -80,13 +79,18 @@ class Crowd:
             f"a host's whole CPU time is {ours_s:.1f} s/GiB, and libtorrent's {rival_s:.1f}",
         )
 
-    def _alone(self, folder: Path, size: int, rounds: int, piece_bytes: int) -> Iterator[Figure]:
-        """Measure the first receiver on a core of its own, so that no wait for a core counts."""
+
+@dataclass(frozen=True, slots=True)
+class OwnCore(Crowd):
+    """A crowd whose first receiver has a core of its own, so that no wait for a core counts."""
+
+    def measure(self, folder: Path, scale: Scale) -> Iterator[Figure]:
+        size = scale.of(MEGABYTES) * 10**6
         spent: list[own_core.Spent] = []
-        for _ in range(rounds):
+        for _ in range(min(scale.rounds, ROUNDS_MAX)):
             with self._fleet(folder, size) as fleet:
                 fleet.watch_first = lambda pid: own_core.watching(pid, size, folder / "spy", spent)
-                fleet.by_chain(piece_bytes)
+                fleet.by_chain(512 * KIB)
                 fleet.by_agents(is_warm=True)
         chain, ours = spent[::2], spent[1::2]
         host = f"a host among {self.agents}"
@@ -101,7 +105,7 @@ class Crowd:
         mbit = 8 * 2**30 / 1e6 / statistics.median(ours_s)
         busy = statistics.median(one.cpu_s for one in ours)
         yield Figure(
-            "that host receives the file, while all others share one core",
+            f"that host among {self.agents} receives the file, while all others share one core",
             *(CHAIN, "s/GiB", ours_s, chain_s),
             note=f"{mbit:.0f} Mbit/s; its CPU time is {busy:.1f} s/GiB",
         )
@@ -109,8 +113,10 @@ class Crowd:
 
 CROWDS = {
     "model-5": Crowd(5),
+    "model-5-core": OwnCore(5),
     "model-9": Crowd(9),
     "model-16": Crowd(16, sets_ceilings=True),
+    "model-16-core": OwnCore(16),
     "model-16-shard": Crowd(16, piece_kib=2048),
     "model-32": Crowd(32),
 }
