@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import os
+import re
 import resource
 import shutil
 import signal
@@ -132,18 +132,16 @@ def _sampling(pid: int, output: Path, *before: str) -> Iterator[None]:
 
 @contextmanager
 def sampling_favoured(pid: int, output: Path) -> Iterator[None]:
-    """Record who holds the lock in a process that gets a core before all others. New threads
-    inherit that priority. The sampler gets it too."""
-    for thread in psutil.Process(pid).threads():
-        os.setpriority(os.PRIO_PROCESS, thread.id, FAVOURED_NICE)
+    """Record who holds the lock, with a sampler that gets a core before other processes."""
     with _sampling(pid, output, "nice", "-n", str(FAVOURED_NICE)):
         yield
 
 
 def held_s(output: Path) -> float:
     """Reads and removes a recording. Imports are left out, because they do not grow with a file."""
-    stacks = (line.rpartition(" ") for line in output.read_text("utf-8").splitlines())
-    samples = sum(int(count) for stack, _, count in stacks if "_find_and_load" not in stack)
+    # The sampler does not stop the process, so a name in a stack may be any bytes.
+    stacks = re.findall(rb"^(.*) (\d+)$", output.read_bytes(), re.MULTILINE)
+    samples = sum(int(count) for stack, count in stacks if b"_find_and_load" not in stack)
     output.unlink()
     return samples / SAMPLES_PER_S
 
