@@ -5,7 +5,8 @@ Rules, each tested under its name (``tests/unit/peer/transfer/swarm/test_places.
 * **a host that is short of CPU time drops only idle peers**: it keeps one more than usually
   deliver, and at least :data:`FEW_PEERS`. An idle peer costs announcements and wake-ups.
 * **if all of them deliver, the links decide**, and the host takes as many as it can get.
-* **an importer shares its places**: near peers get up to half of them.
+* **an importer gives most places to far peers**: with more of them, pieces reach it through fewer
+  zones. It keeps one in :data:`NEAR_PART` for its own zone, which seldom has something new.
 * **a download that only looks across** takes few far peers, and keeps its near ones.
 """
 
@@ -17,6 +18,7 @@ from typing import Final, NamedTuple
 from peer.transfer.swarm.crossing import Crossing
 
 FEW_PEERS: Final = 5
+NEAR_PART: Final = 8
 MEMORY_S: Final = 1.0
 ALL_PART: Final = 0.9
 """All peers deliver if this part of them does on average."""
@@ -60,7 +62,8 @@ def split(places: int, crossing: Crossing, near_peers: int, looking: int) -> Pla
     others. ``looking`` is the number of far peers that a download tries."""
     if not crossing.wants_far:
         return Places(places, 0)
-    far = places - min(near_peers, places // 2)
+    near = places // 2 if crossing.rank else min(math.ceil(places / NEAR_PART), places - 1)
+    far = places - min(near_peers, max(near, 0))
     if not crossing.imports and near_peers:
         far = min(far, max(looking, 1))
         return Places(max(places - far, 1), far)

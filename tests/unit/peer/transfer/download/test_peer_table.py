@@ -206,7 +206,7 @@ def test_the_importer_dials_a_far_seeder_and_keeps_places_for_its_zone():
     assert far.startswith("seeder")
     table.greet(far)
     table.greet(near, Ranges())
-    assert sum(peer.startswith("near") for peer in table.chosen(16)) == 7
+    assert sum(peer.startswith("near") for peer in table.chosen(16)) == 1
     assert len(table.chosen(16)) == 14
 
 

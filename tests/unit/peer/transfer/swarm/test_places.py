@@ -25,9 +25,9 @@ def test_if_all_of_them_deliver_the_links_decide(held):
 
 @pytest.mark.parametrize(
     ("places", "near_peers", "expected"),
-    [(16, 0, (0, 16)), (16, 3, (3, 13)), (16, 40, (8, 8)), (1, 40, (0, 1))],
+    [(16, 0, (0, 16)), (16, 1, (1, 15)), (16, 40, (2, 14)), (1, 40, (0, 1))],
 )
-def test_an_importer_shares_its_places(places, near_peers, expected):
+def test_an_importer_gives_most_places_to_far_peers(places, near_peers, expected):
     assert split(places, Crossing(), near_peers, 2) == expected
 
 
