@@ -121,7 +121,7 @@ class PeerTable(KnownPeers[DownloadConnection]):
         self.wants_place = self.may_be_importer(now_s)
         patience_s = self._pool.budget.patience_s(now_s)
         has_changed = self._swarm.watch_zone(
-            rank or self.wants_place, near_bytes, patience_s, now_s
+            rank or int(self.wants_place), near_bytes, patience_s, now_s
         )
         is_late, has_complete = self._swarm.crossing.wants_far, rank > len(earlier)
         self._leads = earlier if is_late else earlier[: 0 if has_complete else 1]

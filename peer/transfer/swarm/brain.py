@@ -578,6 +578,9 @@ class Swarm:
         far = {name: one for name, one in self._peers.items() if one.is_far}
         lacking = self._free.minus(self._near_pieces())
         if not crossing.rank:
+            senders = sum(bool(one.outstanding) for one in far.values() if one is not state)
+            if senders >= crossing.senders_max(now_s):
+                return None
             request = self._pick(state, lacking, now_s, pieces, long_bytes_max)
             request = request or self._steal_or_duplicate(far, peer, now_s, pieces)
         elif crossing.serves_reader:
@@ -592,7 +595,7 @@ class Swarm:
         request = (
             self._pick(state, lacking, now_s, pieces, long_bytes_max)
             or self._pick(state, self._free, now_s, pieces, long_bytes_max)
-            or self._steal_or_duplicate(self._peers, peer, now_s, pieces)
+            or self._steal_or_duplicate(self._peers, peer, now_s, pieces, is_late=True)
         )
         if request is not None:
             crossing.asked(pieces.bytes_of(request.run.first, request.run.count), now_s)
@@ -652,11 +655,19 @@ class Swarm:
         return self.in_crowd or bool(self._preferred) or self._sequential
 
     def _steal_or_duplicate(
-        self, among: Mapping[str, PeerState], peer: str, now_s: float, pieces: PieceMap
+        self,
+        among: Mapping[str, PeerState],
+        peer: str,
+        now_s: float,
+        pieces: PieceMap,
+        *,
+        is_late: bool = False,
     ) -> OutstandingRequest | None:
         """Return a request that takes over pieces from a slow peer ``among`` these, or else one
-        that asks for a late piece a second time. Return None if neither is worth it."""
-        around = StealContext(among, peer, self._verified, pieces, now_s, self.tuning, self.piece_s)
+        that asks for a late piece a second time. Return None if neither is worth it. ``is_late``
+        says that the usual time of a piece is itself too long."""
+        piece_s = 0.0 if is_late else self.piece_s
+        around = StealContext(among, peer, self._verified, pieces, now_s, self.tuning, piece_s)
         request = steal(around, run_bytes(self._peers[peer].rate.bytes_s(now_s), self.tuning))
         if request is not None:
             self.pieces_stolen += request.run.count

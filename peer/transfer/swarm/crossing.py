@@ -7,13 +7,15 @@ zone's *importer*. Times are multiples of the host's patience (:mod:`peer.transf
 Rules, each tested under its name (``tests/unit/peer/transfer/swarm/test_crossing.py``):
 
 * **the importer brings what the zone lacks**, and takes the rest from near peers.
+* **the importer begins with few senders**, and adds one for each piece and each patience. On a thin
+  link, many at once would all deliver late, and the zone would take that for silence.
 * **the others stay in the zone**: they do not even dial far peers.
 * **silence**: if the zone sends nothing, a download dials far peers. It crosses once they have had
   something for it for half as long again. A higher rank waits longer, so one host crosses.
 * **pauses are learned**: a zone whose pieces come in bursts may be silent for longer.
-* **a slow zone**: the first ranks try far peers if the zone needs long for what those have. A trial
-  has one request at a time and few bytes. After a trial in vain, the next one comes twice as late,
-  unless the zone becomes much slower.
+* **a slow zone**: a download tries far peers if the zone needs long for what those have. Each rank
+  waits twice as long as the one before it. A trial has one request at a time and few bytes.
+* **trials become rare**: after one in vain the pause grows, unless the zone becomes much slower.
 * **crossing must pay**: it goes on while far peers are :data:`FASTER` times as fast as the zone.
 * **crossing has a term**: then the zone gets another chance. Each term is longer than the last.
 * **a reader comes first**: once a reader has waited while other pieces came, its pieces may cross.
@@ -26,13 +28,15 @@ from enum import Enum, auto
 from typing import Final, NamedTuple
 
 FASTER: Final = 3.0
-SPARES: Final = 8
-"""The highest rank that tries far peers while the zone delivers."""
+FIRST_SENDERS: Final = 2
 SLOW: Final = 2.0
 """A zone is measured for this many patiences. It is slow if it needs longer for the rest."""
 TRIAL_PART: Final = 1 / 400
 """A trial requests this part of the missing bytes, or one run."""
-TERM, TERM_GROWTH = 4.0, 4.0
+TERM: Final = 4.0
+GROWTH: Final = 4
+"""Each term, and each pause between trials in vain, is this many times as long as the last."""
+MUCH_SLOWER: Final = 10
 PAUSE_HALF_LIFE_S: Final = 30.0
 READER_PIECES: Final = 16
 """A reader is passed over if this many other pieces arrive. An importer has fewer under way."""
@@ -69,7 +73,8 @@ class Crossing:
         self.serves_reader = False
         """Whether pieces for which a reader waits may cross."""
         self._wait_max_s, self._patience_s = wait_max_s, 1.0
-        self._near_bytes = self._near_pieces = 0
+        self._near_bytes = self._near_pieces = self._far_pieces = 0
+        self._began_s = math.inf
         self._heard_s: float | None = None
         self._pause_s = 0.0
         """The longest recent pause between bytes from the zone."""
@@ -94,6 +99,11 @@ class Crossing:
         """Whether the download takes from far peers as fast as it can."""
         return not self.rank or self._pays
 
+    def senders_max(self, now_s: float) -> float:
+        """Return how many far peers may have the importer's requests at a time."""
+        self._began_s = min(self._began_s, now_s)
+        return FIRST_SENDERS + self._far_pieces + (now_s - self._began_s) // self._patience_s
+
     def takes(self, offered_bytes: int, *, far_requests: int) -> bool:
         """Return whether a far peer may get a request although the download could wait for its
         zone. That peer has ``offered_bytes`` of what is missing."""
@@ -112,6 +122,7 @@ class Crossing:
         self._asked_bytes += size
 
     def delivered(self, size: int, pieces: int, now_s: float, *, is_far: bool) -> None:
+        self._far_pieces += pieces * is_far
         if not is_far:
             self._near_pieces += pieces
         elif self.mode is Mode.CROSSING and self._asked_bytes:
@@ -169,11 +180,11 @@ class Crossing:
             bytes_s = (self._near_bytes - self._since[1]) / (now_s - self._since[0])
             self._since = now_s, self._near_bytes
             self._measurements += 1
-            if FASTER * bytes_s < self._zone_bytes_s:
+            if MUCH_SLOWER * bytes_s < self._zone_bytes_s:
                 self._trials_apart = 1
-            is_due = self._measurements >= max(self.rank, 1) * self._trials_apart
+            is_due = self._measurements >= 2 ** max(self.rank - 1, 0) * self._trials_apart
             is_slow = 0 < bytes_s * SLOW * self._patience_s < seen.left_bytes
-            if is_due and is_slow and self.rank <= SPARES:
+            if is_due and is_slow:
                 self._begin_looking(bytes_s, now_s)
 
     def _begin_looking(self, zone_bytes_s: float, now_s: float) -> None:
@@ -204,7 +215,7 @@ class Crossing:
         if not (self._pays or is_waiting) and (is_spent or age >= 1):
             self._go_home(now_s, in_vain=True)
         elif age >= self._term:
-            self._term *= TERM_GROWTH
+            self._term *= GROWTH
             self._go_home(now_s)
 
     def _is_faster(self, now_s: float) -> bool:
@@ -220,7 +231,7 @@ class Crossing:
         self.mode, self._since, self._heard_s = Mode.HOME, None, now_s
         self._measurements = self._asked_bytes = self._far_bytes = 0
         self._has_asked = self._pays = False
-        self._trials_apart = 2 * self._trials_apart if in_vain else 1
+        self._trials_apart = GROWTH * self._trials_apart if in_vain else 1
 
     def _watch_reader(self, awaited: int | None, now_s: float) -> None:
         piece, since_s, pieces_before = self._awaited

@@ -8,7 +8,7 @@ import pytest
 from peer.content.pieces import PieceMap
 from peer.content.ranges import Ranges
 from peer.transfer.swarm.brain import Swarm
-from peer.transfer.swarm.crossing import SPARES, Crossing, Mode, Situation
+from peer.transfer.swarm.crossing import FIRST_SENDERS, Crossing, Mode, Situation
 from peer.transfer.swarm.decisions import RequestRun
 
 MB, STEP_S = 10**6, 0.125
@@ -74,6 +74,19 @@ def test_the_importer_brings_what_the_zone_lacks():
     assert taken_from_far(swarm) == [0, 1, 2, 5]
 
 
+def test_the_importer_begins_with_few_senders():
+    swarm, peers = swarm_of(0), "abcd"
+    for peer in peers:
+        swarm.connected(peer, is_far=True)
+
+    def asked(now_s):
+        return sum(
+            isinstance(swarm.next(peer, now_s), RequestRun) for peer in peers[swarm.asked_peers :]
+        )
+
+    assert (asked(0.0), asked(0.1), asked(1.0)) == (FIRST_SENDERS, 0, 1)
+
+
 def test_the_others_stay_in_the_zone():
     swarm = swarm_of(1)
     assert taken_from_far(swarm) == [] and not swarm.crossing.wants_far
@@ -114,12 +127,11 @@ def test_pauses_are_learned():
     assert host.changes == []
 
 
-@pytest.mark.parametrize("rank", [1, 2, SPARES, SPARES + 1])
+@pytest.mark.parametrize("rank", [1, 2, 4])
 def test_a_slow_zone(rank):
     host = Host(rank)
-    host.run(2 * rank + 2, near=MB, far=10 * MB)
-    assert host.times(Mode.LOOKING)[:1] == ([2.0 * rank] if rank <= SPARES else [])
-    assert (host.far_bytes > 10 * MB) is (rank <= SPARES)
+    host.run(2**rank + 2, near=MB, far=10 * MB)
+    assert host.times(Mode.LOOKING) == [2**rank] and host.far_bytes > 10 * MB
 
 
 def test_a_slow_zone_is_not_left_for_little():
@@ -131,10 +143,10 @@ def test_crossing_must_pay():
     host = Host()
     assert host.run(100, near=4 * MB, far=8 * MB, left=400 * MB) <= 0.05 * 400 * MB
     tried = host.times(Mode.LOOKING)
-    assert [round(b - a) for a, b in pairwise(tried[:4])] == [4, 8, 16]
+    assert [round(b - a) for a, b in pairwise(tried[:4])] == [8, 32]
 
 
-def test_a_zone_that_becomes_much_slower_is_compared_again_soon():
+def test_trials_become_rare_unless_the_zone_becomes_much_slower():
     host = Host()
     host.run(70, near=40 * MB, far=40 * MB, left=4000 * MB)
     assert not host.crossing.imports
