@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final, NoReturn, Self
 
 from peer.agent.core import AgentCore
+from peer.agent.drafts import UnfinishedReads
 from peer.agent.dropped import DroppedVersions
 from peer.agent.heartbeat import Cloned
 from peer.agent.interfaces import AgentPeer, Origins
@@ -97,11 +98,12 @@ class Agent:
             self.scope = ends.enter_context(peer.scope.child())
             labels = _share_zone(peer, file.labels if file else labels or {})
             self.workers = Workers(self.paths, store.directory / LOCKS, commands, switch_limit_s)
+            self.unfinished = UnfinishedReads(store)
             self.core = AgentCore(
                 self.scope,
                 store,
                 trackers,
-                PeerTransfers(peer, fetcher, store),
+                PeerTransfers(peer, fetcher, store, self.unfinished),
                 self.paths,
                 peer_id=peer.id,
                 labels=labels,

@@ -15,11 +15,12 @@ from contextlib import ExitStack
 from functools import partial
 from typing import Final
 
-from peer.agent.drafts import adopt_draft, drop_draft
+from peer.agent.drafts import UnfinishedReads, adopt_draft, drop_draft
 from peer.agent.interfaces import OriginPeer
 from peer.agent.placed_jobs import OnProgress, PlacedJobs
 from peer.agent.store_job import StoreJob
 from peer.agent.wakeups import Wakeups
+from peer.content.manifest import Manifest
 from peer.progress import Progress
 from peer.store import ContentStore
 from peer.tasks import Cancel, Jobs, Scope, result_of, wait_for
@@ -82,9 +83,10 @@ class BoundNames:
         on_event: Callable[[str], object] = _log.info,
         *,
         wakeups: Wakeups | None = None,
+        unfinished: UnfinishedReads | None = None,
     ) -> None:
         """Prepare to read into ``store``. ``on_event`` receives log lines for people."""
-        self._wakeups = wakeups or Wakeups()
+        self._wakeups, self._unfinished = wakeups or Wakeups(), unfinished or UnfinishedReads(store)
         self._store, self._peer, self._on_event = store, peer, on_event
         self._scope = scope = scope.child()
         self._reads = Jobs[str, BoundRead](
@@ -212,7 +214,8 @@ class BoundNames:
 
     def _attempt(self, read: BoundRead) -> Read | None:
         try:
-            return self._read(read)
+            with self._unfinished.reading(read.name):
+                return self._read(read)
         except P2PError as error:
             if not read.cancel.is_set():
                 self._on_event(f"{read.name}: {error}")
@@ -228,19 +231,23 @@ class BoundNames:
                 drafts.append(draft)
             return store.incoming(draft)
 
+        def make_room(manifest: Manifest) -> None:
+            store.room_for(drafts[-1], manifest)  # the hashes are not known yet, but the sizes are
+            self._unfinished.began(name, drafts[-1], manifest)
+
         try:
-            # The hashes are not known yet, but the sizes are.
             read = self._peer.read_origin(
                 name,
                 place,
                 cancel=cancel,
                 on_start=wanted.began,
-                on_manifest=lambda manifest: store.room_for(drafts[-1], manifest),
+                on_manifest=make_room,
             )
             if read is not None:
                 self._keep(name, read, drafts[-1])
             for draft in drafts:  # it has another id now, or is published and fetched by that
                 drop_draft(store, draft)
+            self._unfinished.finished(name)
             return read
         finally:
             with ExitStack() as ends:  # a failing disk must not keep a draft taken

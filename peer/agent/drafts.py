@@ -3,14 +3,20 @@ under a provisional id, that of their *draft*."""
 
 from __future__ import annotations
 
-from contextlib import suppress
+import threading
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import Final, NamedTuple
 
 from peer.content.manifest import Manifest, content_id
-from peer.files.destination import explained
+from peer.files.destination import explained, part_path
 from peer.files.scan import Scanned
 from peer.store import ContentStore
 from tracker_raft.errors import P2PError
+
+UNFINISHED_MAX: Final = 256
 
 
 def adopt_draft(
@@ -39,3 +45,66 @@ def drop_draft(store: ContentStore, draft: bytes) -> None:
     store.give_up(draft)
     with suppress(P2PError):
         store.remove(draft)
+
+
+class _Unfinished(NamedTuple):
+    draft: bytes
+    shape: int
+
+
+class UnfinishedReads:
+    """Passes what a read of an origin has brought on to the fetch of the published version.
+
+    Faster hosts publish a name while this one still reads it. Its assignment then changes to the
+    version, which has another content id, and so another partial. Any thread may use this.
+    """
+
+    def __init__(self, store: ContentStore) -> None:
+        self._store, self._lock = store, threading.Lock()
+        self._running = Counter[str]()
+        self._unfinished: dict[str, _Unfinished] = {}
+
+    @contextmanager
+    def reading(self, name: str) -> Iterator[None]:
+        """Mark ``name`` as being read during the block."""
+        with self._lock:
+            self._running[name] += 1
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._running -= Counter([name])
+
+    def is_running(self, name: str) -> bool:
+        return name in self._running
+
+    def began(self, name: str, draft: bytes, manifest: Manifest) -> None:
+        """Record that pieces of ``name`` arrive in the partial of ``draft``."""
+        with self._lock:
+            self._unfinished[name] = _Unfinished(draft, _shape(manifest))
+            if len(self._unfinished) > UNFINISHED_MAX:
+                del self._unfinished[next(iter(self._unfinished))]
+
+    def finished(self, name: str) -> None:
+        with self._lock:
+            self._unfinished.pop(name, None)
+
+    def pass_on(self, name: str, manifest: Manifest, content: bytes, into: Path) -> None:
+        """Make the partial of an ended read of ``name`` that of the fetch to ``into``, if it has
+        files of the same sizes. That fetch hashes it, as it does with every partial."""
+        with self._lock:  # no read begins meanwhile
+            found = self._unfinished.get(name)
+            if found is None or found.shape != _shape(manifest):
+                return
+            if any(self._unfinished.get(other) == found for other in self._running):
+                return  # names with the same URL share a draft
+            del self._unfinished[name]
+            store, own = self._store, part_path(into, content)
+            with suppress(OSError, P2PError):  # the fetch then begins without it
+                if not store.disk.exists(own):
+                    store.disk.rename(part_path(store.incoming(found.draft), found.draft), own)
+            drop_draft(store, found.draft)
+
+
+def _shape(manifest: Manifest) -> int:
+    return hash((manifest.kind, *((entry.path, entry.size) for entry in manifest.files)))

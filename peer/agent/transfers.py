@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from pathlib import Path
 
+from peer.agent.drafts import UnfinishedReads
 from peer.agent.fetches import ContentFetch
 from peer.agent.interfaces import AgentPeer
 from peer.agent.plan import is_staged
@@ -23,24 +24,43 @@ from peer.store import ContentStore
 from peer.store.under_way import watched
 from peer.transfer.download.downloader import Cancelled, DownloadOptions
 from peer.transfer.download.request import FetchRequest
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.commands import ContentId, FileRecord
+from tracker_raft.support.system import real_time as time
+
+READ_ENDS_S = 5.0
+"""How long the fetch of a version waits for the read of its origin, which is being cancelled."""
 
 
 class PeerTransfers:
     """Fetches and serves contents for an agent over the real network. It implements
     :class:`~peer.agent.interfaces.Transfers`."""
 
-    def __init__(self, peer: AgentPeer, fetcher: Fetcher, store: ContentStore) -> None:
+    def __init__(
+        self,
+        peer: AgentPeer,
+        fetcher: Fetcher,
+        store: ContentStore,
+        unfinished: UnfinishedReads | None = None,
+    ) -> None:
         self._peer, self._fetcher, self._store = peer, fetcher, store
+        self._unfinished = unfinished or UnfinishedReads(store)
 
     def fetch(
         self, fetch: ContentFetch, into: Path, needs_pieces: Callable[[Manifest], bool]
     ) -> Fetched:
         self._wait_for_base(fetch)
+        name = fetch.name.partition("@")[0]
+        if self._wait_for_read(name, fetch) and self._store.find(fetch.content) is not None:
+            return Fetched(self._store.directory, ContentId(fetch.content), 0, 0.0, 0)
+
+        def prepare(manifest: Manifest) -> bool:
+            self._unfinished.pass_on(name, manifest, fetch.content, into)
+            return needs_pieces(manifest)
+
         options = DownloadOptions(
             local=self._store.pieces,
             previous=previous_version(self._store, fetch.name),
-            needs_pieces=needs_pieces,
+            needs_pieces=prepare,
         )
         request = FetchRequest(
             fetch.content.hex(),
@@ -54,6 +74,14 @@ class PeerTransfers:
             known=fetch.record,
         )
         return self._fetcher.fetch(request)
+
+    def _wait_for_read(self, name: str, fetch: ContentFetch) -> bool:
+        """Wait briefly for the end of a read of the name at its origin. Return whether one ran."""
+        was_running, until_s = self._unfinished.is_running(name), time.monotonic() + READ_ENDS_S
+        while self._unfinished.is_running(name) and time.monotonic() < until_s:
+            if fetch.cancel.wait(OTHERS_POLL_S):
+                raise Cancelled("cancelled before anything was fetched")
+        return was_running
 
     def _wait_for_base(self, fetch: ContentFetch) -> None:
         """Wait while a push on this machine copies the same content into the store."""

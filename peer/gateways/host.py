@@ -136,7 +136,9 @@ class HostAgent:
             # The ports close first. Then the handlers are woken, and the agent ends with them.
             scope = agent.scope.child()
             ends.callback(scope.cancel.set)
-            bound = BoundNames(store, peer, scope, on_event, wakeups=core.wakeups)
+            bound = BoundNames(
+                store, peer, scope, on_event, wakeups=core.wakeups, unfinished=agent.unfinished
+            )
             ends.callback(bound.close)
             self._reader = reader = Reader(ReaderBackend(fetcher, bound.first), scope, core.fetches)
             interface = Interface(peer, store, core.fetches, bound, reader, scope)
