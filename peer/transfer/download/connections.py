@@ -67,7 +67,7 @@ class DownloadConnections:
     def connect(self, now_s: float) -> None:
         """Dial the peers that are wanted and may be tried now."""
         peers = self.peers
-        if self._task.own.zone and peers.watch_zone(self.counts().same_zone_bytes, now_s):
+        if peers.has_zone_to_watch and peers.watch_zone(self._near_bytes, now_s):
             self.wake()
         candidates, usable = peers.usable(now_s)
         usual = _connections_wanted(usable, self._task.swarm.tuning) if self._task.store else 1
@@ -150,6 +150,11 @@ class DownloadConnections:
         """The bytes of content received so far, right or wrong. They show that some peer is
         alive."""
         return self._ended_counts.received_bytes + sum(one.bytes_payload for one in self._threads)
+
+    @property
+    def _near_bytes(self) -> int:
+        near = (one.bytes_payload for one in self._threads if one.is_same_zone)
+        return self._ended_counts.same_zone_bytes + sum(near)
 
     def counts(self) -> DownloadCounts:
         """Return the bytes and the wrong pieces that all connections have received so far."""

@@ -7,7 +7,7 @@ lock of the download.
 from __future__ import annotations
 
 import random
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import replace
 from enum import Enum, auto
 from typing import Any, NamedTuple
@@ -112,11 +112,16 @@ class PeerTable(KnownPeers[DownloadConnection]):
         """Return whether this peer has a zone, and the other one is not in it."""
         return bool(self._zone) and entry.record.zone != self._zone
 
+    @property
+    def has_zone_to_watch(self) -> bool:
+        """Whether :meth:`watch_zone` may change anything. It cannot for a zone's only host."""
+        if not self._zone:
+            return False
+        return bool(self._swarm.crossing.rank or self.order.needs_join or self._side(False))
+
     def watch_zone(self, near_bytes: int, now_s: float) -> bool:
         """Tell the swarm on how many near peers it can rely, which have sent ``near_bytes`` so far.
         Return whether idle connections should ask again what to do."""
-        if not self._zone:
-            return False
         alive, earlier, rank = self._rank(now_s)
         self.wants_place = self.may_be_importer(now_s)
         patience_s = self._pool.budget.patience_s(now_s)
@@ -177,7 +182,7 @@ class PeerTable(KnownPeers[DownloadConnection]):
                     continue
                 addresses.add(address)
             found.append(replace(one, complete=True) if one.peer in self._leads else one)
-        far = sum(self.is_far(one) for one in self if one.peer not in useless)
+        far = sum(one.peer not in useless for one in self._side(True))
         return found, far if far and not crossing.rank else len(self) - len(useless) - far
 
     def choose(self, candidates: list[Candidate], wanted: int, now_s: float) -> list[Entry]:
@@ -194,8 +199,8 @@ class PeerTable(KnownPeers[DownloadConnection]):
         if self._swarm.is_short_of_cpu:
             dials_max = self._pool.budget.handshakes_max(now_s)
             most = min(most, dials_max) if most == FEW_PEERS < self._places_max else most
-        wanted, limits = min(wanted, most), self._split(self._places_max)
-        needed, chosen = self._split(wanted), list[Entry]()
+        limits, needed = self._split(self._places_max), self._split(min(wanted, most))
+        chosen: list[Entry] = []
         self.has_all_places, self.lacks_peers = held >= most, False
         for is_far in (True, False):
             if limits[is_far]:
@@ -246,13 +251,14 @@ class PeerTable(KnownPeers[DownloadConnection]):
         ]
         return [self[peer] for peer in self._selection.choose(candidates, places)]
 
-    def _side(self, is_far: bool) -> Iterable[Entry]:
+    def _side(self, is_far: bool) -> Collection[Entry]:
         if not self._zone:
-            return () if is_far else self
-        return [entry for entry in self if self.is_far(entry) is is_far]
+            return () if is_far else self._peers.values()
+        zone = self._zone
+        return [entry for entry in self if (entry.record.zone != zone) is is_far]
 
     def _split(self, places: int) -> Places:
-        if not any(not self.useless(one) for one in self._side(True)):
+        if not self._zone or all(self.useless(one) for one in self if self.is_far(one)):
             return Places(places, 0)
         return split(places, self._swarm.crossing, self._near_peers, self._tuning.far_peers_min)
 

@@ -481,7 +481,7 @@ class Swarm:
         count for it.
         """
         peers: Collection[PeerState] = self._peers.values()
-        if self._far_peers and not self.crossing.rank:
+        if 0 < self._far_peers < len(peers) and not self.crossing.rank:
             peers = [one for one in peers if one.is_far or one.bytes or one.outstanding]
         if len(peers) >= int(self.tuning.many_peers):
             return True
@@ -575,11 +575,13 @@ class Swarm:
     ) -> OutstandingRequest | None:
         """Return the next request to a peer of another zone, if it may get one."""
         state, crossing, request = self._peers[peer], self.crossing, None
-        far = {name: one for name, one in self._peers.items() if one.is_far}
-        lacking = self._free.minus(self._near_pieces())
+        far, lacking = self._peers, self._free
+        if self._far_peers < len(far):
+            far = {name: one for name, one in far.items() if one.is_far}
+            lacking = lacking.minus(self._near_pieces())
         if not crossing.rank:
-            senders = sum(bool(one.outstanding) for one in far.values() if one is not state)
-            if senders >= crossing.senders_max(now_s):
+            senders = (bool(one.outstanding) for one in far.values() if one is not state)
+            if (most := crossing.senders_max(now_s)) < len(far) and sum(senders) >= most:
                 return None
             request = self._pick(state, lacking, now_s, pieces, long_bytes_max)
             request = request or self._steal_or_duplicate(far, peer, now_s, pieces)
@@ -717,8 +719,10 @@ class Swarm:
 
     @property
     def asked_peers(self) -> int:
-        """The number of peers with outstanding requests."""
-        return sum(bool(state.outstanding) for state in self._peers.values())
+        """The number of peers with outstanding requests, without fetchers that take turns. Those
+        have more takers than uplink, so the swarm loses nothing if this download drops them."""
+        asked = (state for state in self._peers.values() if state.outstanding)
+        return sum(not (state.is_fetcher and state.takes_turns) for state in asked)
 
     @property
     def bytes_left(self) -> int:

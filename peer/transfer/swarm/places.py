@@ -3,7 +3,8 @@
 Rules, each tested under its name (``tests/unit/peer/transfer/swarm/test_places.py``):
 
 * **a host that is short of CPU time drops only idle peers**: it keeps one more than usually
-  deliver, and at least :data:`FEW_PEERS`. An idle peer costs announcements and wake-ups.
+  deliver, and at least :data:`FEW_PEERS`. An idle peer costs announcements and wake-ups. A fetcher
+  with a queue counts as idle, because others use its uplink.
 * **if all of them deliver, the links decide**, and the host takes as many as it can get.
 * **an importer gives most places to far peers**: with more of them, pieces reach it through fewer
   zones. It keeps one in :data:`NEAR_PART` for its own zone, which seldom has something new.
@@ -35,7 +36,7 @@ class Load:
         """Record that ``asked`` of ``held`` connected peers have requests now."""
         passed_s, self._at_s = 0.0 if self._at_s is None else now_s - self._at_s, now_s
         fade = math.exp(-passed_s / MEMORY_S)
-        if asked:  # else the download waits for something that no peer has, or for its disk
+        if asked or self._weight:  # the time before the first request says nothing
             self._weight = self._weight * fade + passed_s
             self._asked = self._asked * fade + asked * passed_s
             self._held = self._held * fade + held * passed_s

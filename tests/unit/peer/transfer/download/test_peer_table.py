@@ -42,7 +42,8 @@ class Table(PeerTable):
         self.swarm.connected(peer, has, is_far=self.is_far(self[peer]))
 
     def chosen(self, wanted, now_s=0.0):
-        self.watch_zone(0, now_s)
+        if self.has_zone_to_watch:
+            self.watch_zone(0, now_s)
         return [one.peer for one in self.choose(self.usable(now_s)[0], wanted, now_s)]
 
 
