@@ -147,7 +147,7 @@ def send_only_for_readers(monkeypatch: pytest.MonkeyPatch) -> None:
         prefer(download, first, count)
         wanted.add(first)
 
-    def noted(announcements: Announcements, content: bytes, run: Run) -> None:
+    def noted(announcements: Announcements, content: bytes, run: Run, **side) -> None:
         sent.update(range(run.first, run.end))
         note(announcements, content, run)
 

@@ -281,7 +281,7 @@ def test_what_is_read_is_fetched_first(world: World, monkeypatch: pytest.MonkeyP
         """What is requested behind one of them on its connection does not come either."""
         if not 150 <= run.first < 160:
             wait_until(lambda: seen, "the preferred pieces have come")
-        sent(content, run)
+        sent(content, run, **side)
 
     monkeypatch.setattr(announcements, "sent", hold_the_others)
 
