@@ -149,7 +149,7 @@ def send_only_for_readers(monkeypatch: pytest.MonkeyPatch) -> None:
 
     def noted(announcements: Announcements, content: bytes, run: Run, **side) -> None:
         sent.update(range(run.first, run.end))
-        note(announcements, content, run)
+        note(announcements, content, run, **side)
 
     tune(monkeypatch, connections_per_peer=1)
     monkeypatch.setattr(Download, "prefer", preferred)
