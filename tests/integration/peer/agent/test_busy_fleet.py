@@ -24,7 +24,7 @@ def test_many_names_share_their_connections_and_need_few_requests(tmp_path, monk
         monkeypatch.setattr(budget, name, LIMIT_S)
     dials, greet, trackers = [], PeerConnection.greet, MachineClient()
     monkeypatch.setattr(
-        PeerConnection, "greet", lambda it, own: dials.append(own) or greet(it, own)
+        PeerConnection, "greet", lambda it, own, more: dials.append(own) or greet(it, own, more)
     )
     with ExitStack() as ends:
         sockets = ends.enter_context(socket_directory())
