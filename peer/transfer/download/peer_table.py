@@ -145,14 +145,14 @@ class PeerTable(KnownPeers[DownloadConnection]):
         answered before may lose one connection."""
         if self.useless(entry):
             return False
-        if entry.is_busy or any(one.greeted for one in entry.connections):
+        if entry.is_busy or _is_greeted(entry):
             return True
         if entry.failures > entry.answered:
             return False
         return _is_accepted(entry) or not self._is_overdue(entry, now_s)
 
     def may_be_importer(self, now_s: float) -> bool:
-        """Return whether the download knows nobody before it, but has not joined to make sure."""
+        """Return whether the download seems to be first in its zone, and must join to make sure."""
         if not (self._zone and self.relies_on_zone and self.order.needs_join):
             return False
         return any(map(self.is_far, self)) and not self._rank(now_s)[2]

@@ -326,7 +326,7 @@ class SwarmTable(TimedPart):
         without a zone, and ``first`` the place of the swarm.
         """
         content, zone, skip, limit = wanted.content, wanted.zone, wanted.skip, wanted.limit
-        seeders = self._swarms.bisect_left(content + _PARTIAL) - first
+        seeders = self.size_of(content).seeders
         if seeders:
             page = [*dict.fromkeys([self._swarms[first + skip % seeders], *page])]
         far = [key for key in page if self._leases[_parts(key)[2]].zone != zone]
