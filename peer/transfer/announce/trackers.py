@@ -72,7 +72,7 @@ class PeerFinder:
             named |= {record.peer: record for record in records}
             records = [named[peer] for peer in sorted(named)]
         elif records and self._own and zone and found.only_peer == self._own.peer:
-            records = [self._own, *records]  # nobody can join before it
+            records = [self._own, *records]  # the zone's only peer is its first
         if not records or self._tickets is None or self._tickets.of(self._content):
             return records
         own = [

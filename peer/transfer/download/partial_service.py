@@ -22,9 +22,12 @@ from tracker_raft.support.system import real_time as time
 ANNOUNCING_S = 2.0
 """The longest that an ending download waits for an announcement in progress, which could otherwise
 list the peer again. A slower announcement hangs in a call, and is interrupted there."""
-OWED_LOOK_S, OWED_LAST_S, OWED_PAUSE_S = 0.02, 0.25, 1.0
-"""An importer looks this often at what it owes its zone. It gives the last runs the second time to
-arrive, and leaves if nothing is requested for the third."""
+OWED_LOOK_S = 0.02
+"""The interval at which an importer checks which pieces its zone still lacks."""
+OWED_LAST_S = 0.25
+"""The time that the last runs get to arrive before an importer leaves."""
+OWED_PAUSE_S = 1.0
+"""An importer leaves if its zone requests no new piece for this long."""
 
 
 class PartialService:

@@ -8,7 +8,6 @@ Rules, each tested under its name (``tests/unit/peer/transfer/swarm/test_zone_or
 
 * **earlier peers come first**: a download relies on those that are listed before it. One that is
   not listed comes last.
-* **a complete peer comes before all**, and any number of them count as one.
 * **a place needs a join**: a download that is not listed cannot know that it is the first.
 * **a place is kept** if a later answer omits this peer.
 * **only the same files count**: a peer that leaves files out serves those that leave out the same.
@@ -25,7 +24,7 @@ from typing import Final
 from tracker_raft.protocol.commands import PeerRecord
 
 NO_SELECTION: Final = "-"
-"""The selection of a peer on which nobody can rely, such as one that fetches only for a reader."""
+"""The selection of a peer that imports for no other, such as an on-demand reader."""
 
 
 def selection_of(include: Sequence[str]) -> str:

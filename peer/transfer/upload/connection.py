@@ -129,7 +129,7 @@ class UploadConnection:
         self.content = b""
         """The content that the peer has asked for last."""
         self.yields = False
-        """Whether the peer is in another zone, and this one's needs that content from here."""
+        """Whether the peer is in another zone, and so waits for the seeder's own zone."""
         self.is_brief = False
         """Whether the peer's last request for pieces was for a whole, small content."""
         self.bytes_sent = 0

@@ -98,5 +98,5 @@ class Proposals:
 
     @property
     def owed(self) -> int | None:
-        """The number of imported pieces that nobody in the zone has got, if this peer imports."""
+        """The number of imported pieces not yet sent within the zone, or None for no importer."""
         return self._fetched.unsent if self._fetched and self.imports else None
