@@ -193,6 +193,8 @@ class Features:
     (:mod:`tracker_raft.machine.placement.rollouts.service`)."""
     soaks = Feature(10)
     """A placement says how long a server must outlive its load."""
+    bounded_entries = Feature(10)
+    """No entry visits every host, and an event costs what it changes."""
 
 
 # The same numbers, for code that has only a number: requests, clients and messages.
