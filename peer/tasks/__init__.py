@@ -10,6 +10,8 @@
 
 * :mod:`scope`: :class:`Scope` and its :class:`Loop`; read it first.
 * :mod:`runner`: threads and the clock. The simulation hands in a virtual pair.
+* :mod:`path_watch`: :class:`PathWatch` wakes a loop when paths change. :mod:`path_routes` finds
+  what to watch for a path, and :mod:`path_events` has the one thread that waits for the kernel.
 * :mod:`parallel`: hashing on several cores.
 * :mod:`jobs`: :class:`Jobs`, work that several callers share.
 * :mod:`pool`: :class:`Pool`, threads for many short pieces of work.
@@ -20,6 +22,7 @@ The one cancellation token is :class:`~tracker_raft.support.system.cancel.Cancel
 """
 
 from peer.tasks.jobs import Job, Jobs
+from peer.tasks.path_watch import PathWatch
 from peer.tasks.pool import Pool
 from peer.tasks.runner import Runner
 from peer.tasks.scope import Loop, Scope
@@ -31,6 +34,7 @@ __all__ = [
     "Job",
     "Jobs",
     "Loop",
+    "PathWatch",
     "Pool",
     "Runner",
     "Scope",

@@ -19,7 +19,8 @@ from concurrent.futures import Future
 from typing import Any, Final, Self, TypeVar
 
 from peer.support.boundary import BOUNDARY
-from peer.tasks.runner import THREADS, Runner, Running
+from peer.tasks.path_watch import PathWatch
+from peer.tasks.runner import THREADS, Runner, Running, Threads
 from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.support.system.cancel import Cancel, interrupted_by
 
@@ -113,6 +114,7 @@ class Scope:
         self._tasks: dict[object, Running] = {}
         self._lasting: dict[Future[Any], str] = {}
         self._children: dict[Scope, None] = {}
+        self._watches: list[PathWatch] = []
         self._parent: Scope | None = None
 
     def now_s(self) -> float:
@@ -140,6 +142,17 @@ class Scope:
             self._require_open()
             self._tasks[loop] = self._runner.repeat(loop)
         return loop
+
+    def watch_paths(self, wake: Callable[[], object]) -> PathWatch:
+        """Return a watch that calls ``wake``, and is closed with this scope. On a virtual clock it
+        is blind, so its loop polls. Raises :class:`Closing`."""
+        watch = PathWatch(wake)
+        if not isinstance(self._runner, Threads):
+            watch.close()
+        with self._lock:
+            self._require_open()
+            self._watches.append(watch)
+        return watch
 
     def spawn(
         self,
@@ -204,6 +217,8 @@ class Scope:
         for running in tasks:
             if running is not threading.current_thread():
                 running.join()
+        for watch in self._watches:
+            watch.close()
         if self._parent is not None:
             with self._parent._lock:
                 self._parent._children.pop(self, None)

@@ -20,11 +20,29 @@ CREATE: Final = 0x100
 DELETE: Final = 0x200
 DELETE_SELF: Final = 0x400
 MOVE_SELF: Final = 0x800
+UNMOUNT: Final = 0x2000
 OVERFLOW: Final = 0x4000
+IGNORED: Final = 0x8000
+DONT_FOLLOW: Final = 0x2000000
+MASK_ADD: Final = 0x20000000
 
 _EVENT: Final = struct.Struct("iIII")
 """The head of an event: watch, mask, cookie, and the length of the name that follows."""
 _READ_BYTES: Final = 64 * 1024
+_LOCAL_FILE_SYSTEMS: Final = {
+    0xEF53: "ext4",
+    0x58465342: "xfs",
+    0x9123683E: "btrfs",
+    0x2FC12FC1: "zfs",
+    0xF2F52010: "f2fs",
+    0xCA451A4E: "bcachefs",
+    0x01021994: "tmpfs",
+    0x858458F6: "ramfs",
+    0x794C7630: "overlay",
+    0x73717368: "squashfs",
+    0xE0F5E1E2: "erofs",
+}
+"""The file systems that only this kernel changes, by the number that ``statfs`` gives them."""
 
 
 class Inotify:
@@ -34,14 +52,25 @@ class Inotify:
         self.fd = -1
         self._library = ctypes.CDLL(None)
 
-    def add(self, path: bytes, mask: int) -> int:
-        """Watch ``path``, and return the number of the watch. Return -1 if the path is gone, the
-        system cannot watch it, or the user has too many watches."""
+    def open(self) -> bool:
+        """Open the queue. Return False if the system has none, or the user has too many."""
         if self.fd < 0 and hasattr(self._library, "inotify_init1"):
             self.fd = self._library.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
             if self.fd >= 0:
                 forks.register(self.fd)
-        return -1 if self.fd < 0 else int(self._library.inotify_add_watch(self.fd, path, mask))
+        return self.fd >= 0
+
+    def add(self, path: bytes, mask: int) -> int:
+        """Watch ``path``, and return the number of the watch. Return -1 if the path is gone, the
+        system cannot watch it, or the user has too many watches."""
+        return int(self._library.inotify_add_watch(self.fd, path, mask)) if self.open() else -1
+
+    def sees_all(self, path: bytes) -> bool:
+        """Return whether the file system of ``path`` reports every change. NFS and FUSE do not. Any
+        thread may call it."""
+        status = (ctypes.c_ulong * 32)()  # more than a struct statfs, which begins with the type
+        is_known = self._library.statfs(path, status) == 0
+        return is_known and status[0] & 0xFFFFFFFF in _LOCAL_FILE_SYSTEMS
 
     def remove(self, watch: int) -> None:
         self._library.inotify_rm_watch(self.fd, watch)

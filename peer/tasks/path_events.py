@@ -1,0 +1,176 @@
+"""The one inotify queue of this process, and the thread that waits for it.
+
+A user may have only 128 queues, so all listeners share one. The queue and its thread exist while
+there is a listener.
+"""
+
+from __future__ import annotations
+
+import os
+import select
+import socket
+import threading
+from collections.abc import Callable, Hashable
+from contextlib import ExitStack, suppress
+from itertools import islice
+from typing import Final, NamedTuple
+
+from peer.support.boundary import BOUNDARY
+from peer.tasks.runner import THREADS
+from tracker_raft.errors import Busy
+from tracker_raft.support.net.cooperative import is_patched
+from tracker_raft.support.system import forks, inotify
+from tracker_raft.support.system import real_time as time
+
+GAP_S: Final = 0.02
+"""The least time between two reads of the queue, so that a busy writer costs little."""
+EVENTS_MAX: Final = 20_000
+"""The most events of one read, so that it ends beside a writer that never does."""
+MOUNTS: Final = "/proc/self/mountinfo"
+_ENDS_WATCH: Final = inotify.IGNORED | inotify.UNMOUNT
+
+
+class Interest(NamedTuple):
+    """The events of one inode that a listener wants to hear of."""
+
+    mask: int
+    name: bytes | None
+    """The directory entry that they concern. Empty means the inode itself, and None means both it
+    and every entry."""
+    key: Hashable
+    """What the listener is told. None means that anything may have changed."""
+
+
+Listener = Callable[[set[Hashable]], object]
+"""Receives the keys of the interests that were met. It must not block."""
+
+
+class PathEvents:
+    """Passes the kernel's events to listeners. Any thread may call its methods."""
+
+    def __init__(self) -> None:
+        """Raises :class:`OSError` or :class:`Busy` if no queue or no thread is to be had."""
+        self.queue = inotify.Inotify()
+        self.listeners: set[Listener] = set()
+        self._lock = threading.RLock()  # a finalizer may close a watch
+        self._interests: dict[int, dict[Listener, set[Interest]]] = {}
+        self._watches: dict[Listener, set[int]] = {}
+        self._poll = select.poll()
+        with ExitStack() as ends:
+            if not self.queue.open():
+                raise OSError("no inotify queue")
+            ends.callback(self.queue.close)
+            self._bell, self._button = map(forks.register, socket.socketpair())
+            ends.enter_context(self._bell)
+            ends.enter_context(self._button)
+            self._poll.register(self._bell, select.POLLIN)
+            self._poll.register(self.queue.fd, select.POLLIN)
+            if not is_patched("select"):  # gevent cannot wait for this event
+                with suppress(OSError):
+                    mounts = forks.register(os.open(MOUNTS, os.O_RDONLY))
+                    ends.callback(forks.close, mounts)
+                    self._poll.register(mounts, select.POLLPRI)
+            self._thread = THREADS.once("path-events", self._run)
+            self._ends = ends.pop_all()
+
+    def add(self, listener: Listener, path: bytes, interest: Interest) -> int:
+        """Watch the inode at ``path``, even if it is a link. Return the number of the watch, or -1
+        if it cannot be watched."""
+        with self._lock:
+            if listener not in self.listeners:
+                return -1
+            watch = self.queue.add(path, interest.mask | inotify.MASK_ADD | inotify.DONT_FOLLOW)
+            if watch >= 0:
+                self._interests.setdefault(watch, {}).setdefault(listener, set()).add(interest)
+                self._watches.setdefault(listener, set()).add(watch)
+            return watch
+
+    def keep(self, listener: Listener, kept: dict[int, set[Interest]]) -> None:
+        """Drop each interest of ``listener`` that ``kept`` does not list under its watch."""
+        with self._lock:
+            watches = self._watches.pop(listener, set())
+            for watch in watches:
+                interests = self._interests[watch]
+                if watch in kept:
+                    interests[listener] = kept[watch]
+                    self._watches.setdefault(listener, set()).add(watch)
+                    continue
+                del interests[listener]
+                if not interests:
+                    del self._interests[watch]
+                    self.queue.remove(watch)
+
+    def close(self) -> None:
+        self._button.shutdown(socket.SHUT_WR)
+        if self._thread is not threading.current_thread():
+            self._thread.join()
+        with self._lock:
+            self._ends.close()
+
+    def _run(self) -> None:
+        read_s, bell, queue = 0.0, self._bell.fileno(), self.queue.fd
+        while bell not in (ready := {fd for fd, _ in self._poll.poll()}):
+            if (early_s := read_s + GAP_S - time.monotonic()) > 0:
+                time.sleep(early_s)
+            read_s = time.monotonic()
+            for listener, keys in self._read(has_remounted=ready != {queue}).items():
+                BOUNDARY.guard("a change of a path", listener, keys)
+            if self.queue.fd < 0:  # a listener has closed the last watch
+                return
+
+    def _read(self, *, has_remounted: bool) -> dict[Listener, set[Hashable]]:
+        met: dict[Listener, set[Hashable]] = {}
+        with self._lock:
+            events = [*islice(self.queue.events(), EVENTS_MAX)]
+            is_cut = len(events) == EVENTS_MAX
+            if has_remounted or is_cut or any(mask & inotify.OVERFLOW for _, mask, _ in events):
+                return {listener: {None} for listener in self._watches}
+            for watch, mask, name in set(events):
+                for listener, interests in self._interests.get(watch, {}).items():
+                    for one in interests:
+                        if mask & _ENDS_WATCH or (mask & one.mask and one.name in (None, name)):
+                            met.setdefault(listener, set()).add(one.key)
+        return met
+
+
+_lock = threading.RLock()
+_shared: PathEvents | None = None
+
+
+def join(listener: Listener) -> PathEvents | None:
+    """Make ``listener`` a user of this process's queue. Return None if there can be none now."""
+    global _shared
+    with _lock:
+        try:
+            _shared = _shared or PathEvents()
+        except (OSError, Busy):
+            return None
+        _shared.listeners.add(listener)
+        return _shared
+
+
+def is_shared(events: PathEvents | None) -> bool:
+    """Return whether ``events`` works in this process. It does not in a forked child."""
+    return events is not None and events is _shared
+
+
+def leave(events: PathEvents, listener: Listener) -> None:
+    """Undo :func:`join`. The last listener closes the queue."""
+    global _shared
+    with _lock:
+        if events is not _shared:
+            return
+        events.listeners.discard(listener)
+        events.keep(listener, {})
+        if events.listeners:
+            return
+        _shared = None
+    events.close()
+
+
+def _forget_in_child() -> None:
+    global _lock, _shared
+    _lock, _shared = threading.RLock(), None
+
+
+os.register_at_fork(after_in_child=_forget_in_child)
