@@ -20,10 +20,10 @@ from bench.data.rollout import rollout
 from bench.data.s3 import s3
 from bench.data.small import one, small
 from bench.month.command import month
+from bench.played.command import agents
 from bench.report.command import report
 from bench.swarm_sim.calibration import swarm_costs
 from bench.swarm_sim.run import swarm
-from bench.tracker.agents import agents
 from bench.tracker.attack import attack
 from bench.tracker.capacity import capacity
 from bench.tracker.compare import compare

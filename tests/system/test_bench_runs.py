@@ -44,7 +44,7 @@ def slow(line: str, figure: str, *marks: pytest.MarkDecorator):
 
 
 RUNS = [
-    run("agents --agents 2 --runs 1 --seconds 0.1", "rollout"),
+    run("agents --agents 2 --trackers 1 --profile 3 idle:0.1 release", "release"),
     run("attack --kind idle --runs 1 --seconds 0.5", "idle"),
     slow("capacity --names 2000 --peers 100 --clients 10", "name"),
     run("compare --starts 1 --pairs 1 --seconds 0.2 --clients 2", "this / other, 2 clients"),

@@ -1,0 +1,234 @@
+"""One TLS connection of a played host, which all its requests share. It never blocks."""
+
+from __future__ import annotations
+
+import math
+import select
+import socket
+import ssl
+from collections.abc import Callable
+from typing import NamedTuple
+
+import msgpack
+
+from bench.played import tally
+from bench.played.loop import Alarm, Wait
+from bench.played.tally import World
+from tracker_raft.client.transport.connection import HELLO, RECEIVE_BYTES
+from tracker_raft.client.transport.dial import ConnectionLost
+from tracker_raft.config import Address
+from tracker_raft.protocol import wire
+
+Outcome = wire.Message | ConnectionLost
+RECORD_BYTES = 16 * 1024
+
+
+class _Asked(NamedTuple):
+    wait: Wait[Outcome]
+    sent_s: float
+    until_s: float
+    silence_s: float
+
+
+class Link:
+    """Dials ``address`` from ``source``, and gives up at ``until_s``. ``on_change`` is called after
+    the first reply, and when the connection ends."""
+
+    def __init__(
+        self,
+        world: World,
+        address: Address,
+        source: str,
+        context: ssl.SSLContext,
+        until_s: float,
+        on_change: Callable[[], None],
+    ) -> None:
+        self.is_open = self.is_closed = self.has_answered = False
+        self.shown: object = None
+        """The session whose secret was sent on this connection."""
+        self.lag_s = 0.0
+        """How long the tracker took to answer the last ping. Whoever reads it may reset it."""
+        self._world, self._loop, self._on_change = world, world.loop, on_change
+        self._dial_until_s, self._openings = until_s, list[Wait[ConnectionLost | None]]()
+        self._asked: dict[int, _Asked] = {}
+        self._last_id, self._heard_s, self._pinged_s, self._pings = 0, 0.0, 0.0, 0
+        self._unread, self._unsent, self._hello = b"", b"", _frame(HELLO)
+        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._tls = context.wrap_bio(self._incoming, self._outgoing)
+        self._alarm = Alarm(self._loop, self._check)
+        self._socket = socket.socket(socket.AF_INET, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._socket.bind((source, 0))
+        self._socket.connect_ex((address.host, address.port))
+        self._loop.watch(self._socket.fileno(), self._connected, select.EPOLLOUT)
+        self._alarm.set(until_s)
+        world.counts[tally.DIALS] += 1
+
+    @property
+    def is_idle(self) -> bool:
+        return not (self._asked or self._openings)
+
+    def opened(self) -> Wait[ConnectionLost | None]:
+        """Wait for the end of the handshake. The result says why it has failed."""
+        self._openings.append(wait := Wait(self._loop))
+        return wait
+
+    def ask(self, message: wire.Message, reply_s: float, silence_s: float) -> Wait[Outcome]:
+        """Send a request. The tracker is pinged if the whole connection is silent for
+        ``silence_s``, and must answer that within the same time."""
+        wait: Wait[Outcome] = Wait(self._loop)
+        if self.is_closed:
+            wait.end(ConnectionLost("closed the connection"))
+            return wait
+        now_s = self._loop.now_s()
+        self._asked[self._send(message)] = _Asked(wait, now_s, now_s + reply_s, silence_s)
+        self._pings = 0
+        self._alarm.set(now_s + min(reply_s, silence_s))
+        self._flush()
+        return wait
+
+    def close(self, why: str = "closed the connection", *, silent: bool = False) -> None:
+        if self.is_closed:
+            return
+        self.is_open, self.is_closed = False, True
+        self._loop.forget(self._socket.fileno())
+        self._socket.close()
+        del self._tls, self._incoming, self._outgoing  # a timer may keep this object for long
+        self._end_openings(ConnectionLost(why, silent=silent))
+        self._fail([*self._asked], ConnectionLost(why, sent=True, stale=self.has_answered))
+        self._on_change()
+
+    def _end_openings(self, failure: ConnectionLost | None) -> None:
+        while self._openings:
+            self._openings.pop(0).end(failure)
+
+    def _fail(self, numbers: list[int], failure: ConnectionLost) -> None:
+        for number in numbers:
+            self._asked.pop(number).wait.end(failure)
+
+    def _send(self, message: wire.Message) -> int:
+        self._last_id += 1
+        message["id"], world = self._last_id, self._world
+        world.counts[message["op"]] += 1
+        if world.on_request is not None:
+            world.on_request(message)
+        self._tls.write(self._hello + _frame(message))
+        self._hello = b""
+        return self._last_id
+
+    def _flush(self) -> None:
+        if self.is_closed or not (data := self._unsent + self._outgoing.read()):
+            return
+        try:
+            sent = self._socket.send(data)
+        except BlockingIOError:
+            sent = 0
+        except OSError:
+            self.close("broke the connection")
+            return
+        self._world.counts[tally.BYTES_SENT] += sent
+        self._unsent = data[sent:]
+        if self._unsent:  # the tracker has not read for a long time
+            self._loop.at(self._loop.now_s() + self._world.config.silence_s, self._flush)
+
+    def _connected(self) -> None:
+        if self.is_closed:
+            return
+        if self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+            self.close("refused the connection")
+        else:
+            self._loop.watch(self._socket.fileno(), self._readable, select.EPOLLIN)
+            self._shake()
+
+    def _shake(self) -> None:
+        try:
+            self._tls.do_handshake()
+        except ssl.SSLWantReadError:
+            self._flush()
+        except ssl.SSLError:
+            self.close("refused the handshake")
+        else:
+            self.is_open = True
+            self._world.counts[tally.HANDSHAKES] += 1
+            self._flush()
+            self._end_openings(None)
+
+    def _readable(self) -> None:
+        if self.is_closed:
+            return
+        try:
+            data = self._socket.recv(RECEIVE_BYTES)
+        except OSError:
+            data = b""
+        self._world.counts[tally.BYTES_RECEIVED] += len(data)
+        self._incoming.write(data)
+        if not data:
+            self.close()
+        elif self.is_open:
+            self._decrypt()
+        else:
+            self._shake()
+
+    def _decrypt(self) -> None:
+        self._heard_s = self._loop.now_s()
+        if self._pinged_s:
+            self.lag_s, self._pinged_s = self._heard_s - self._pinged_s, 0.0
+        data, start, has_ended = self._unread, 0, False
+        try:
+            while self._incoming.pending and (part := self._tls.read(RECORD_BYTES)):
+                data += part
+        except ssl.SSLWantReadError:
+            pass
+        except ssl.SSLError:
+            has_ended = True
+        while (body := start + wire.HEADER_BYTES) <= len(data):
+            if (end := body + int.from_bytes(data[start:body])) > len(data):
+                break
+            self._take(msgpack.unpackb(data[body:end], use_list=False))
+            start = end
+        self._unread = data[start:]
+        if has_ended:
+            self.close()
+
+    def _take(self, message: wire.Message) -> None:
+        number = message.get("id")
+        if number is not None and (asked := self._asked.pop(number, None)) is not None:
+            asked.wait.end(message)
+        elif number == 0 and "error" in message:  # it refuses the connection
+            while self._asked:
+                self._asked.popitem()[1].wait.end(message)
+            self.close()
+        elif number == 0:
+            self.has_answered = True
+            self._on_change()
+
+    def _check(self) -> None:
+        """End the requests whose time is over, and ping a silent tracker."""
+        if self.is_closed:
+            return
+        now_s = self._loop.now_s()
+        if not self.is_open:
+            self.close("did not answer the TLS handshake in time", silent=True)
+            return
+        due_s = math.inf
+        for number, asked in [*self._asked.items()]:
+            quiet_until_s = max(asked.sent_s, self._heard_s) + asked.silence_s * 2**self._pings
+            if self._pinged_s:
+                quiet_until_s = max(asked.sent_s, self._pinged_s) + asked.silence_s
+            if asked.until_s <= now_s:
+                self._fail([number], ConnectionLost("was silent", sent=True))
+            elif quiet_until_s > now_s:
+                due_s = min(due_s, asked.until_s, quiet_until_s)
+            elif self._pinged_s:
+                self._fail([number], ConnectionLost("answered no ping", sent=True, silent=True))
+            else:
+                self._pinged_s, self._pings = now_s, self._pings + 1
+                self._send({"op": "ping"})
+                due_s = min(due_s, asked.until_s, now_s + asked.silence_s)
+        self._alarm.set(due_s)
+        self._flush()
+
+
+def _frame(message: wire.Message) -> bytes:
+    body = wire.pack(message)
+    return wire.HEADER.pack(len(body)) + body
