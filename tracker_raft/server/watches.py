@@ -12,7 +12,8 @@ Rules
 * A position that this tracker has not applied yet is waited for, not refused.
 * Changes of names that the client may not see are left out, and wake nobody.
 * If a watch ends without changes while no leader is known, the reply is ``no_leader``: this tracker
-  may be partitioned, and the client should try another one.
+  may be partitioned, and the client should try another one. A tracker that stays without a leader
+  ends its watches early, so that clients can afford long polls.
 
 How it works
 ------------
@@ -33,6 +34,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable
 from dataclasses import field
 from functools import partial
+from itertools import chain
 from typing import Any, Final, Protocol
 
 from sortedcontainers import SortedDict
@@ -54,6 +56,8 @@ from tracker_raft.support.structs import dataclass
 
 ITERATION_S: Final = 0.001
 """Time for examining changes in one iteration."""
+LEADER_S: Final = 2.5
+"""The interval of checks for a leader. Waiting watches end when two in a row have found none."""
 PACKED_MAX: Final = 16
 """The most packed replies that are cached for equal watches, until the next entry is applied."""
 
@@ -128,7 +132,7 @@ class Watches:
         self._packed: dict[tuple[str, str, Place, int], bytes] = {}
         self._packed_at: Place = (0, 0)
         """The position that the packed replies reflect."""
-        self._scheduled = self._behind = self._closed = False
+        self._scheduled = self._behind = self._closed = self._checks_leader = False
         # Called while an entry is applied, which must not fail: guarded.
         source.machine.on_changes(self._changed)
 
@@ -172,6 +176,7 @@ class Watches:
         if len(self) == 1:  # no watch was waiting before
             self.seen = self._applied[0] + 1, 0
         self._polls.begin(waiting, wait_until_s)
+        self._check_leader_later(had_leader=True)
         self._owned.setdefault(owner, {})[waiting] = None
         if place > self.seen:
             self._ahead.setdefault(place, {})[waiting] = None
@@ -253,6 +258,21 @@ class Watches:
         self._remove_group(prefix, group)
         group.found = place
         self._polls.due(group.waiting)
+
+    # -- a lost leader ----------------------------------------------------------------------------
+
+    def _check_leader_later(self, *, had_leader: bool) -> None:
+        if len(self) and not self._checks_leader:
+            self._checks_leader = True
+            self._loop.call_at(self._loop.time() + LEADER_S, self._check_leader, had_leader)
+
+    def _check_leader(self, had_leader: bool) -> None:
+        has_leader, self._checks_leader = self._source.leader is not None, False
+        is_cut_off = not (had_leader or has_leader)
+        self._check_leader_later(had_leader=has_leader or is_cut_off)
+        if is_cut_off:
+            self._polls.due(chain.from_iterable(self._owned.values()))
+            self._polls.end_some()
 
     # -- answers ----------------------------------------------------------------------------------
 

@@ -3,6 +3,11 @@
 It long-polls one tracker for changes from a log position on. The position is kept only here, so
 after a failure the next tracker gets the same request. Each watch has a
 :class:`~tracker_raft.client.transport.requester.Requester` of its own: closing that ends the wait.
+
+A watch is *quiet* once it has had neither a change nor a failure for the time of one poll. It then
+stays with its tracker, pings it rarely, and makes each poll as long as the quiet has lasted, up to
+:data:`QUIET_WAIT_S`. A dead tracker closes the connection, and one without a leader ends the poll,
+so only a frozen or unreachable tracker takes longer to notice.
 """
 
 from __future__ import annotations
@@ -15,12 +20,14 @@ from typing import TYPE_CHECKING, Any, Final, Self
 from weakref import WeakSet
 
 from tracker_raft.client.calls.decode import read_reply
+from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Clock, Deadline
 from tracker_raft.client.transport.outages import NO_ANSWER, RETRY_S, Outage, reporting_outages
 from tracker_raft.client.transport.requester import Requester
+from tracker_raft.client.transport.rotation import Choice
 from tracker_raft.client.trust.renewing import CertificateRenewal
-from tracker_raft.config import ClientConfig
-from tracker_raft.errors import LocalError
+from tracker_raft.config import Address, ClientConfig, DefaultSeconds
+from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.changes import (
     REMOVED,
@@ -42,7 +49,13 @@ the limit of a frame."""
 SILENCE_S: Final = 0.5
 """Silence after which a tracker is pinged; doubles after each reply. Longer than for other calls,
 because a waiting watch is usually silent, and there may be thousands."""
-
+QUIET_SILENCE_S: Final = 5.0
+"""The same for a quiet watch."""
+USUAL_WAIT_S: Final = ClientConfig().watch_wait_s
+QUIET_WAIT_S: Final = 30.0
+"""The longest poll of a quiet watch, unless its client has chosen another time than the usual."""
+EARLY_S: Final = 0.01
+"""A tracker may end a poll this much too early, because it rounds the time."""
 
 LONG_POLLS_MAX: Final = 32
 """The most watches of one client that wait on a connection of their own."""
@@ -115,9 +128,15 @@ class Watch(AsyncClosing):
         self._place = place
         self._requester = requester
         self._config = config
-        self._idle_s = math.inf if idle_s is None else idle_s
+        self.idle_s = math.inf if idle_s is None else idle_s
+        """The time without a change after which the iteration ends."""
         self._deadline_s = deadline_s
+        self._is_strict = not lasts and not isinstance(deadline_s, DefaultSeconds)
+        """Whether the deadline is the caller's, so that it counts from the last reply. Otherwise it
+        counts from the first failure."""
         self._clock = clock
+        self._active_s = clock()
+        """The time of the last change or failure."""
         self._told: deque[Change] = deque()
         """Changes received and not returned yet."""
         self._closed = Cancel()
@@ -162,18 +181,14 @@ class Watch(AsyncClosing):
 
     def _receive(self) -> Polls[None]:
         """Ask until a change has come, or the watch is closed or idle."""
-        idle_until_s = self._clock() + self._idle_s
+        idle_until_s = self._clock() + self.idle_s
         while not self._told and not self._closed.is_set():
             if (idle_s := idle_until_s - self._clock()) <= 0:
                 return
             pause_s = self._pause_s()
-            # Half of the deadline remains for finding another tracker.
-            wait_s = (
-                0.0 if pause_s else min(idle_s, self._config.watch_wait_s, self._deadline_s / 2)
-            )
             try:
                 with reporting_outages() if self._lasts and self._has_answer else nullcontext():
-                    self._poll(wait_s)
+                    self._poll(0.0 if pause_s else idle_s)
             except LocalError:
                 if not self._closed.is_set():
                     raise
@@ -185,6 +200,8 @@ class Watch(AsyncClosing):
             else:
                 self._has_answer = True
                 self._outage.answered()
+                if (left_s := idle_until_s - self._clock()) < EARLY_S < idle_s / 2:
+                    pause_s = max(left_s, 0.0)  # not worth another request
             if pause_s and not self._told:
                 yield min(pause_s, idle_s)
 
@@ -194,28 +211,76 @@ class Watch(AsyncClosing):
         prefix = self.prefix if self._subject is None else self._subject.name
         return commands.WatchChanges(index, position, prefix, CHANGES_MAX, wait_ms)
 
-    def _poll(self, wait_s: float) -> None:
-        """Receive the next changes; there may be none."""
-        request = self._request(wait_s)
+    def _poll(self, most_s: float) -> None:
+        """Receive the next changes, of which there may be none. Wait ``most_s`` at most."""
         deadline = Deadline(self._deadline_s, self._clock)
-        if wait_s:
+        if not most_s:
+            with interrupted_by(Cancel(self._closed, interrupting() or Cancel())):
+                self._take(self._among.requester.call(self._request(0.0), deadline))
+            return
+        until_s, tracker = self._clock() + most_s, self._requester.rotation.in_use
+        if tracker is not None and (wait_s := self._quiet_wait_s()):
+            if reply := self._wait_at(tracker, min(wait_s, most_s)):
+                self._take(reply)
+                return
+            most_s = max(until_s - self._clock(), EARLY_S)
+            if not self._is_strict:
+                deadline = Deadline(self._deadline_s, self._clock)
+        # Half of the deadline remains for finding another tracker.
+        wait_s = min(most_s, self._config.watch_wait_s, self._deadline_s / 2)
+        try:
             reply = self._requester.wait(
-                request,
+                self._request(wait_s),
                 deadline,
                 attempt_s=wait_s + self._config.attempt_timeout_s,
                 silence_s=max(SILENCE_S, self._config.silence_s),
             )
-        else:
-            with interrupted_by(Cancel(self._closed, interrupting() or Cancel())):
-                reply = self._among.requester.call(request, deadline)
+        except NO_ANSWER:
+            self._active_s = self._clock()
+            raise
+        self._take(reply)
+
+    def _quiet_wait_s(self) -> float:
+        """Return the time for the next poll if the watch is quiet, and otherwise 0."""
+        usual_s, quiet_s = self._config.watch_wait_s, self._clock() - self._active_s
+        longest_s = QUIET_WAIT_S if usual_s == USUAL_WAIT_S else usual_s
+        if self._is_strict:
+            if self._deadline_s < 2 * QUIET_SILENCE_S:  # too short to find another tracker late
+                return 0.0
+            longest_s = min(longest_s, self._deadline_s / 2)
+        if quiet_s + EARLY_S < min(usual_s, QUIET_SILENCE_S):
+            return 0.0
+        return min(max(quiet_s, usual_s), longest_s)
+
+    def _wait_at(self, tracker: Address, wait_s: float) -> Reply | None:
+        """Poll one tracker. Return None if that fails: the next poll may go to any tracker, and
+        finds out what the failure means."""
+        attempt_s = wait_s + self._config.attempt_timeout_s
+        try:
+            return self._requester.ask(
+                tracker,
+                self._request(wait_s),
+                Deadline(attempt_s, self._clock),
+                attempt_s=attempt_s,
+                silence_s=max(QUIET_SILENCE_S, self._config.silence_s),
+            )
+        except P2PError as error:
+            self._requester.pause(0.0)  # raises if the wait was closed or interrupted
+            self._active_s = self._clock()
+            if isinstance(error, NO_ANSWER):
+                self._requester.rotation.failed(Choice(tracker), self._active_s)
+            return None
+
+    def _take(self, reply: Reply) -> None:
         if self._among.renewal is not None:
             self._among.renewal.after_call()
-        changes, place = read_reply(request, reply, _changes)
+        changes, place = read_reply(self._request(0.0), reply, _changes)
         for change in changes:
             # Ignore changes before the requested position: they would be repeats.
             if change.place >= self._place:
                 if self._subject is None or self._subject.is_changed_by(change):
                     self._told.append(change)
+                    self._active_s = self._clock()
                 self._place = change.next
         self._place = max(self._place, place)
 

@@ -226,6 +226,77 @@ def test_what_cannot_be_watched_is_refused_before_anything_is_sent(wrong: dict[s
         assert tracker.requests == []
 
 
+# -- quiet watches ---------------------------------------------------------------------------------
+
+
+def waits_out(simulated_time: SimulatedTime) -> Behaviour:
+    """Answer without a change once the poll is over, which a tracker rounds down."""
+
+    def behaviour(line: Line, request: wire.Message) -> None:
+        simulated_time.now_s += request.get("wait_ms", 5000) / 1000 - 0.004
+        tell(following=(request["index"], 0))(line, request)
+
+    return behaviour
+
+
+def waits_s(tracker: FakeTracker) -> list[int]:
+    return [round(request.get("wait_ms", 5000) / 1000) for request in tracker.requests]
+
+
+@pytest.mark.parametrize(
+    ("deadline_s", "chosen", "expected"),
+    [
+        (None, {}, [5, 5, 10, 20, 30, 30, 5]),
+        (24, {}, [5, 5, 10, 12, 12, 12, 5]),
+        (4, {}, [2] * 7),
+        (None, {"watch_wait_s": 3}, [3] * 7),
+    ],
+)
+def test_polls_grow_until_a_change_within_the_callers_limits(
+    simulated_time: SimulatedTime, deadline_s: int | None, chosen: dict[str, Any], expected: object
+) -> None:
+    with (
+        FakeTracker(always=tell(change(6))) as tracker,
+        TrackerClient([tracker.address], config=replace(CONFIG, **chosen)) as client,
+        client.watch(from_index=1, deadline_s=deadline_s) as watch,
+    ):
+        tracker.script(*[waits_out(simulated_time)] * 5, tell(change(5)))
+        assert [next(watch).index for _ in range(2)] == [5, 6]
+        assert waits_s(tracker) == expected
+
+
+def test_no_poll_is_spent_on_the_rounded_end_of_the_idle_time(
+    simulated_time: SimulatedTime,
+) -> None:
+    with (
+        FakeTracker(always=waits_out(simulated_time)) as tracker,
+        TrackerClient([tracker.address], config=CONFIG) as client,
+        client.watch(from_index=1, idle_s=5) as watch,
+    ):
+        assert list(watch) == []
+        assert waits_s(tracker) == [5]
+        assert simulated_time.now_s == pytest.approx(5)
+
+
+@pytest.mark.parametrize("failure", [fake.hang_up, fake.silent, fake.fail("no_leader")])
+def test_a_quiet_watch_leaves_a_failed_tracker_and_is_alert_again(
+    simulated_time: SimulatedTime, failure: Behaviour
+) -> None:
+    quiet, config = waits_out(simulated_time), replace(CONFIG, silence_s=0.08)
+    with (
+        FakeTracker(always=quiet) as one,
+        FakeTracker(always=quiet) as other,
+        TrackerClient([one.address, other.address], config=config) as client,
+        client.watch(from_index=1, idle_s=100) as watch,
+    ):
+        assert list(watch) == []
+        used, spare = (one, other) if one.requests else (other, one)
+        used.always, spare.always, failed_s = failure, tell(change(5)), simulated_time.now_s
+        assert next(watch).index == 5
+        assert waits_s(spare) == [5]
+        assert simulated_time.now_s - failed_s <= (11 if failure is fake.silent else 0)
+
+
 # -- who the trackers are --------------------------------------------------------------------------
 
 

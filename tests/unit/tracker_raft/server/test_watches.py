@@ -21,7 +21,7 @@ from tracker_raft.protocol.changes import Place
 from tracker_raft.protocol.commands import WatchChanges
 from tracker_raft.raft.proposals.pending import Reply, opened
 from tracker_raft.server.long_polls import ANSWERS_PER_ITERATION, ITERATION_S
-from tracker_raft.server.watches import Watches
+from tracker_raft.server.watches import LEADER_S, Watches
 from tracker_raft.support.boundary import Boundary
 
 LIMITS = MachineLimits(changes_kept_max=4)
@@ -178,6 +178,20 @@ def test_a_tracker_without_a_leader_sends_watchers_away(world: World) -> None:
     world.loop.reach(5)
 
     assert [reply["error"] for _, reply, _ in world.answers] == ["no_leader"]
+
+
+def test_long_polls_end_early_without_a_leader_but_outlast_an_election(world: World) -> None:
+    world.watch(wait_ms=30_000)
+    for check, leader in enumerate([None, "n2", None], 1):
+        world.leader = leader
+        world.loop.reach(check * LEADER_S)
+    assert not world.answers
+
+    world.loop.reach(4 * LEADER_S)
+
+    assert [reply["error"] for _, reply, _ in world.answers] == ["no_leader"]
+    world.loop.reach(30)
+    assert not world.loop.timers
 
 
 def test_ten_thousand_are_answered_a_few_at_a_time() -> None:
