@@ -15,9 +15,12 @@ from peer.store import ContentStore
 from peer.store.disk import DISK, Disk
 from peer.store.layout import StoreLayout
 from peer.store.local.bindings import Binding, Bindings, bindings_for
+from peer.store.local.directory import PATHS, top_of
 from peer.store.local.holder import holders_of
 from peer.store.local.link_history import LinkHistory
+from peer.store.local.links import link_of
 from peer.store.local.location import find_store
+from peer.store.local.trees import inside
 from peer.support.agent_socket.health import Sickness, sickness_of
 from peer.support.agent_socket.location import connect, sockets_of
 from peer.trackers import Trackers
@@ -108,8 +111,11 @@ class Host:
                 return {one.content for one in stored if one.path.name.startswith(digits)}
         return set()
 
+    def _linking_store(self) -> Path | None:
+        return find_store(self._linking_agent) if self.own is None else self.own.directory
+
     def _history(self) -> LinkHistory | None:
-        store = find_store(self._linking_agent) if self.own is None else self.own.directory
+        store = self._linking_store()
         return None if store is None else LinkHistory(store, self._disk)
 
     def linked(self, reference: str, *, named: FileRecord | None = None) -> FileRecord | None:
@@ -120,6 +126,16 @@ class Host:
         just ``named`` that version.
         """
         return self._unless_lapsed(reference, self.last_linked(reference), named)
+
+    def link_places(self, reference: str) -> tuple[list[Path], list[str]]:
+        """Return what to watch for a change of :meth:`last_linked`: the directories whose entries
+        decide it, and the symbolic links. Both are empty without a store."""
+        with suppress(OSError, BadRequest):
+            if (store := self._linking_store()) is not None:
+                link = link_of(reference)
+                links = [str(store / PATHS), inside(top_of(store, self._disk), link)]
+                return [LinkHistory(store, self._disk).place(link)], links
+        return [], []
 
     def _unless_lapsed(
         self, reference: str, linked: FileRecord | None, named: FileRecord | None

@@ -30,7 +30,7 @@ class Action(Enum):
     """Tell the program that the follower waits for another version."""
     WAIT = auto()
     PAUSE = auto()
-    """Wait, but only for a few seconds."""
+    """Wait, but only for a limited time."""
 
 
 class Origin(NamedTuple):

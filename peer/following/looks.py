@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -12,6 +13,7 @@ from peer.fetching.fetcher import Fetcher
 from peer.following.fetch_plan import Meaning, Origin
 from peer.following.options import FollowOptions
 from peer.tasks import Cancel
+from peer.tasks.path_watch import PathWatch
 from peer.transfer.download.downloader import DownloadOptions
 from peer.transfer.download.latest_version import RETRY_S, Changes
 from peer.transfer.download.request import FetchRequest, Resolved
@@ -21,9 +23,12 @@ from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.support.system import real_time as time
 
+PAUSE_MAX_S: Final = 30.0
+"""The longest pause between two looks for a change that nothing reports."""
 LINK_S: Final = 0.1
-"""The interval at which a follower checks this host's link, for a name whose hosts take turns to
-switch."""
+LINK_CHECKS: Final = 50
+"""A follower that cannot watch this host's link checks it this often in each pause, but at most
+every :data:`LINK_S`."""
 
 
 class Looks:
@@ -42,9 +47,11 @@ class Looks:
         self._options, self._stop, self._on_heard = options, stop, on_heard
         self._deadline_s = options.deadline_s or client.config.deadline_s
         answered = partial(on_heard, True)
-        self.changes = Changes(client, options.name, RETRY_S, self._deadline_s, stop, answered)
+        self.changes = Changes(client, options.name, self._deadline_s, stop, answered)
         self._signers = signers_of(options.signed_by)
         self._linked: FileRecord | None = None
+        self._woken = threading.Event()
+        self._link_watch = PathWatch(self._woken.set)
 
     def linked(self) -> FileRecord | None:
         """Return the version of this host's link, or None if the trackers decide the version."""
@@ -98,17 +105,28 @@ class Looks:
                 return Origin(state.url, state.draft, state.sha256)
         return None
 
-    def wait(self, *, is_limited: bool) -> None:
-        """Wait for a change since the last look, or with ``is_limited``, for a few seconds."""
+    def wait(self, quiet_s: float, *, is_limited: bool) -> None:
+        """Wait for a change since the last look, or with ``is_limited``, for a pause. That grows
+        with ``quiet_s``, the time for which the follower has had nothing to do."""
+        pause_s = min(max(quiet_s, RETRY_S), PAUSE_MAX_S)
         if self._linked is None:
-            self.changes.wait(is_limited=is_limited, until=lambda: self.linked() is not None)
-            return
-        until_s = time.monotonic() + RETRY_S
-        while self.linked() == self._linked and time.monotonic() < until_s:
-            if self._stop.wait(LINK_S):
-                return
+            self.changes.wait(pause_s if is_limited else None, lambda: self.linked() is not None)
+        else:
+            self._wait_at_link(pause_s)
+
+    def _wait_at_link(self, pause_s: float) -> None:
+        until_s, blind_s = time.monotonic() + pause_s, max(LINK_S, pause_s / LINK_CHECKS)
+        with self._stop.waking(self._woken.set):
+            while (left_s := until_s - time.monotonic()) > 0:
+                self._woken.clear()
+                directories, links = self._host.link_places(self._options.name)
+                sees = self._link_watch.cover(directories, places=links) and bool(links)
+                if self._stop.is_set() or self.linked() != self._linked:
+                    return
+                self._woken.wait(left_s if sees else min(left_s, blind_s))
 
     def close(self) -> None:
+        self._link_watch.close()
         self.changes.close()
 
 

@@ -54,6 +54,8 @@ class Versions:
             options.name, DownloadOptions(), options.dest, link=options.link, seed=options.seed
         )
         self._served: bytes | None = None
+        self._busy_s = time.monotonic()
+        """The time at which the follower last did more than look and wait."""
 
     def after(self, last: Fetched | None) -> Generator[Fetched | Failure, None, None]:
         """Yield the outcome of each fetch, without repeating the version ``last``."""
@@ -90,12 +92,14 @@ class Versions:
                 self._state = fetch_plan.looked(state, found)
             case Action.FETCH, Meaning() as meaning:
                 yield from self._get(meaning)
+                self._busy_s = time.monotonic()
             case Action.TELL, Meaning(record):
-                self._state = fetch_plan.told(state)
+                self._state, self._busy_s = fetch_plan.told(state), time.monotonic()
                 if on_wait is not None:
                     on_wait(record and replace(record, tags=(), unseeded_ms=0))
             case _:
-                self._looks.wait(is_limited=action is Action.PAUSE)
+                quiet_s = time.monotonic() - self._busy_s
+                self._looks.wait(quiet_s, is_limited=action is Action.PAUSE)
                 self._state = fetch_plan.looked(state, None)
 
     def _get(self, meaning: Meaning) -> Iterator[Fetched | Failure]:

@@ -14,6 +14,7 @@ from dataclasses import replace
 from peer.tasks import Cancel
 from peer.tasks.foreign import cancelled_by
 from tracker_raft.client import TrackerClient, Watch
+from tracker_raft.client.calls.watch import QUIET_WAIT_S
 from tracker_raft.errors import BadRequest, Compacted, NotFound
 from tracker_raft.protocol.changes import Place
 from tracker_raft.protocol.commands import FileRecord, split_reference
@@ -36,20 +37,19 @@ def check_followed(text: object) -> str:
 
 
 class Changes:
-    """Waits until a name may have changed. It notices time and ``until`` every ``idle_s``.
-    ``on_answer`` is called when a watch has begun, so the trackers answer."""
+    """Waits until a name may have changed. ``on_answer`` is called when a watch has begun, so the
+    trackers answer."""
 
     def __init__(
         self,
         client: TrackerClient,
         name: str,
-        idle_s: float,
         deadline_s: float | None,
         cancel: Cancel,
         on_answer: Callable[[], object],
     ) -> None:
         self._client, self._bare = client, split_reference(name)[0]
-        self._idle_s, self._deadline_s = idle_s, deadline_s
+        self._deadline_s = deadline_s
         self._cancel, self._on_answer = cancel, on_answer
         self._watch: Watch | None = None
         self._ends, self._ends_at_s = ExitStack(), 0.0
@@ -60,23 +60,24 @@ class Changes:
         """Call this before each look-up of the name, so that no later change is missed."""
         if self._watch is None or time.monotonic() >= self._ends_at_s:
             self.close()
-            watch = self._client.watch(self._bare, idle_s=self._idle_s, deadline_s=self._deadline_s)
+            watch = self._client.watch(self._bare, deadline_s=self._deadline_s)
             self._ends.enter_context(watch)
             self._ends.enter_context(self._cancel.waking(watch.close))
             self._watch, self._ends_at_s = watch, time.monotonic() + LOOK_S
             self._on_answer()
         self.place = self._watch.place
 
-    def wait(self, *, is_limited: bool, until: Callable[[], bool] = lambda: False) -> None:
-        """Wait for a change, or with ``is_limited``, for ``idle_s`` at most."""
+    def wait(self, most_s: float | None, until: Callable[[], bool] = lambda: False) -> None:
+        """Wait for a change, for ``most_s`` at most."""
         assert self._watch is not None
-        limit_s = time.monotonic() + self._idle_s if is_limited else self._ends_at_s
+        limit_s = self._ends_at_s if most_s is None else time.monotonic() + most_s
         try:
             while not self._cancel.is_set() and not until():
-                for change in self._watch:  # other names may keep the watch busy
-                    if change.file.name == self._bare or time.monotonic() >= limit_s:
-                        return
-                if is_limited or time.monotonic() >= limit_s:
+                if (left_s := limit_s - time.monotonic()) <= 0:
+                    return
+                self._watch.idle_s = min(left_s, QUIET_WAIT_S)
+                change = next(self._watch, None)  # other names may keep the watch busy
+                if change is not None and change.file.name == self._bare:
                     return
         except Compacted:  # the history is gone after a long fetch
             self.close()
@@ -155,10 +156,10 @@ class Follow:
         return self._follow(polls=True)
 
     def _follow(self, *, polls: bool) -> Iterator[FileRecord | None]:
-        limits = self._retry_s, self._deadline_s
+        followed = self._client, self.name, self._deadline_s
         with (
             cancelled_by(self._cancel) as cancel,
-            closing(Changes(self._client, self.name, *limits, cancel, self._on_answer)) as changes,
+            closing(Changes(*followed, cancel, self._on_answer)) as changes,
         ):
             while not self._cancel.is_set():
                 changes.begin()
@@ -167,7 +168,8 @@ class Follow:
                 self._notify_wait()
                 is_again, self._again = self._again, False
                 if not is_again:
-                    changes.wait(is_limited=self._missed or (polls and self._seen is None))
+                    is_limited = self._missed or (polls and self._seen is None)
+                    changes.wait(self._retry_s if is_limited else None)
 
     def _wanted(self) -> Iterator[FileRecord | None]:
         try:

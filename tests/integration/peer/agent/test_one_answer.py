@@ -2,6 +2,7 @@
 
 import json
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 
 import pytest
@@ -9,6 +10,7 @@ from agent_world import socket_directory
 from content_store_driver import put
 from gateways import GATEWAYS, OVER_HTTP, WITH_AGENT, Http, site_in
 from signing_team import Team
+from waiting import LIMIT_S, wait_until
 
 import peer
 from peer import following
@@ -17,6 +19,8 @@ from peer.agent.paths import PlacedPaths
 from peer.fetching import host as fetching_host
 from peer.fetching.lapsed_links import RESTART_S
 from peer.files.scan import scan
+from peer.following import looks
+from peer.following.options import FollowOptions
 from peer.store import ContentStore
 from peer.store.disk import DISK
 from peer.store.local.bindings import bindings_for
@@ -24,9 +28,11 @@ from peer.store.local.link_history import LinkHistory
 from peer.store.local.links import Links
 from peer.store.local.location import advertised
 from peer.support.agent_socket import events
+from peer.tasks import Cancel
 from tracker_raft.errors import NotFound, NotTrusted, Unavailable
 from tracker_raft.protocol.commands import ready_mark
 from tracker_raft.protocol.turns import TurnStep
+from tracker_raft.support.system.inotify import Inotify
 
 NAME, TAG = "team/m", "team/m@stable"
 ONE, TWO = {"weights": b"one"}, {"weights": b"second"}
@@ -220,6 +226,31 @@ def test_a_follower_gets_each_move_of_the_link(host):
         stop.set()
         assert next(versions, None) is None
     assert [one.version for one in seen] == [1, 2, 1]
+
+
+@pytest.mark.parametrize("sees", [True, False])
+@pytest.mark.parametrize("change", ["switch", "no limit"])
+def test_a_waiting_follower_notices_a_change_of_its_link(host, monkeypatch, change, sees):
+    """With a watch, no poll and no end of a pause could tell it."""
+    for name in ("RETRY_S", "PAUSE_MAX_S"):
+        monkeypatch.setattr(looks, name, 3600.0)
+    monkeypatch.setattr(looks, "LINK_CHECKS", 1 if sees else 10**6)
+    if not sees:
+        monkeypatch.setattr(Inotify, "add", lambda *_: -1)
+    reads, linked = [], looks.Looks.linked
+    monkeypatch.setattr(looks.Looks, "linked", lambda own: (linked(own), reads.append(1))[0])
+    options = FollowOptions(TAG, host.site.directory / "followed")
+    one = looks.Looks(host.job.fetcher, host.site.trackers, options, stop := Cancel(), print)
+    with closing(one), ThreadPoolExecutor() as pool, ExitStack() as ends:
+        ends.callback(stop.set)
+        assert one.look(bool).record.content == host.one.content
+        waited = pool.submit(one.wait, 0.0, is_limited=True)
+        wait_until(lambda: len(reads) > 1, "the follower waits")
+        if change == "switch":
+            host.paths.switch(TAG, host.two)
+        else:
+            LinkHistory(host.site.store.directory, DISK).set_limited(TAG, False)
+        assert waited.result(LIMIT_S) is None
 
 
 @pytest.mark.parametrize("reference", [TAG, NAME])
