@@ -15,7 +15,7 @@ from peer.content.manifest import Manifest, content_id
 from peer.content.pieces import Span
 from peer.files.hash_cache import stamps_of
 from peer.files.open_files import OpenFiles, fill
-from peer.files.scan import Scanned
+from peer.files.scan import Scanned, SourceFile
 from tracker_raft.errors import Busy, Damaged, LocalError, P2PError
 from tracker_raft.support.system.descriptors import SHORT
 
@@ -81,6 +81,12 @@ class SharedFiles:
         self.id = content_id(self.encoded)
         self._sources = scanned.sources
         self._open_files = open_files
+        self.on_damage: Callable[[int], object] | None = None
+        """This gets the number of each file that is found changed."""
+
+    def sources(self) -> Iterator[tuple[int, SourceFile]]:
+        """Yield each place from which a file may be read, with the number of that file."""
+        return enumerate(self._sources)
 
     @property
     def complete(self) -> bool:
@@ -185,9 +191,14 @@ class SharedFiles:
         """Log ``error``, and return the error to send for a changed file. Other peers get the name
         of the file in the content, not its path on this machine."""
         _log.info("not served: %s", error)  # the file monitor notifies the caller that shared it
+        self._tell_damage(file)
         return Damaged(
             f"{self.manifest.files[file].path or 'the file'} changed since it was shared"
         )
+
+    def _tell_damage(self, file: int) -> None:
+        if (on_damage := self.on_damage) is not None:
+            on_damage(file)
 
     def __repr__(self) -> str:
         return f"<SharedFiles {self.id.hex()[:8]} {self.manifest}>"

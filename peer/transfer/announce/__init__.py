@@ -6,7 +6,8 @@
 * :mod:`trackers`: asks for the peers of a content, and for the right to read it.
 * :mod:`place`: where this peer listens, and which address it announces.
 * :mod:`lease`: keeps this peer listed.
-* :mod:`file_monitor`: withdraws shared files that have changed.
+* :mod:`file_monitor`: withdraws shared files that have changed. :mod:`file_events` spares
+  it most checks of large contents.
 * :mod:`tracker_location`: where the trackers are, and how this machine reaches them.
 * :mod:`other_seeders`: counts complete copies at other peers.
 * :mod:`.some_files` serves the files that a push adds to a base.

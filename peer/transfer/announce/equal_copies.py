@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, suppress
 
 from peer.content.pieces import Span
+from peer.files.scan import SourceFile
 from peer.files.shared_files import Content, SharedFiles
 from tracker_raft.errors import Busy, Damaged
 
@@ -19,12 +20,20 @@ class EqualCopies(SharedFiles):
         super().__init__(copies[0].scanned, copies[0]._open_files)
         self._copies = copies
 
+    def sources(self) -> Iterator[tuple[int, SourceFile]]:
+        for copy in self._copies:
+            yield from copy.sources()
+
     def _intact(self, file: int) -> SharedFiles:
         for copy in self._copies[:-1]:
             with suppress(Damaged, Busy):  # busy: that copy is moving
                 copy.check(file)
                 return copy
-        self._copies[-1].check(file)
+        try:
+            self._copies[-1].check(file)
+        except Damaged:
+            self._tell_damage(file)
+            raise
         return self._copies[-1]
 
     def check(self, file: int) -> None:
