@@ -46,7 +46,7 @@ A host asks for its turn, and switches:
 * :mod:`switching` chooses the next step of a reference that needs turns. It is pure.
 * :mod:`switches` starts that step.
 * :mod:`switch_steps` asks for the turn, switches or returns, and reports the result.
-* :mod:`paths` moves the links, and repairs them.
+* :mod:`paths` moves the links, and repairs them. :mod:`tending` decides when it checks them.
 * :mod:`switch_commands` defines the interface of switch commands. :mod:`shell_commands` runs them
   under a :mod:`command_watcher`, and :mod:`command_output` shortens their output for the log.
 * :mod:`workers` lets programs that follow a name act as its switch command. :mod:`worker` describes

@@ -9,7 +9,6 @@ import logging
 import math
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
-from functools import partial
 from pathlib import Path
 from typing import Final, NoReturn, Self
 
@@ -33,14 +32,16 @@ from peer.store import ContentStore, Upkeep
 from peer.store.local.directory import Readers
 from peer.store.local.location import advertised
 from peer.store.reserve_watch import watch_reserve
+from peer.tasks import PathWatch
 from peer.trackers import Trackers
 from peer.transfer.upload.borrowers import RETURN_S
 from tracker_raft.errors import LocalError
 from tracker_raft.protocol.agents import ZONE_LABEL
+from tracker_raft.support.system.bell import Bell
 from tracker_raft.support.system.user_dirs import user_state
 
 WATCH_S: Final = 1.0
-"""The interval at which the agent checks that it still has its store, socket and threads."""
+"""The agent notices within this time that it has lost its store, its socket or a thread."""
 
 _log = logging.getLogger(__name__)
 
@@ -83,7 +84,7 @@ class Agent:
     ) -> None:
         file = None if labels_file is None else LabelsFile(labels_file, labels or {}, on_event)
         with ExitStack() as ends:
-            self._store = store
+            self._store, self._all_tasks = store, peer.scope
             self.watchdog = Watchdog(store.directory, socket, trackers.identity, peer.scope)
             peer.own_store(store)
             self.paths = PlacedPaths(
@@ -115,11 +116,10 @@ class Agent:
             relabel = self.core.heartbeat.relabel
             if trackers.identity is not None:
                 signers = SignersLabel(labels, trackers.identity, user_state(), relabel)
-                self.scope.every("agent-signers", signers.step, first_s=signers.step(0.0))
+                signers.follow(self.scope)
                 relabel = signers.relabel
             if file is not None:
-                step = partial(file.step, lambda found: relabel(_share_zone(peer, found)))
-                self.scope.every("agent-labels", step)
+                file.follow(self.scope, lambda found: relabel(_share_zone(peer, found)))
             ends.callback(Upkeep(store, self.scope).close)
             # The store measures the disk before the content is withdrawn, and an open file frees
             # nothing.
@@ -135,19 +135,37 @@ class Agent:
     def start(self, bound: Origins | None = None, repos: Origins | None = None) -> None:
         """Start the agent's loops. :meth:`AgentCore.start` describes the arguments."""
         self.workers.start(self.core.journal, self.core.wakeups.reconciler.set)
-        self.scope.every("agent-workers", self.workers.look)
+        self.workers.look_in(self.scope)
         self.core.start(bound, repos)
 
     def wait(self) -> NoReturn:
         """Block until the agent has lost something that it cannot repair. Raises
         :class:`LocalError`, :class:`Forbidden`, or :class:`Cloned`; after that the store has no
         peer id, and the next agent takes a new one."""
-        while (fatal := self.core.fatal) is None:
-            self.watchdog.check()
-            if self.core.heartbeat.is_failing:
-                self.watchdog.check_identity()
-            if self.scope.cancel.wait(WATCH_S):
-                raise LocalError("the agent is closed")
+        core, is_failing = self.core, False
+
+        def after_step(has_ended: bool) -> None:
+            if (
+                has_ended
+                or core.fatal is not None
+                or (core.heartbeat.is_failing and not is_failing)
+            ):
+                bell.ring()
+
+        with (
+            Bell() as bell,
+            PathWatch(bell.ring) as watch,
+            self._all_tasks.observed_by(after_step),
+            self.scope.cancel.waking(bell.ring),
+        ):
+            while (fatal := core.fatal) is None:
+                if self.scope.cancel.is_set():
+                    raise LocalError("the agent is closed")
+                watch.cover(places=self.watchdog.places)
+                self.watchdog.check()
+                if is_failing := core.heartbeat.is_failing:
+                    self.watchdog.check_identity()
+                bell.wait(WATCH_S if is_failing else watch.pause_s(WATCH_S))
         if isinstance(fatal, Cloned):
             forget_peer_id(self._store.directory)
         raise fatal

@@ -9,6 +9,9 @@ Rules
 * A copy counts only while it is durable, served, and listed in its swarm.
 * A report builds on a revision that was known before the store was listed. An eviction in between
   gives the trackers another revision, so a report never brings back a copy that was released.
+* Other programs change the disk's free room all the time, and an idle fleet must not report that.
+  More room is news, because the trackers may refuse a push for the lack of it. Less room can wait:
+  a fetch that does not fit says so.
 """
 
 from __future__ import annotations
@@ -31,9 +34,11 @@ from tracker_raft.protocol.commands import ready_mark
 from tracker_raft.protocol.copies import CONTENTS_MAX
 
 LOOK_S: Final = 2.0
-"""The loop polls the store and the swarms at this interval."""
+"""The loop looks at this interval while a swarm does not list this host."""
 ROOM_S: Final = 10.0
-"""The loop measures the store's room at this interval while nothing else changes."""
+"""The loop measures the store's room and looks at the swarms at this interval."""
+SHRUNK_S: Final = 600.0
+"""An idle agent reports that its room has halved, but no sooner than this after its last report."""
 GAP_S: Final = 0.05
 """A change waits this long, so that several changes share one report."""
 GATHER_S: Final = 1.0
@@ -87,7 +92,9 @@ class CopyReports:
         self._unlisted_s: dict[bytes, float] = {}
         """The time since which each content's swarm has not listed this host."""
         self._long_unlisted: frozenset[bytes] = frozenset()
-        self._measure_at_s = 0.0
+        self._measure_at_s = self._sent_s = 0.0
+        self._stored_at = self._measured_at = -1
+        """The store's revision at the last look, and when the room was last measured."""
         self._send_at_s: float | None = None
         """The time until which the present changes may wait for more."""
         wakeups.copies.attach(scope.every("agent-copies", self._step, first_s=None), GAP_S)
@@ -146,9 +153,9 @@ class CopyReports:
 
     def _pause_s(self, now_s: float) -> float:
         """Return the time until the next look. A content that was just served is listed soon."""
-        pause_s = LOOK_S if self._send_at_s is None else self._send_at_s - now_s
+        pause_s = (self._send_at_s or self._measure_at_s) - now_s
         if self._unlisted_s:
-            pause_s = min(pause_s, now_s - max(self._unlisted_s.values()))
+            pause_s = min(pause_s, LOOK_S, now_s - max(self._unlisted_s.values()))
         return max(pause_s, GAP_S)
 
     def _report(self, now_s: float) -> bool:
@@ -176,13 +183,15 @@ class CopyReports:
         if is_same and not measures:
             return False
         room = self._room_bytes()
-        if said is not None and is_same and not has_grown(*sorted((room, said[0]))):
+        is_idle = self._measured_at == self._stored_at and offer.awaited <= held
+        self._measured_at = self._stored_at
+        if said is not None and is_same and not self._is_news(said[0], room, now_s, is_idle):
             return False
         revision, self._revision = self._revision, None  # unknown, if this fails
         self._revision, refused = self._trackers.report_copies(
             self._peer, revision, added, lost, room, ready, checked=checked, deadline_s=CALL_S
         )
-        self._said, self._checked = (room, ready), frozenset(checked)
+        self._said, self._checked, self._sent_s = (room, ready), frozenset(checked), now_s
         refused_now = refused if lost else refused | (self._refused & held).difference(added)
         if refused_now != self._refused:
             self._refused = refused_now
@@ -190,18 +199,25 @@ class CopyReports:
         before, self._counted = self._counted, self._counted.union(added).difference(lost, refused)
         return self._counted != before
 
+    def _is_news(self, said_bytes: int, room_bytes: int, now_s: float, is_idle: bool) -> bool:
+        """Return whether the room alone is worth a report."""
+        if is_idle and room_bytes < said_bytes:
+            return room_bytes < said_bytes // 2 and now_s >= self._sent_s + SHRUNK_S
+        return has_grown(*sorted((room_bytes, said_bytes)))
+
     def _held(self, now_s: float) -> Set[bytes]:
         """Return the contents that may count as copies. A store that cannot be read has none."""
         try:
-            durable = self._store.snapshot().durable
+            snapshot = self._store.snapshot()
         except LocalError:
             return frozenset()
+        self._stored_at = snapshot.revision
         unlisted = {one: self._unlisted_s.get(one, now_s) for one in self._transfers.unlisted()}
         long = frozenset(one for one, since_s in unlisted.items() if now_s - since_s >= UNLISTED_S)
         before, self._unlisted_s, self._long_unlisted = self._long_unlisted, unlisted, long
         if long != before:
             self._wakeups.reconciler.set()
-        return self._serving.served_of(durable).difference(unlisted)
+        return self._serving.served_of(snapshot.durable).difference(unlisted)
 
     def _room_bytes(self) -> int:
         try:

@@ -10,7 +10,6 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from functools import partial
 
 from peer.agent.assignments import AssignmentWatch
 from peer.agent.copy_reports import CopyReports
@@ -27,9 +26,11 @@ from peer.agent.switch_commands import SwitchCommands
 from peer.agent.switch_steps import SwitchSteps
 from peer.agent.switches import Switches
 from peer.agent.switching import Witnesses
+from peer.agent.tending import Tending
 from peer.agent.wakeups import Wakeups
 from peer.store import ContentStore
 from peer.store.local.journal import Journal
+from peer.store.watch import StoreWatch
 from peer.tasks import Scope
 from peer.trackers import Trackers
 from tracker_raft.errors import LocalError, P2PError
@@ -74,6 +75,8 @@ class AgentCore:
         self._scope = scope.child()
         self.wakeups = Wakeups()
         """The signals with which the agent's parts wake its loops."""
+        self.store_watch = StoreWatch(self._scope, store)
+        """Tells its listeners that the store has changed."""
         self.serving = StoreServing(self._scope, store, transfers, self.wakeups)
         self.fetches = Fetches(
             self._scope, store, trackers, transfers, self.serving, guard, on_event
@@ -128,8 +131,11 @@ class AgentCore:
         store.watch_removals(self._removed)
         with suppress(LocalError):  # the reconciler reports a store that cannot be read
             heartbeat.store_bytes = store.used_bytes()
-        Stalls(scope, self._peer, store, trackers, transfers, heartbeat, copies)
-        scope.every("agent-paths", partial(paths.tend, wakeups=wakeups))
+        Stalls(scope, self._peer, store, trackers, transfers, heartbeat, copies, wakeups.stalls)
+        tending = Tending(scope, paths, wakeups)
+        for wake in (wakeups.reconciler.poke, wakeups.copies.poke, serving.compare_soon):
+            self.store_watch.listen(wake)
+        self.store_watch.listen(tending.notice)
         scope.every("agent-former", self._forget_former, first_s=FORMER_S)
         serving.look()
         wakeups.reconciler.set()

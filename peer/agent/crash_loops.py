@@ -16,7 +16,7 @@ Rules
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator
 from typing import Final, NamedTuple
 
 from peer.agent.switching import is_same
@@ -126,6 +126,12 @@ class CrashLoops:
         if not programs:
             return ""
         return f"the workers of {programs[0] or 'its server'} keep dying on v{version.version}"
+
+    def deadlines_s(self) -> Iterator[float]:
+        """Yield the times at which the passing of time may change an answer of this object."""
+        yield from (one.loaded_s + YOUNG_S for one in self._workers)
+        yield from (one.ends_s for one in self._series.values())
+        yield from (since_s + AWAY_S for _, since_s in self._bereft.values())
 
     def _goes_on(self, key: _Key, now_s: float) -> bool:
         series, program = self._series[key], key[1]

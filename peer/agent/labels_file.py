@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Final
 
+from peer.tasks import Scope
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.agents import HOST_LABEL, join_labels
 from tracker_raft.support.values import labels_of
@@ -35,7 +37,13 @@ class LabelsFile:
         self.labels = self._seen = self._read()
         self._problem = ""
 
-    def step(self, on_change: Callable[[Mapping[str, str]], object], _now_s: float) -> float:
+    def follow(self, scope: Scope, on_change: Callable[[Mapping[str, str]], object]) -> None:
+        """Take a :meth:`step` whenever the file may have changed, until ``scope`` closes."""
+        scope.on_changes(
+            "agent-labels", partial(self.step, on_change), lambda: [self._path], LOOK_S
+        )
+
+    def step(self, on_change: Callable[[Mapping[str, str]], object], _now_s: float) -> float | None:
         """Read the labels file, and pass a change to ``on_change`` once two reads agree on it. A
         file that is being rewritten is empty for a moment, and the host would lose its
         placements."""
@@ -50,7 +58,7 @@ class LabelsFile:
             self.labels = self._seen
             on_change(self.labels)
             self._on_event(f"the labels have changed to: {join_labels(self.labels) or 'none'}")
-        return LOOK_S
+        return LOOK_S if self._problem or self._seen != self.labels else None
 
     def _read(self) -> dict[str, str]:
         try:

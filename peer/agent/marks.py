@@ -29,6 +29,10 @@ class Marks:
             names = self._disk.names(self._directory)
             self._texts = {one: self._disk.read(self._directory / one) or b"" for one in names}
 
+    @property
+    def are_saved(self) -> bool:
+        return not self._unsaved
+
     def get(self, command: str) -> bytes | None:
         return self._unsaved.get(command, self._texts.get(_file_name(command)))
 

@@ -27,12 +27,14 @@ from pathlib import Path
 from typing import Final, Generic, TypeVar
 
 from peer.agent.wakeups import Wakeups
+from peer.content.manifest import parents_of
 from peer.files.destination import explained
 from peer.store import ContentStore
 from peer.store.local.bindings import Bindings, bindings_for
-from peer.store.local.directory import Readers, prepare
+from peer.store.local.directory import PATHS, Readers, prepare
 from peer.store.local.link_history import LinkHistory, key_of
 from peer.store.local.links import VERSIONS, Links, link_of
+from peer.store.local.trees import inside
 from peer.store.local.versions import VersionPaths
 from tracker_raft.errors import (
     BadRequest,
@@ -47,7 +49,8 @@ from tracker_raft.protocol.commands import FileRecord
 T = TypeVar("T")
 
 LOOK_S: Final = 2.0
-""":meth:`PlacedPaths.tend` runs at this interval, because other processes change paths too."""
+""":meth:`PlacedPaths.tend` runs at this interval while paths may have changed
+(:mod:`peer.agent.tending`)."""
 LINKS_A_PASS: Final = 16
 OTHERS_A_PASS: Final = 4
 """A pass checks this many broken links, and this many paths without a link. Few suffice, because
@@ -68,6 +71,11 @@ class _Round(Generic[T]):
         has examined."""
         self._items, self._look = items, look
         self._left = deque[T]()
+        self.owed = 0
+        """The cycles that must end before each item was checked since :meth:`owe`."""
+
+    def owe(self) -> None:
+        self.owed = 2 if self._left else 1
 
     def advance(self, looks: int) -> float:
         """Check the next items until ``looks`` are used up, and return how many were used."""
@@ -76,6 +84,8 @@ class _Round(Generic[T]):
         taken = 0.0
         while self._left and taken < looks:
             taken += max(self._look(self._left.popleft()) / ENTRIES_A_LOOK, 1)
+        if self.owed and not self._left:
+            self.owed -= 1
         return taken
 
 
@@ -141,6 +151,10 @@ class PlacedPaths:
         self._problems: dict[str, str] = {}
         self._warned: dict[object, str] = {}
         self._prune_at_s = -math.inf
+        self._has_failed = False
+        """Whether a check or a write has failed since :meth:`check_all`."""
+        self.on_change: Callable[[], object] = lambda: None
+        """This is called when a link has changed, or :meth:`tend` has work left to do."""
         self._rounds = (
             (_Round(lambda: sorted(self._problems), self._look_at_link), OTHERS_A_PASS),
             (_Round(lambda: sorted(self._shown), self._look_at_link), LINKS_A_PASS),
@@ -167,6 +181,12 @@ class PlacedPaths:
         ``back`` marks a return or a rollback. That needs no room on the disk if it leads to one of
         the link's last versions.
         """
+        try:
+            self._switch(reference, record, back=back)
+        finally:
+            self.on_change()
+
+    def _switch(self, reference: str, record: FileRecord, *, back: bool) -> None:
         link, call = link_of(reference), object()
         with self._lock:
             self._calls[link] = call
@@ -295,6 +315,7 @@ class PlacedPaths:
             self._surplus = self._shown.keys() - links
             self._remove_surplus()
             self._remove_orphans()
+        self.on_change()
 
     def limit(self, references: Collection[str]) -> None:
         """Record that these references are paced, so that jobs get the versions of their links.
@@ -307,6 +328,7 @@ class PlacedPaths:
             for link in before.keys() ^ self._limited.keys():
                 self._unrecorded[link] = self._limited.get(link) or before[link]
             self._catch_up()
+        self.on_change()
 
     def _catch_up(self) -> None:
         """Write the histories and bindings that existing links still lack."""
@@ -351,6 +373,36 @@ class PlacedPaths:
                 self._warned.pop(link, None)
 
     # -- what others do to the paths --------------------------------------------------------------
+
+    def watched(self, most: int) -> set[str] | None:
+        """Return the paths in which the damage shows that :meth:`tend` repairs. If they are more
+        than ``most``, leave out the files. Return None if they are still too many."""
+        links, top = self._shown.copy(), self.directory
+        above = {str(self._store.directory / PATHS), str(top), str(top / VERSIONS)}
+        above.update(inside(top, one) for one in parents_of(links))
+        for files in (True, False):
+            found = self._versions.examined({*links.values()}, files=files)
+            if len(above) + sum(map(len, found.values())) <= most:
+                places = ((self.path_of(content), entries) for content, entries in found.items())
+                return above.union(inside(at, one) for at, entries in places for one in entries)
+        return None
+
+    def check_all(self) -> None:
+        """Count every link and path as unchecked."""
+        self._has_failed = False
+        for one, _ in self._rounds:
+            one.owe()
+
+    @property
+    def is_checked(self) -> bool:
+        """Whether :meth:`tend` has checked every link and path since :meth:`check_all`."""
+        return not any(one.owed for one, _ in self._rounds)
+
+    @property
+    def is_sound(self) -> bool:
+        """Whether :meth:`tend` has nothing to repeat."""
+        left = self._problems, self._surplus, self._orphans, self._unrecorded, self._unbound
+        return not (self._has_failed or self._unplaced or any(left))
 
     def tend(self, now_s: float, wakeups: Wakeups | None = None) -> float:
         """Check and repair a few links and paths, and return the time until the next pass.
@@ -429,6 +481,7 @@ class PlacedPaths:
         return entries
 
     def _warn(self, about: object, error: P2PError) -> None:
+        self._has_failed = True
         if self._warned.get(about) != str(error):
             self._warned[about] = str(error)
             _log.warning("%s", error)

@@ -63,7 +63,7 @@ from tracker_raft.protocol.placed_repos import mark_of, no_mirror_for
 from tracker_raft.support.structs import dataclass
 
 LOOK_S: Final = 2.0
-"""An idle loop polls the store at this interval, because other processes change it too."""
+"""The interval of the passes while something is left to do, but no task runs."""
 PROGRESS_S: Final = 1.0
 """The loop reads the progress of running tasks at this interval."""
 WAITING_S: Final = 0.25
@@ -153,8 +153,9 @@ class Reconciler:
             self._assigned = assigned
             self._wakeups.reconciler.set()
 
-    def _step(self, now_s: float) -> float:
-        """Make one pass, and return the time until the next one."""
+    def _step(self, now_s: float) -> float | None:
+        """Make one pass, and return the time until the next one. If nothing is left to do, the loop
+        rests until a part or a change of the store wakes it."""
         has_changed = self._wakeups.reconciler.take()
         revision, self._revision = self._revision, None
         assigned, parts = self._assigned, self._parts
@@ -165,7 +166,8 @@ class Reconciler:
         try:
             if not has_changed and revision == parts.store.revision():
                 self._revision = revision
-                return LOOK_S
+                return None
+            self._wakeups.stalls.set()
             snapshot = parts.store.snapshot()
         except P2PError as error:
             self._warn("read the store", error)
@@ -190,6 +192,8 @@ class Reconciler:
         self._report(assigned, decided)
         if decided.is_settled and not self._problems and parts.switches.is_idle:
             self._revision = snapshot.revision
+            if not self._begun:
+                return None
         are_waiting = self._begun and len(decided.needed) > len(self._begun)
         return WAITING_S if are_waiting else PROGRESS_S if self._begun else LOOK_S
 

@@ -22,7 +22,7 @@ Rules
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from enum import Enum
 from typing import Final
 
@@ -254,6 +254,18 @@ class Server:
 
     def _is_absent(self, now_s: float) -> bool:
         return not self.workers and (now_s >= self._absent_s or self._hurt_s is not None)
+
+    def deadlines_s(self) -> Iterator[float]:
+        """Yield the times, past ones too, at which the passing of time may change :meth:`mark` or
+        :meth:`sight`."""
+        yield from (self._absent_s, self._held_s, self._bare_s + self._limit_s)
+        yield from (at_s + GAP_S for at_s in self.left.values())
+        yield from self._crashes.deadlines_s()
+        for one in self.workers.values():
+            if one.loads is not None:
+                yield one.loads[1]
+            if self._hurt_s is not None:
+                yield max(one.loaded_s, self._hurt_s) + SOAK_S
 
     def mark(self, now_s: float) -> Mark:
         self._recover(now_s)

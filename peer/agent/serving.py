@@ -23,7 +23,7 @@ from peer.tasks.scope import Closing
 from tracker_raft.errors import Busy, NotFound, OutcomeUnknown, P2PError, Unavailable
 
 LOOK_S: Final = 2.0
-"""The interval at which the loop compares the store with what is served, and retries failures."""
+"""The interval at which the loop retries failures. Without any, it rests until it is woken."""
 ANNOUNCE_S: Final = 1.0
 TASKS_MAX: Final = 4
 TOGETHER_MIN: Final = 2
@@ -134,12 +134,18 @@ class StoreServing:
                     self._due[content] = None
             self._loop.wake()
 
-    def _step(self, now_s: float) -> float:
+    def compare_soon(self) -> None:
+        """Wake the loop, because the store has changed."""
+        self._loop.wake()
+
+    def _step(self, now_s: float) -> float | None:
+        is_unread = False
         try:
             if self._compared != (self._store.revision(), shared := self._shared):
                 self._compare(shared)
         except P2PError as error:  # the reconciler reports it
             _log.info("cannot list the stored versions: %s", error)
+            is_unread = True
         with self._changed:
             if now_s >= self._retry_at_s:
                 self._retry_at_s, self._is_paused = now_s + LOOK_S, False
@@ -147,7 +153,8 @@ class StoreServing:
             while not self._is_paused and self._tasks < min(TASKS_MAX, len(self._due)):
                 self._scope.spawn("agent-serve", self._work)
                 self._tasks += 1
-        return self._retry_at_s - now_s
+            has_failures = is_unread or self._failed or self._is_paused
+        return self._retry_at_s - now_s if has_failures else None
 
     def _compare(self, shared: tuple[str, ...]) -> None:
         """Make the contents due whose state in the store differs from what is served."""
@@ -205,6 +212,7 @@ class StoreServing:
             if why is not None:
                 self._failed[content] = why
                 self._served.discard(content)
+                self._loop.wake(LOOK_S)
         self._wakeups.copies.set()
         if (why or "") != (before or "") and not self._scope.cancel.is_set():
             if why:

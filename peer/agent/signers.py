@@ -11,8 +11,10 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final
 
+from peer.tasks import Scope
 from tracker_raft.client.trust.known_signers import FILE_NAME
 from tracker_raft.errors import P2PError
+from tracker_raft.identity import signer_trust
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.protocol.agents import LABELS_MAX
@@ -48,7 +50,13 @@ class SignersLabel:
             self._labels = labels
             self._on_change(with_signers(labels, self._value))
 
-    def step(self, _now_s: float) -> float:
+    def follow(self, scope: Scope) -> None:
+        """Set the label now, and again whenever its files change, until ``scope`` closes."""
+        files = [*filter(None, (self._identity.directory / signer_trust.FILE_NAME, self._file))]
+        self.step(0.0)
+        scope.on_changes("agent-signers", self.step, lambda: files, LOOK_S, first_s=LOOK_S)
+
+    def step(self, _now_s: float) -> float | None:
         try:
             is_wide = self._identity.signer_trust is SignerTrust.CLUSTER
             value = "cluster" if is_wide else "own" if self._look() else FIRST_ONLY
@@ -60,7 +68,7 @@ class SignersLabel:
             if value != self._value:
                 self._value = value
                 self._on_change(with_signers(self._labels, value))
-        return LOOK_S
+        return None if value else LOOK_S
 
     def _look(self) -> bool:
         """Return whether the user's file of known signers trusts any key for a whole namespace."""

@@ -15,6 +15,7 @@ from peer.agent.copy_reports import CopyReports
 from peer.agent.heartbeat import CALL_S, Heartbeat
 from peer.agent.interfaces import Transfers
 from peer.agent.reports import failure_report
+from peer.agent.wakeups import Wakeup
 from peer.store import ContentStore
 from peer.store.under_way import calls_under_way
 from peer.tasks import Scope
@@ -28,6 +29,8 @@ from tracker_raft.protocol.failure_phrases import DISK_HANGS
 from tracker_raft.protocol.placed_repos import mark_of
 
 LOOK_S: Final = 2.5
+IDLE_S: Final = 10.0
+"""The interval of the checks while the agent has no work, and no call waits for the disk."""
 HANG_S: Final = 45.0
 """The time after which a call to the disk counts as hanging, measured from when the disk was last
 busy."""
@@ -43,7 +46,7 @@ PROBE_S: Final = 5.0
 
 class Stalls:
     """A loop in ``scope`` that notices a hanging disk, and reports the assignments that wait for it
-    as failed."""
+    as failed. ``work`` is set while the agent has some."""
 
     def __init__(
         self,
@@ -54,7 +57,9 @@ class Stalls:
         transfers: Transfers,
         heartbeat: Heartbeat,
         copies: CopyReports,
+        work: Wakeup,
     ) -> None:
+        self._work = work
         self._scope, self._peer, self._store, self._trackers = scope, peer, store, trackers
         self._transfers, self._heartbeat, self._copies = transfers, heartbeat, copies
         self._calls_s: dict[object, float] = {}
@@ -63,19 +68,22 @@ class Stalls:
         self._progress_s: dict[AgentReport, float] = {}
         self._awaited_s: dict[bytes, float] = {}
         self._probing: Future[None] | None = None
-        self._probed_s = scope.now_s()
+        self._probed_s = self._looked_s = scope.now_s()
         self._meter: Callable[[], int] = lambda: 0
         with suppress(OSError):  # the reconciler reports a store that cannot be read
             self._meter = store.disk.write_meter(store.directory)
         self._written = self._meter()
-        scope.every("agent-stalls", self._step, first_s=LOOK_S)
+        work.attach(scope.every("agent-stalls", self._step, first_s=LOOK_S), LOOK_S)
 
     def _step(self, now_s: float) -> float:
         calls = calls_under_way(self._store.disk, self._transfers)
+        has_work, looked_s, self._looked_s = self._work.take(), self._looked_s, now_s
+        # A call that has begun during a rest must not fail later for that.
+        seen_s = now_s if has_work else max(min(now_s, looked_s + LOOK_S), now_s - IDLE_S)
         before, self._written = self._written, self._meter()
         if self._written - before >= BUSY_BYTES:
-            self._calls_s.clear()
-        self._calls_s = {one: self._calls_s.get(one, now_s) for one in calls}
+            self._calls_s, seen_s = {}, now_s
+        self._calls_s = {one: self._calls_s.get(one, seen_s) for one in calls}
         fetching = (one for one in self._heartbeat.said if one.state == FetchState.FETCHING)
         self._progress_s = {one: self._progress_s.get(one, now_s) for one in fetching}
         oldest = min(calls, key=self._calls_s.__getitem__, default=None)
@@ -92,7 +100,7 @@ class Stalls:
         last_s = max(min(self._progress_s.values(), default=now_s), self._probed_s)
         if now_s - last_s >= PROBE_S and (self._probing is None or self._probing.done()):
             self._probed_s, self._probing = now_s, self._scope.spawn("agent-probe", self._probe)
-        return LOOK_S
+        return LOOK_S if has_work or calls or self._progress_s else IDLE_S
 
     @reporting_outages()
     def _awaited(self) -> Collection[bytes]:

@@ -1,7 +1,7 @@
 """Lets the parts of an agent wake the loops that observe them.
 
 The reconciler reads every other part, so it is built last. Yet those parts must wake it when they
-change, or each step of a rollout would wait for its next poll. The same holds for the loop that
+change, because it rests while nothing does. The same holds for the loop that
 reports copies. So one :class:`Wakeups` is built first, and the parts and both loops receive it.
 
 A wake-up carries no data. The loop that is woken reads the current state itself.
@@ -28,6 +28,10 @@ class Wakeup:
     def set(self) -> None:
         """Record that something has changed, and wake the loop if it exists already."""
         self._is_set = True
+        self.poke()
+
+    def poke(self) -> None:
+        """Wake the loop, which finds out by itself whether anything has changed."""
         if self._loop is not None:
             self._loop.wake(self._delay_s)
 
@@ -47,3 +51,5 @@ class Wakeups:
         self.copies = Wakeup()
         """Wakes the loop that reports to the trackers, when this host's copies or ready names may
         have changed."""
+        self.stalls = Wakeup()
+        """The reconciler sets this while it has work, for which a hanging disk would matter."""

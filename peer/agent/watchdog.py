@@ -4,6 +4,7 @@ work."""
 from __future__ import annotations
 
 import os
+from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -30,6 +31,11 @@ class Watchdog:
         with explained(f"read the store {store}"):
             places = [socket, *(store / part for part in STORE_PARTS)]
             self._places = {place: place.stat() for place in places}
+
+    @property
+    def places(self) -> Collection[Path]:
+        """The paths that :meth:`check` looks at."""
+        return self._places
 
     def watch(self, socket: Path) -> None:
         with explained(f"read {socket}"):

@@ -36,7 +36,7 @@ from peer.agent.worker import AWAY_S, Worker
 from peer.store.disk import DISK, Disk
 from peer.store.local.journal import Entry, Journal, Phase
 from peer.support.agent_socket.events import Order
-from peer.tasks import Cancel
+from peer.tasks import Cancel, Loop, Scope
 from peer.tasks.scope import Closing
 from tracker_raft.errors import Conflict, LocalError, NotFound
 from tracker_raft.protocol.presence import Presence
@@ -45,6 +45,9 @@ from tracker_raft.support.system import real_time as time
 GATHER_S: Final = 5.0
 """How long workers may take to connect after the agent has started."""
 LOOK_S: Final = 2.0
+"""What time alone changes is reported within this time."""
+IDLE_S: Final = 60.0
+"""The longest time between two looks, while this host has a server."""
 
 
 class Workers:
@@ -69,11 +72,24 @@ class Workers:
         self._servers: dict[str, Server] = {}
         self._names: Mapping[str, Name] | None = None
         self._is_closed = False
+        self._loop: Loop | None = None
 
     def start(self, journal: Journal, on_changed: Callable[[], object]) -> None:
         """Resume from ``journal``. ``on_changed`` is called when the evidence may have changed."""
         self._journal, self._on_changed, self._started_s = journal, on_changed, self._now_s()
         self._marks.load()
+
+    def look_in(self, scope: Scope) -> None:
+        """Run :meth:`look` in ``scope`` after each event, and when a deadline has passed."""
+        self._loop = scope.every("agent-workers", self.look, first_s=LOOK_S)
+
+    def _look_soon(self) -> None:
+        if self._loop is not None and self._servers:
+            self._loop.wake(LOOK_S)
+
+    def _tell(self) -> None:
+        self._look_soon()
+        self._on_changed()
 
     def close(self) -> None:
         """Stop judging, because the agent is about to end all connections."""
@@ -92,7 +108,9 @@ class Workers:
     def _add(self, reference: str, since_s: float, mark: Mark = Mark.ABSENT) -> Server:
         has_shell = partial(self._shell.has_server, reference)
         server = Server(self._limit_s(reference), since_s, mark, has_shell)
-        return self._servers.setdefault(reference, server)
+        server = self._servers.setdefault(reference, server)
+        self._look_soon()
+        return server
 
     # -- for the agent ----------------------------------------------------------------------------
 
@@ -136,6 +154,7 @@ class Workers:
             finally:
                 server.end(self._now_s(), has_succeeded=outcome in ("", NO_SERVER))
                 self._record(switch.name)
+                self._look_soon()
             if outcome == NO_SERVER and is_repeat and self._is_down_if_absent(switch.name, server):
                 return "its server is away"  # only a failure ends a wait for this host
             return cut_message(outcome) or None
@@ -200,17 +219,22 @@ class Workers:
                     server.write_off()
                 elif name is not None and name.is_coming:
                     server.hold_on(self._now_s())
+        self._look_soon()
 
-    def look(self, now_s: float) -> float:
+    def look(self, now_s: float) -> float | None:
         """Report what time alone has changed, and return the time until the next look."""
         with self._changed:
             sights = {reference: self.sight(reference) for reference in self._servers.copy()}
             for reference in sights:
                 self._record(reference)
+            times_s = [at_s for one in self._servers.copy().values() for at_s in one.deadlines_s()]
         names = (self._names or {}).items()
         if any(sights.get(key, one.workers) != one.workers for key, one in names if one.command):
             self._on_changed()
-        return LOOK_S
+        if not sights:
+            return None
+        coming_s = (at_s - now_s for at_s in (*times_s, self._started_s + GATHER_S) if at_s > now_s)
+        return max(min([IDLE_S, *coming_s]), LOOK_S) if self._marks.are_saved else LOOK_S
 
     def contents(self) -> set[bytes]:
         with self._changed:
@@ -238,7 +262,7 @@ class Workers:
                 server.write_off()
                 server.is_retired = not server.workers
             self._changed.notify_all()
-        self._on_changed()
+        self._tell()
 
     # -- for the workers --------------------------------------------------------------------------
 
@@ -259,6 +283,7 @@ class Workers:
             if not is_placed:
                 if server is not None:
                     server.lose(worker, now_s, has_closed=True)
+                    self._look_soon()
                 worker.order, worker.verdict, worker.loads = Order(), None, None
                 return worker.order
             if worker.order.record is None:
@@ -268,7 +293,7 @@ class Workers:
                 server.admit(worker, now_s, self._start_of(worker, server))
                 if worker.order != before:
                     self._changed.notify_all()
-                    self._on_changed()
+                    self._tell()
             self._record(reference)
             return worker.order
 
@@ -283,6 +308,8 @@ class Workers:
         """Mark a server. After a failure, the next look tries again."""
         if (server := self._server(reference)) is not None:
             self._marks.note(_load_command(reference), server.mark(self._now_s()).value, reference)
+            if not self._marks.are_saved:
+                self._look_soon()
 
     def _refresh(self, reference: str, server: Server) -> None:
         """Take the version that the host runs from the journal, or else from the link."""
@@ -304,7 +331,7 @@ class Workers:
             elif (server := self._server(worker.reference)) is not None:
                 server.report(worker, number, failure, self._now_s())
                 self._changed.notify_all()
-                self._on_changed()
+                self._tell()
 
     def lose(self, worker: Worker, *, has_closed: bool = False) -> None:
         """Forget a worker whose connection has ended."""
@@ -316,7 +343,7 @@ class Workers:
                 server.lose(worker, self._now_s(), has_closed=has_closed, gap_s=gap_s)
                 self._record(worker.reference)
                 self._changed.notify_all()
-                self._on_changed()
+                self._tell()
 
 
 def _load_command(reference: str) -> str:

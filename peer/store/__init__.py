@@ -33,7 +33,7 @@ Modules, in reading order
    is no room. All are pure. :mod:`.consent` agrees the choice with the trackers.
 3. :mod:`.disk` is the one way to the disk, and :mod:`.under_way` lists the calls that wait for it.
 4. :mod:`.inventory` reads what is stored, :mod:`.catalog` keeps that in memory, and :mod:`.pieces`
-   finds the parts that a fetch can reuse.
+   finds the parts that a fetch can reuse. :mod:`.watch` wakes loops when the store has changed.
 5. :mod:`.arrivals` adds contents, :mod:`.room` makes space for them, and :mod:`.changes` removes
    them under the lock. :mod:`.bases` keeps the bases. :mod:`.reserve_watch` evicts when other
    programs fill the disk.

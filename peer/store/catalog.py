@@ -12,7 +12,7 @@ Rules
 from __future__ import annotations
 
 import threading
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from typing import Final
@@ -83,6 +83,8 @@ class Catalog:
         self.is_placed_written = True
         """Whether the last write of the list of placed contents succeeded. After a failure it is
         false even if the list can be read."""
+        self.watchers: tuple[Callable[[], object], ...] = ()
+        """These are called under the lock when the revision has grown, or is about to."""
 
     # -- what makes it read the disk --------------------------------------------------------------
 
@@ -98,6 +100,11 @@ class Catalog:
             known = self._known.get(content)
             if whole != (known is not None and known.whole):
                 self._to_read.add(content)
+                self._tell()
+
+    def _tell(self) -> None:
+        for watcher in self.watchers:
+            watcher()
 
     def forget(self) -> None:
         """Read everything again at the next use."""
@@ -190,6 +197,7 @@ class Catalog:
         self._index(content, new)
         if old is None or new is None or _but_use(old) != _but_use(new):
             self._revision += 1
+            self._tell()
             self._history.append(content)
             if len(self._history) > 2 * HISTORY_MAX:
                 del self._history[:HISTORY_MAX]

@@ -324,6 +324,10 @@ class StoreLayout:
                 found.append(None)
         return found
 
+    def stamped_directories(self) -> list[Path]:
+        """Return the directories in which an entry changes whenever :meth:`stamps` do."""
+        return [self.top, self._contents, self._incoming]
+
     def stamp(self) -> None:
         """Advance the lock file's time, so that other processes see that the store has changed.
         Call it under the lock. It takes no space, and unlike the clock it differs for two changes

@@ -122,6 +122,12 @@ class ContentStore:
         after the earlier watchers. The store is locked then, so ``watcher`` must not use it."""
         self._changes.watchers.append(watcher)
 
+    def watch_revision(self, watcher: Callable[[], object]) -> list[Path]:
+        """Call ``watcher`` when this object finds that the store has changed. It must not use the
+        store. Return the directories in which all other changes show (:mod:`peer.store.watch`)."""
+        self._catalog.watchers += (watcher,)
+        return self._layout.stamped_directories()
+
     def guard_by(self, guard: CopyGuard) -> None:
         """Evict only what ``guard`` releases. It is asked while the store is locked."""
         self._room.guard = guard

@@ -14,8 +14,10 @@ from __future__ import annotations
 import logging
 import math
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future
+from contextlib import contextmanager
+from pathlib import Path
 from typing import Any, Final, Self, TypeVar
 
 from peer.support.boundary import BOUNDARY
@@ -52,10 +54,18 @@ class Loop:
     """Calls a step function again and again, when it is due or woken. :meth:`Scope.every` creates
     it."""
 
-    def __init__(self, name: str, step: Step, runner: Runner, cancel: Cancel) -> None:
+    def __init__(
+        self,
+        name: str,
+        step: Step,
+        runner: Runner,
+        cancel: Cancel,
+        after_step: Callable[[bool], object] = lambda has_ended: None,
+    ) -> None:
         self.name, self.cancel = name, cancel
         self.due_s = math.inf
-        self._step, self._now_s = step, runner.now_s
+        self.has_ended = False
+        self._step, self._now_s, self._after_step = step, runner.now_s, after_step
         self._changed = threading.Condition()
         self._problem = ""
         self._late_s = 0.0
@@ -64,8 +74,10 @@ class Loop:
         """Make the step run within ``within_s``, even if it is running now. Any thread may call
         it."""
         with self._changed:
-            self.due_s = min(self.due_s, self._now_s() + within_s)
-            self._changed.notify()
+            due_s = self._now_s() + within_s
+            if due_s < self.due_s or self.cancel.is_set():
+                self.due_s = due_s
+                self._changed.notify()
 
     def run_once(self) -> None:
         """Run the step once. Raises no :class:`Exception`."""
@@ -84,12 +96,18 @@ class Loop:
             BOUNDARY.met(self.name, error)
         if pause_s is not None:
             self.wake(stretched(pause_s, self._late_s))
+        self._after_step(False)
 
     def run(self) -> None:
         """Repeat the step in this thread until the loop is cancelled."""
-        with self.cancel.waking(self.wake):
-            while self._wait():
-                self.run_once()
+        try:
+            with self.cancel.waking(self.wake):
+                while self._wait():
+                    self.run_once()
+        finally:
+            self.has_ended = True
+            if not self.cancel.is_set():
+                self._after_step(True)
 
     def _wait(self) -> bool:
         with self._changed:
@@ -115,6 +133,7 @@ class Scope:
         self._lasting: dict[Future[Any], str] = {}
         self._children: dict[Scope, None] = {}
         self._watches: list[PathWatch] = []
+        self._observers: tuple[Callable[[bool], object], ...] = ()
         self._parent: Scope | None = None
 
     def now_s(self) -> float:
@@ -135,13 +154,45 @@ class Scope:
 
         Raises :class:`Closing`, and :class:`~tracker_raft.errors.Busy` if no thread is left.
         """
-        loop = Loop(name, step, self._runner, self.cancel)
+        loop = Loop(name, step, self._runner, self.cancel, self._tell)
         if first_s is not None:
             loop.wake(first_s)
         with self._lock:
             self._require_open()
             self._tasks[loop] = self._runner.repeat(loop)
         return loop
+
+    def on_changes(
+        self,
+        name: str,
+        step: Step,
+        paths: Callable[[], Iterable[str | Path]],
+        look_s: float,
+        *,
+        first_s: float = 0.0,
+    ) -> Callable[[], None]:
+        """Start a loop that would poll ``paths()`` every ``look_s``, but rests while they stay the
+        same. ``step`` returns None if it has nothing left to do.
+
+        A change causes a step within ``look_s``, and no sooner than that after the last one. The
+        returned function reports any other change to the same effect. Raises as :meth:`every`.
+        """
+        stepped_s = -math.inf
+
+        def notice() -> None:
+            loop.wake(max(stepped_s + look_s - self.now_s(), look_s / 2))
+
+        def look(now_s: float) -> float:
+            nonlocal stepped_s
+            stepped_s = now_s
+            watch.cover(paths())
+            pause_s = step(now_s)
+            return watch.pause_s(look_s) if pause_s is None else pause_s
+
+        watch = self.watch_paths(notice)
+        loop = self.every(name, look, first_s=None)
+        loop.wake(first_s)
+        return notice
 
     def watch_paths(self, wake: Callable[[], object]) -> PathWatch:
         """Return a watch that calls ``wake``, and is closed with this scope. On a virtual clock it
@@ -193,17 +244,37 @@ class Scope:
                 self._tasks[future] = running
             if lasting:
                 self._lasting[future] = name
+                future.add_done_callback(lambda _: self._tell(True))
         if wait_s:
             running.join(wait_s)
         return future
+
+    @contextmanager
+    def observed_by(self, observer: Callable[[bool], object]) -> Iterator[None]:
+        """During the block, call ``observer`` after each step of a loop in this scope or below. Its
+        argument is true if a loop or a lasting task has ended instead. It must not block."""
+        with self._lock:
+            self._observers += (observer,)
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._observers = tuple(one for one in self._observers if one is not observer)
+
+    def _tell(self, has_ended: bool) -> None:
+        for observer in self._observers:
+            observer(has_ended)
+        if self._parent is not None:
+            self._parent._tell(has_ended)
 
     def lost(self) -> list[str]:
         """The names of loops and lasting tasks that have ended although nobody cancelled them."""
         with self._lock:
             tasks, children = [*self._tasks.items()], [*self._children]
             lasting = [name for future, name in self._lasting.items() if future.done()]
-        ended = (task for task, running in tasks if not running.is_alive())
-        own = [one.name for one in ended if isinstance(one, Loop) and not one.cancel.is_set()]
+        loops = ((task, running) for task, running in tasks if isinstance(task, Loop))
+        ended = (loop for loop, running in loops if loop.has_ended or not running.is_alive())
+        own = [one.name for one in ended if not one.cancel.is_set()]
         own += [] if self.cancel.is_set() else lasting
         return own + [name for child in children for name in child.lost()]
 

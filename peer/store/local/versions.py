@@ -15,13 +15,14 @@ import hashlib
 import logging
 import os
 import stat
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
 import msgpack
 
+from peer.content.manifest import parents_of
 from peer.files.destination import explained
 from peer.store import ContentStore
 from peer.store.file_times import date_after
@@ -58,6 +59,10 @@ class _Stamp(NamedTuple):
     watched: Sequence[str]
     digest: bytes
 
+    def directories(self) -> list[str]:
+        """Return the path itself and the directories in it, though not always the empty ones."""
+        return [*{"", *self.watched[:-WATCHED_FILES_MAX], *parents_of(self.watched)}]
+
 
 class VersionPaths:
     """Creates and repairs the stable paths of the contents in one store. Any thread and process may
@@ -68,6 +73,8 @@ class VersionPaths:
         self._layout = StoreLayout(store.directory, store.disk)
         self._durable: dict[bytes, _Stamp] = {}
         """How each path looked when this object synced it."""
+        self._tended: dict[bytes, Sequence[str]] = {}
+        """The directories of each path, as of its last :meth:`tend`."""
 
     def _place(self, content: bytes) -> Path:
         with explained(f"find the paths of {self._store.directory}"):
@@ -78,7 +85,18 @@ class VersionPaths:
         directory = self._place(b"")
         with explained(f"read {directory}"):
             names = self._disk.names(directory) if self._disk.exists(directory) else []
-        return set(filter(None, (parse_content_hex(one.removesuffix(NEW)) for one in names)))
+        found = set(filter(None, (parse_content_hex(one.removesuffix(NEW)) for one in names)))
+        self._tended = {key: one for key, one in self._tended.copy().items() if key in found}
+        return found
+
+    def examined(self, linked: Collection[bytes], *, files: bool) -> dict[bytes, Sequence[str]]:
+        """Return the directories of each path that this object has checked. With ``files``, the
+        ``linked`` contents have all entries of their quick check. This does not use the disk."""
+        found = self._tended.copy()
+        for content in linked:
+            if (stamp := self._durable.get(content)) is not None:
+                found[content] = stamp.watched if files else stamp.directories()
+        return found
 
     def use(self, content: bytes, *, lends: bool = False) -> Path:
         """The path of a stored content, which is made or mended if need be. The content counts as
@@ -143,10 +161,13 @@ class VersionPaths:
         place, incoming = self._place(content), self._layout.incoming(content)
         stored = self._layout.stored(content)
         self._durable.pop(content, None)
+        self._tended.pop(content, None)
         with explained(f"keep the path {place}"):
             if stored.exists():
                 with suppress(NotFound):
-                    return len(self._provide(content, place).watched)
+                    stamp = self._provide(content, place)
+                    self._tended[content] = stamp.directories()
+                    return len(stamp.watched)
             if incoming.exists():
                 self._drop_damaged(incoming, place)
                 raise NotFound(f"files of content {content.hex()} are damaged or missing")

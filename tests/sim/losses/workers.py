@@ -104,7 +104,7 @@ class ServerHost(Host):
 
     def before_start(self, core):
         self.workers.start(core.journal, core.wakeups.reconciler.set)
-        self._scope.every("agent-workers", self.workers.look)
+        self.workers.look_in(self._scope)
 
 
 class Process:

@@ -80,6 +80,9 @@ class HttpHost(Protocol):
     def answer(self, connection: HttpConnection, request: Request) -> None:
         """Answer ``request`` by calling :meth:`HttpConnection.respond` once, now or later."""
 
+    def look_by(self, due_s: float) -> None:
+        """Look for late connections at this time, or soon after it."""
+
     def lost(self, connection: HttpConnection) -> None: ...
 
 
@@ -102,9 +105,8 @@ class HttpConnection(asyncio.BufferedProtocol):
         """The Unix time at which the client's certificate expires."""
         self.tls_context: ssl.SSLContext | None = None
         """The TLS context of the connection, or None if it does not use TLS."""
-        self.due_s = host.loop.time() + REQUEST_S
-        """The deadline at which the connection is closed, unless it makes progress before."""
         self._host = host
+        self.due_s = host.loop.time() + REQUEST_S
         self._stage = Stage.REQUEST
         self._parser = h11.Connection(h11.SERVER, max_incomplete_event_size=host.head_bytes_max)
         self._received = 0
@@ -118,6 +120,16 @@ class HttpConnection(asyncio.BufferedProtocol):
         self._read = asyncio.Event()
         """An event that is set while the client has read everything that was sent."""
         self._transport: asyncio.Transport | None = None
+
+    @property
+    def due_s(self) -> float:
+        """The deadline at which the connection is closed, unless it makes progress before."""
+        return self._due_s
+
+    @due_s.setter
+    def due_s(self, due_s: float) -> None:
+        self._due_s = due_s
+        self._host.look_by(due_s)
 
     # -- the connection --------------------------------------------------------------------------
 

@@ -5,13 +5,14 @@
 * Requests are decoded and answered in turns, every :data:`TURN_EVERY_S` one of a new connection and
   one of another. Sources take turns. So no flood delays the probe that decides whether this process
   is restarted.
-* Once a second, connections that are over their deadline are closed.
+* Connections that are over their deadline are closed, at most once a second.
 * Exceptions end at the boundary: the client gets status 500.
 """
 
 from __future__ import annotations
 
 import asyncio
+import math
 import socket
 import ssl
 from collections.abc import Awaitable, Callable
@@ -99,6 +100,7 @@ class HttpPort:
         self._next_turn: asyncio.TimerHandle | None = None
         self._turn_due_s = 0.0
         self._look: asyncio.TimerHandle | None = None
+        self._look_at_s, self._earliest_look_s = math.inf, 0.0
         self._tasks: set[asyncio.Task[None]] = set()
         self.admission = Admission(_places(limits), is_kept=is_local)
         self._acceptor = Acceptor(
@@ -124,10 +126,10 @@ class HttpPort:
         """Serve connections of these sockets from now on."""
         self._acceptor.serve(listening)
         self._fit_backlog()
-        self._look = self.loop.call_later(LOOK_S, self._close_late)
 
     def close(self) -> None:
         """Close the port and all connections."""
+        self._earliest_look_s = math.inf
         self._acceptor.close()
         for timer in (self._look, self._next_turn):
             if timer is not None:
@@ -190,6 +192,15 @@ class HttpPort:
         finally:
             response.end()
 
+    def look_by(self, due_s: float) -> None:
+        if (
+            due_s < self._look_at_s
+            and (at_s := max(due_s, self._earliest_look_s)) < self._look_at_s
+        ):
+            if self._look is not None:
+                self._look.cancel()
+            self._look_at_s, self._look = at_s, self.loop.call_at(at_s, self._close_late)
+
     def lost(self, connection: HttpConnection) -> None:
         self._first.discard(connection)
         self._further.discard(connection)
@@ -199,11 +210,12 @@ class HttpPort:
     def _close_late(self) -> None:
         """Close the connections that are over their deadline."""
         now_s = self.loop.time()
+        self._look_at_s, self._earliest_look_s = math.inf, now_s + LOOK_S
         for connection in list(self.connections):
             if connection.due_s <= now_s:
                 late = BadRequest("the request was not whole in time")
                 self._boundary.guard("an HTTP connection", connection.give_up, late)
-        self._look = self.loop.call_later(LOOK_S, self._close_late)
+        self.look_by(min((one.due_s for one in self.connections), default=math.inf))
 
 
 def _places(limits: PortLimits) -> AdmissionLimits:

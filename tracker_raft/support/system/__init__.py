@@ -8,7 +8,7 @@
 * :mod:`few_events`: limits the events of one iteration of the event loop
 * :mod:`user_dirs`: the user's directories; :mod:`own_files`: files that only their owner may write
 * :mod:`rights`: the owner, group, mode and ACLs of a file that replaces another
-* :mod:`cancel`: the token that cancels blocking work
+* :mod:`cancel`: the token that cancels blocking work; :mod:`bell`: a wait that hears signals
 * :mod:`real_time`: clocks that freezegun and time-machine do not change
 * :mod:`at_exit`: closes what a program has left open
 * :mod:`locks`: waits for the lock of a file
