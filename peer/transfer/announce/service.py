@@ -36,10 +36,12 @@ from peer.transfer.upload.seeder import Seeder
 from tracker_raft.config import Address, is_loopback
 from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.settings import Settings
+from tracker_raft.support.net.address_changes import AddressChanges
 from tracker_raft.support.net.own_addresses import is_own
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.at_exit import close_at_exit
+from tracker_raft.support.system.bell import Bell
 
 Withdrawn = Callable[[str], object]
 """A callback that receives the reason when a content is withdrawn. It runs in another thread."""
@@ -47,7 +49,10 @@ Withdrawn = Callable[[str], object]
 ASK_S = 1.0
 PEERS_ASKED = 200
 FOLLOW_S = 2.0
-"""The interval at which a peer checks whether its host's address has changed."""
+"""A peer notices within this time that its host's addresses or routes have changed."""
+QUIET_MAX_S = 32.0
+"""Where the system announces such changes, the pause between other checks doubles up to this. They
+notice trackers that have moved."""
 SHARED_PORTS = 10
 """The number of consecutive ports to try when a host's processes share one ``listen`` setting."""
 
@@ -104,7 +109,7 @@ class SharingService:
         )
         is_shared = settings.bind_is_shared and not self._place.has_fixed_port
         self._ports = SHARED_PORTS if is_shared else 1
-        self._address_problem = ""
+        self._address_problem, self._quiet_s = "", FOLLOW_S
         self._location = location
         self._scope = scope.child()
         self._trackers = trackers
@@ -176,6 +181,22 @@ class SharingService:
                     running.lease.set_zone(zone)
 
     def _follow_address(self, _now_s: float) -> float:
+        """Check the address, and then wait until the system announces a change."""
+        if (changes := AddressChanges.open(routes=True)) is None:
+            self._check_address()
+            return FOLLOW_S
+        with contextlib.closing(changes):
+            self._check_address()
+            self._quiet_s = min(2 * self._quiet_s, QUIET_MAX_S)
+            pause_s = FOLLOW_S if self._address_problem else self._quiet_s
+            try:
+                with Bell() as bell, self._scope.cancel.waking(bell.ring):
+                    has_changed = bell.wait(pause_s, changes.fileno())
+            except OSError:  # no descriptor is left
+                return FOLLOW_S
+        return FOLLOW_S / 2 if has_changed else 0.0  # a change has several steps
+
+    def _check_address(self) -> None:
         assert self._running is not None
         before, problem = self._running.seeder.address, ""
         try:
@@ -188,7 +209,6 @@ class SharingService:
         if problem and problem != self._address_problem:
             _log.warning("%s", problem)
         self._address_problem = problem
-        return FOLLOW_S
 
     def _move(self, place: Address) -> None:
         """Listen at ``place``, and announce that. Raises :class:`LocalError`."""

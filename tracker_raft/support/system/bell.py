@@ -31,12 +31,16 @@ class Bell:
         with self._lock, suppress(OSError):  # it has rung enough, or is closed
             self._button.send(b"\0")
 
-    def wait(self, timeout_s: float) -> None:
-        """Return if the bell has rung since the last wait, and at the latest after the time."""
+    def wait(self, timeout_s: float, *descriptors: int) -> bool:
+        """Wait until the bell has rung since the last wait, or one of ``descriptors`` is readable.
+        Return False if the wait has ended without that, at the latest after ``timeout_s``."""
         poll = select.poll()
-        poll.register(self._ear, select.POLLIN)
-        if poll.poll(1000 * (min(timeout_s, SIGNALS_S) if self._misses_signals else timeout_s)):
+        for one in (self._ear.fileno(), *descriptors):
+            poll.register(one, select.POLLIN)
+        ready = poll.poll(1000 * (min(timeout_s, SIGNALS_S) if self._misses_signals else timeout_s))
+        if any(one == self._ear.fileno() for one, _ in ready):
             self._ear.recv(4096)
+        return bool(ready)
 
     def __enter__(self) -> Self:
         with suppress(ValueError):  # this is not the main thread
