@@ -108,10 +108,8 @@ class Link:
 
     def _send(self, message: wire.Message) -> int:
         self._last_id += 1
-        message["id"], world = self._last_id, self._world
-        world.counts[message["op"]] += 1
-        if world.on_request is not None:
-            world.on_request(message)
+        message["id"] = self._last_id
+        self._world.counts[message["op"]] += 1
         self._tls.write(self._hello + _frame(message))
         self._hello = b""
         return self._last_id

@@ -1,9 +1,10 @@
 """A tracker that records its own steps: ``probe.py FOLDER CORES SAMPLES node ...``.
 
 A *step* is one turn of the event loop, in which the tracker reads nothing new. Its length is the
-CPU time of the loop's thread, so other work on the machine does not count. Each line of the file
-``FOLDER/PID`` is a JSON list that :mod:`bench.played.records` reads. With ``SAMPLES`` 1, the probe
-also samples the stack. Everything else is as in ``python -m tracker_raft``.
+CPU time of the loop's thread, so other work on the machine does not count. Steps count once the
+tracker has opened its data and its ports. Each line of the file ``FOLDER/PID`` is a JSON list that
+:mod:`bench.played.records` reads. With ``SAMPLES`` 1, the probe also samples the stack. Everything
+else is as in ``python -m tracker_raft``.
 """
 
 from __future__ import annotations
@@ -24,10 +25,10 @@ from types import FrameType
 from typing import Any
 
 NOTED_S = 0.005
-"""Shorter steps are not recorded."""
+"""A shorter step is recorded only if it is the longest so far."""
 SAMPLE_S = 0.004
 COLLECTION = "(garbage collection)"
-ELECTED = "elected in term"
+ELECTED, SERVING = "elected in term", "serving clients"
 
 
 class Probe(logging.Handler):
@@ -36,6 +37,7 @@ class Probe(logging.Handler):
         self._file = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
         self._samples: list[tuple[float, list[str]]] = []
         self._sampled_s = self._collected_s = 0.0
+        self._serves, self._longest_s = False, 0.0
 
     def _note(self, kind: str, *values: object) -> None:
         os.write(self._file, json.dumps([kind, time.monotonic(), *values]).encode() + b"\n")
@@ -43,16 +45,21 @@ class Probe(logging.Handler):
     def emit(self, record: logging.LogRecord) -> None:
         if str(record.msg).startswith(ELECTED):
             self._note("election", record.getMessage())
+        self._serves |= str(record.msg).startswith(SERVING)
 
     def time_steps(self) -> None:
         loop_class: Any = asyncio.BaseEventLoop
         turn = loop_class._run_once
 
         def timed(loop: asyncio.BaseEventLoop) -> None:
-            begun_s = time.thread_time()
+            begun_s, serves = time.thread_time(), self._serves
             turn(loop)
-            if (step_s := time.thread_time() - begun_s) >= NOTED_S or self._samples:
+            step_s = time.thread_time() - begun_s
+            if not serves:
+                self._samples.clear()
+            elif step_s >= NOTED_S or step_s > self._longest_s or self._samples:
                 samples, self._samples = self._samples, []
+                self._longest_s = max(self._longest_s, step_s)
                 self._note("step", step_s, samples)
 
         loop_class._run_once = timed
@@ -94,7 +101,8 @@ def main() -> None:
     os.sched_setaffinity(0, map(int, cores.split(",")))
     probe = Probe(Path(folder, str(os.getpid())))
     probe.time_steps()
-    logging.getLogger("tracker_raft.raft.election.driver").addHandler(probe)
+    for name in "tracker_raft.raft.election.driver", "tracker_raft.node.tracker":
+        logging.getLogger(name).addHandler(probe)
     if int(samples):
         probe.sample_stacks()
     runpy.run_module("tracker_raft", run_name="__main__")

@@ -13,6 +13,7 @@ from peer.agent.switches import _must_pause, _Pause
 from peer.agent.switching import Name, Running, Step, needs_turn, steps_for
 from peer.limits import PeerLimits
 from peer.store.local.journal import Entry
+from peer.transfer.announce.lease import CALL_DEADLINE_S
 from peer.transfer.announce.trackers import SKIP_MAX, PeerFinder
 from peer.transfer.download.peer_search import SERVED_INTERVALS
 from tracker_raft.client.calls.turns import turn_of
@@ -135,7 +136,7 @@ class Server:
 
     async def _ask_for_peers(self, peers: Peers, level: Level) -> None:
         with suppress(P2PError):  # the download has other peers, or asks again
-            await self._host.caller.call(peers, level=level)
+            await self._host.caller.call(peers, CALL_DEADLINE_S, level)
 
     async def _run(self, step: Step, name: Name) -> None:
         host = self._host

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import random
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from bench.played.loop import EventLoop
 from tracker_raft.config import Address, ClientConfig
-from tracker_raft.protocol.wire import Message
 
 DIALS, HANDSHAKES, REPEATS, GIVEN_UP = "(dials)", "(handshakes)", "(repeats)", "(given up)"
 LEASES_LOST, COPIES_LOST = "(leases lost)", "(copies lost)"
@@ -28,7 +27,6 @@ class World:
     draws: random.Random = field(default_factory=random.Random)
     counts: Counter[str] = field(default_factory=Counter)
     """The requests by operation, and other events under the names in parentheses."""
-    on_request: Callable[[Message], object] | None = None
 
     registered: int = 0
     """The hosts that have ever registered."""

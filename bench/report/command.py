@@ -25,6 +25,7 @@ from bench.report import (
     page,
     published,
     sick,
+    thousands,
     training,
     transfers,
     turns,
@@ -75,6 +76,7 @@ CASES: dict[str, Case] = {
         delegated.lost_copy,
         sick.sick_host,
     ),
+    **{name: played.measure for name, played in thousands.FLEETS.items()},
 }
 MACHINE = "{cores} cores ({cpu}), Linux {kernel}, Python {python}"
 

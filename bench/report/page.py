@@ -24,6 +24,7 @@ GROUPS = {
         *("model-16", "model-16-core", "model-16-shard", "model-32"),
     ),
     "Busy fleets": ("names-40", "names-400", "hosts-40", "hosts-100", "hosts-200"),
+    "Thousands of played hosts, which move no files": ("played-10000", "played-3000"),
     "One download": ("large-file", "small-file", "many-files", "capped-flows", "far-seeder"),
     "CPU time and memory": ("cpu", "lock", "lock-shard", "memory"),
     "New versions": ("step", "deltas", "data-set"),
