@@ -20,6 +20,7 @@ from tracker_raft.client import TrackerClient
 from tracker_raft.client.rollout_wait import RolloutFailed
 from tracker_raft.protocol import wire
 
+STAGE = "bench.played.stage"
 NAME, TAG = "models/played", "stable"
 PLACED = f"{NAME}@{TAG}"
 SIZE_BYTES = 10**9
@@ -203,5 +204,5 @@ def played(
         cluster.client() as operator,
     ):
         words = str(folder / "keys"), str(hosts), *cluster.cluster.endpoints
-        with End(*words, module="bench.played.stage") as stage:
+        with End(*words, module=STAGE) as stage:
             yield Fleet(cluster, operator, stage, hosts, limit_s)

@@ -141,6 +141,7 @@ RUNS = [
             ("step", "that update of 128 MiB, beside the least work that it needs"),
         )
     ),
+    slow("report --case played-3000 --scale 0.002", "kept open by each of 6 played hosts"),
     run("rollout --agents 2 --pieces 10 --runs 1 --seconds 0.1", "tenth"),
     run("s3 --mb 2 --runs 1", "warm_of_nginx", needs_namespaces, needs_nginx),
     run("scale --runs 1 --seconds 0.5 --clients 5 --operations 100 --files 0", "catch-up"),

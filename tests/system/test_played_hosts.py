@@ -32,7 +32,7 @@ from tracker_raft.config import Address, MachineLimits
 from tracker_raft.protocol.commands import ReportAgent
 
 PLACED = "model@stable"
-IDLE_S = 180.0
+IDLE_S = 120.0
 SHORT_LEASE_MS = MachineLimits().lease_ttl_min_ms
 TELLING = "step", "complete", "ticket", "level"
 """The fields whose values tell the kinds of one operation apart."""
@@ -209,7 +209,8 @@ class Pair:
             client.report_agent(real.peer, host="real", lease_s=SHORT_LEASE_MS / 1000)
 
 
-@pytest.mark.seconds(20)
+@pytest.mark.full
+@pytest.mark.seconds(15)
 def test_a_played_host_sends_what_a_real_agent_sends(tmp_path, monkeypatch):
     with ExitStack() as stack:
         pair = Pair(tmp_path, monkeypatch, stack)
@@ -282,8 +283,9 @@ def test_a_played_host_sends_what_a_real_agent_sends(tmp_path, monkeypatch):
 
 
 @pytest.mark.full
-@pytest.mark.seconds(40)
-def test_a_small_fleet_goes_through_all_phases(tmp_path):
+@pytest.mark.seconds(15)
+def test_a_small_fleet_goes_through_all_phases(tmp_path, monkeypatch):
+    monkeypatch.setattr(phases, "STAGE", "tests.drivers.hasty_hosts")
     with phases.played(tmp_path, 6, 3) as fleet:
         names = "start", "idle:0.1", "fetch:0.1", "release", "turns", "restart", "leader"
         found = {phase.name: phase for phase in fleet.play(names)}
