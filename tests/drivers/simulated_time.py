@@ -7,7 +7,6 @@ once. Connecting, and the answer of a tracker that gives one, take no time howev
 from __future__ import annotations
 
 import inspect
-import threading
 import time
 from typing import Any
 
@@ -16,10 +15,10 @@ import pytest
 from waiting import LIMIT_S
 
 from tracker_raft.client import TrackerClient
-from tracker_raft.client.transport import connection
+from tracker_raft.client.transport import connections, requester
 from tracker_raft.client.transport.connection import TrackerConnection
 from tracker_raft.client.transport.deadline import Deadline
-from tracker_raft.client.transport.requester import Requester
+from tracker_raft.support.system.cancel import Cancel
 
 LOOK_S = 0.001
 
@@ -29,31 +28,29 @@ class SimulatedTime:
 
     def __init__(self, patch: pytest.MonkeyPatch) -> None:
         self.now_s = 0.0
-        init, dial, read = Requester.__init__, connection.dial, TrackerConnection._read
+        dial, read = connections.dial, TrackerConnection._read
         clock = self
 
-        class Pause(threading.Event):
+        class Pause(Cancel):
             def wait(self, timeout: float | None = None) -> bool:
                 assert timeout is not None
                 if not self.is_set():
                     clock.now_s += timeout
                 return self.is_set()
 
-        def init_with_pause(requester: Requester, *args: Any, **more: Any) -> None:
-            init(requester, *args, **more)
-            requester._closed = Pause()
-
         def dial_in_no_time(address: Any, deadline: Deadline, tls: Any, *limits_s: float) -> Any:
             return dial(address, Deadline(LIMIT_S), tls)[0], 0.0
 
-        def read_or_pass(own: TrackerConnection, wait_s: float, heard: bool) -> bool:
+        def read_or_pass(own: TrackerConnection, wait_s: float) -> bool:
             until_s = time.monotonic() + LIMIT_S
-            ends = own._sock.getsockname()[1], own.address.port
+            ends = own._stream.sock.getsockname()[1], own.address.port
             while time.monotonic() < until_s:
                 line = fake_tracker.LINES.get(ends)
                 is_silent = line is not None and (line.mute or line.awaits_ping)
-                if read(own, LOOK_S, heard):  # also what it sent before it fell silent
+                if read(own, LOOK_S):  # also what it sent before it fell silent
                     return True
+                if own._reader.outcome is not None:  # another thread has ended the wait
+                    return False
                 if line is not None and is_silent:
                     line.awaits_ping = False
                     clock.now_s += wait_s
@@ -63,6 +60,6 @@ class SimulatedTime:
         defaults = inspect.unwrap(TrackerClient.__init__).__kwdefaults__
         assert defaults is not None
         patch.setitem(defaults, "clock", lambda: self.now_s)
-        patch.setattr(Requester, "__init__", init_with_pause)
-        patch.setattr(connection, "dial", dial_in_no_time)
+        patch.setattr(requester, "Cancel", Pause)
+        patch.setattr(connections, "dial", dial_in_no_time)
         patch.setattr(TrackerConnection, "_read", read_or_pass)

@@ -22,12 +22,20 @@ LONG_POLL = """
 from tracker_raft.client.transport.connection import TrackerConnection
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.dial import ConnectionLost
-import os, socket, tracker_raft.client.transport.connection as module
-module.OWN_ADDRESS_S = 0.05
+from tracker_raft.client.transport import stream
+import os, socket, sys
+if sys.argv[1] == "polled":
+    stream.AddressChanges.open, stream.OWN_ADDRESS_S = lambda: None, 0.05
+def lose_after_first_look(check=stream.Stream._require_address):
+    def checked(own):
+        check(own)
+        stream.Stream._require_address = check
+        os.system("ip addr del 10.9.0.1/32 dev lo")
+    return checked
+stream.Stream._require_address = lose_after_first_look()
 os.system("ip addr add 10.9.0.1/32 dev lo")
 silent = socket.create_server(("127.0.0.1", 0))
 own = socket.create_connection(silent.getsockname(), source_address=("10.9.0.1", 0))
-os.system("ip addr del 10.9.0.1/32 dev lo")
 try:
     TrackerConnection(None, own, 1000, print).request({"op": "ping"}, Deadline(200))
 except ConnectionLost as lost:
@@ -70,8 +78,9 @@ def test_own_names_serve_the_network_and_an_agent_follows_its_address(tmp_path: 
         tracker.run(f"{P2P} get m -o /run/copy --timeout 200s && cmp /run/m /run/copy")
 
 
-def test_a_request_does_not_wait_on_an_address_that_has_gone(tmp_path: Path) -> None:
+@pytest.mark.parametrize("how", ["announced", "polled"])
+def test_a_request_does_not_wait_on_an_address_that_has_gone(tmp_path: Path, how: str) -> None:
     with network({"gpu1": "10.0.0.11"}, tmp_path / "machines") as machines:
-        line = f'PYTHONPATH={ROOT} {sys.executable} -c "$CODE"'
+        line = f'PYTHONPATH={ROOT} {sys.executable} -c "$CODE" {how}'
         said = machines["gpu1"].run(line, environment={"CODE": LONG_POLL})
     assert "has lost the address 10.9.0.1" in said

@@ -18,9 +18,11 @@ from tracker_raft.support.arguments import (
 
 ASK_S = 1.0
 """Time for one tracker to accept an invitation."""
-WAIT_S, SILENCE_S = 20.0, 5.0
-"""Duration of one long poll, and the silence after which the tracker is pinged. Both are long
-because many peers wait all the time."""
+WAIT_S, SILENCE_S = 110.0, 5.0
+"""Duration of one long poll, and the time for an answer to a ping. Both are long because many peers
+wait all the time. A tracker holds no request for more than 120 s."""
+OUTAGE_S = 20.0
+"""The time for finding another tracker."""
 INVITATIONS_MAX = 64
 """The most invitations that are read from one reply."""
 
@@ -45,7 +47,7 @@ class InvitationStream:
         self._config = config
 
     def wait(self) -> tuple[Invitation, ...]:
-        """Wait for the next invitations; empty after 20 s without any.
+        """Wait for the next invitations; empty after 110 s without any.
 
         Raises :class:`~tracker_raft.errors.UnknownOperation` if the trackers do not support them,
         :class:`~tracker_raft.errors.LocalError` once this is closed, and
@@ -54,7 +56,7 @@ class InvitationStream:
         operation = commands.Invitations(self.peer, round(WAIT_S * 1000))
         reply = self._requester.wait(
             operation,
-            Deadline(2 * WAIT_S),
+            Deadline(WAIT_S + OUTAGE_S),
             attempt_s=WAIT_S + self._config.attempt_timeout_s,
             silence_s=SILENCE_S,
         )

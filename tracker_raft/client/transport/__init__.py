@@ -6,7 +6,10 @@
 * :mod:`.request_session` numbers the writes.
 * :mod:`.rotation` selects the next tracker, :mod:`.breaker` avoids those that have failed, and
   :mod:`.patience` decides how long an attempt waits.
-* :mod:`.dial` opens connections, and :mod:`.connection` pools them.
+* :mod:`.pacing` slows background loops down during an outage.
+* :mod:`.dial` opens connections, and :mod:`.connections` keeps those that the client needs.
+* :mod:`.connection` carries many requests at once over a :mod:`.stream`. :mod:`.traffic` tells
+  their kinds apart, and :mod:`.liveness` decides when to ping.
 * :mod:`.known_trackers` shares the addresses of new trackers within a client.
 * :mod:`.outages` serves the loops that outlast a failed call.
 * :mod:`.spans` reports calls to OpenTelemetry.

@@ -15,6 +15,7 @@ from typing import Any
 
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.request_session import RequestSession
+from tracker_raft.client.transport.traffic import Traffic, traffic_of
 from tracker_raft.config import Address
 from tracker_raft.errors import (
     Forbidden,
@@ -74,6 +75,9 @@ class Call:
     """The time for a responsive tracker to reply. None uses the configured time."""
     silence_s: float | None = None
     """The silence after which a tracker is pinged. None uses the configured time."""
+    is_background: bool = False
+    """Whether the call belongs to a loop that outlasts outages, so that no user waits for it."""
+    traffic: Traffic = field(init=False, default=Traffic.SMALL)
     attempts: int = 0
     silences: int = 0
     """The number of attempts that ended without a reply even to a ping."""
@@ -95,6 +99,8 @@ class Call:
 
     def __post_init__(self) -> None:
         self.had_s = self.deadline.left_s()
+        self.traffic = traffic_of(self.operation, may_wait=self.silence_s is not None)
+        self.is_background = self.is_background or self.traffic is Traffic.STEADY
 
     @property
     def request(self) -> str:

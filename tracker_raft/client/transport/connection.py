@@ -1,14 +1,16 @@
-"""Blocking connections to trackers: one request at a time each, pooled per endpoint.
+"""One connection to a tracker, which carries the requests of many threads at once.
 
 Rules
 -----
 * A new connection sends its hello and its first request together, which saves a round trip.
 * No step waits beyond the caller's deadline.
-* A connection with an error or an outstanding reply is never reused: a late reply could be mistaken
-  for that of the next request.
-* A silent tracker is sent a ``ping``, to which a live one replies at once even under load. Without
-  a reply the client moves on, long before the deadline. After each reply the next ping waits twice
-  as long.
+* There is no reader thread. One of the waiting callers reads, and hands each reply to the caller
+  with that id. When it leaves, another one takes over.
+* A caller that gives up leaves the connection to the others. Its id stays taken until the tracker
+  has replied, so a late reply is never mistaken for that of another request.
+* A silent tracker is sent a ``ping``, to which a live one replies at once even under load
+  (:mod:`.liveness`). Without a reply the connection is *doubted* until its next byte. The caller
+  moves on, long before its deadline, and takes the patient callers with it.
 * :class:`ConnectionLost` says whether the whole request was sent. If not, the tracker cannot have
   run it.
 
@@ -17,42 +19,44 @@ Rules
 
 from __future__ import annotations
 
-import errno
 import logging
 import math
 import os
 import socket
-import ssl
 import threading
-import time
-from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from tracker_raft.client.transport.deadline import Deadline
-from tracker_raft.client.transport.dial import ConnectionLost, TlsClient, broken, dial
-from tracker_raft.config import ELECTION_TIMEOUT_MIN_S, PROTOCOL_VERSION, Address, ClientConfig
-from tracker_raft.errors import BadRequest
+from tracker_raft.client.transport.deadline import Clock, Deadline
+from tracker_raft.client.transport.dial import ConnectionLost, broken
+from tracker_raft.client.transport.liveness import Vigil
+from tracker_raft.client.transport.stream import RECEIVE_BYTES, Stream
+from tracker_raft.client.transport.traffic import BULKY_BYTES, CLOGGED_S, Traffic
+from tracker_raft.config import ELECTION_TIMEOUT_MIN_S, PROTOCOL_VERSION, Address
+from tracker_raft.errors import BadRequest, TooLarge
 from tracker_raft.protocol import wire
 from tracker_raft.support.lateness import PATIENCE_S
-from tracker_raft.support.net import blocking_tls, own_addresses
-from tracker_raft.support.net.waking import shut_down_by
 from tracker_raft.support.output import log_format
-from tracker_raft.support.system.cancel import interrupting
+from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.cancel import Cancel
 
-RECEIVE_BYTES = 64 * 1024
 ROUND_TRIPS = 4.0
 """A tracker is pinged no earlier than after this many round trips."""
-OWN_ADDRESS_S = 2.0
-"""How often a waiting request checks that its connection's local address still exists."""
+LEFT_POLLS_MAX: Final = 24
+"""A connection is replaced when its callers have left this many long polls at the tracker. They
+count against the tracker's 64 watches for each connection, of which a client uses 32."""
+INSTANT_S: Final = 1e-9
+AGAIN_S: Final = 0.001
+"""How long a verdict is put off while another thread may be receiving the answer."""
 HELLO: wire.Message = {
     "id": 0,
     "op": "hello",
     "protocol": PROTOCOL_VERSION,
     "features": ["members", "wide_tags"],
 }
+_FRAME_ERRORS: Final = BadRequest.code, TooLarge.code
 
 
 def wire_log() -> logging.Logger | None:
@@ -66,9 +70,33 @@ def wire_log() -> logging.Logger | None:
     return log
 
 
+class Clogged(ConnectionLost):
+    """A request that renews a lease has left its connection, which is busy with bulky traffic."""
+
+
+class Recalled(ConnectionLost):
+    """A long poll has left its tracker, because the client has moved to another one."""
+
+
+class _Request:
+    """A request that has no reply yet."""
+
+    __slots__ = ("end", "gate", "is_patient", "is_reuse", "number", "outcome", "traffic", "vigil")
+
+    def __init__(self, traffic: Traffic, vigil: Vigil, is_patient: bool, is_reuse: bool) -> None:
+        self.traffic, self.vigil = traffic, vigil
+        self.is_patient, self.is_reuse = is_patient, is_reuse
+        self.number = 0
+        self.end: float = math.inf
+        """The position in the stream at which the request ends."""
+        self.outcome: wire.Message | ConnectionLost | None = None
+        self.gate = threading.Lock()
+        """The lock on which the caller sleeps while another one reads. Releasing it wakes it."""
+        self.gate.acquire()
+
+
 class TrackerConnection:
-    """One connection to a tracker. Belongs to one thread at a time; only :meth:`shutdown` may be
-    called from another."""
+    """One connection to a tracker. Thread-safe."""
 
     def __init__(
         self,
@@ -77,37 +105,50 @@ class TrackerConnection:
         frame_bytes_max: int,
         on_hello: Callable[[wire.Message], None],
         round_trip_s: float = 0.0,
+        clock: Clock = time.monotonic,
     ) -> None:
-        """Wrap the connected ``sock``. ``round_trip_s`` is the time that it took to connect."""
+        """Take over the connected ``sock``. ``round_trip_s`` is the time that it took to connect.
+        Raises :class:`OSError`."""
         self.address = address
         self.usable = True
-        """Whether the connection may be reused. If not, it must be closed."""
-        self.idle_since_s = 0.0
-        """When the connection was last returned to its pool."""
+        """Whether the connection takes further requests. If not, it closes after the last one."""
+        self.is_closed = False
+        self.is_doubted = False
+        """Whether the tracker has left a request in silence, and sent nothing since. A slow tracker
+        will, and a new handshake would slow it further."""
+        self.used_s = clock()
+        """When the last caller left."""
         self.replies = 0
-        """Number of replies received."""
+        """Number of replies to requests."""
         self.lag_s = 0.0
-        """The longest that the tracker took to answer a ping during the last request."""
+        """The longest that the tracker took to answer a ping, since someone set this to 0."""
         self.election_timeout_s = math.inf
         """The election time-out that the tracker is configured with. It is infinite until a hello
         names it, which older releases do not."""
         self.shown: object = None
         """The session whose secret was sent on this connection."""
-        self._sock = sock
+        self.tend: Callable[[], float] = lambda: math.inf
+        """A chore for a long poll that reads. It returns the seconds until it is due again."""
+        self._stream = Stream(sock)
+        self._clock = clock
         self._round_trip_s = round_trip_s
         self._frame_bytes_max = frame_bytes_max
         self._decoder = wire.FrameDecoder(frame_bytes_max)
-        self._inbox: deque[wire.Message] = deque()
         self._on_hello = on_hello
-        self._greeted = False
-        self._next_id = 1
-        self._owed: set[int] = set()
-        """The ids of the pings and abandoned requests whose replies have not come yet."""
-        self.is_doubted = False
-        """Whether the connection may be used only once the tracker has sent what it owes. A slow
-        tracker will, and a new handshake would slow it further."""
-        self.doubted_s = 0.0
         self._log = wire_log()
+        self._lock = threading.RLock()  # a signal handler may cancel a call, or close the client
+        self._waiting: dict[int, _Request] = {}
+        self._left: dict[int, _Request] = {}
+        """The unanswered requests whose callers have gone."""
+        self._users = 0
+        self._reader: _Request | None = None
+        self._next_id = 1
+        self._is_lost = self._is_greeted = False
+        self._heard_s: float | None = None
+        self._pinged_s: float | None = None
+        """When the ping was sent after which the tracker has been silent."""
+        self._arriving_s = math.inf
+        """Since when a part of a frame has been waiting for its rest."""
 
     def request(
         self,
@@ -115,349 +156,366 @@ class TrackerConnection:
         deadline: Deadline,
         silence_s: float = math.inf,
         whole: Deadline | None = None,
+        *,
+        traffic: Traffic = Traffic.SMALL,
+        is_patient: bool = False,
+        cancel: Cancel | None = None,
     ) -> wire.Message:
-        """Send ``message``, with a new id unless it has one, and return the reply map.
+        """Send ``message``, with a new id unless it has a free one, and return the reply map.
 
         A tracker that is silent for ``silence_s`` is pinged, and the request fails if it does not
-        reply to that within the same time. A reply whose bytes keep coming has until ``whole``, the
-        deadline of the call. A reply with id 0 refuses the connection or the frame;
-        nothing ran. Raises :class:`ConnectionLost`; the connection is then unusable or doubted.
-        Raises :class:`~tracker_raft.errors.TooLarge` before sending anything; the connection stays
-        usable.
+        reply to that within the same time. With ``is_patient`` it also fails when another request
+        does so. A reply whose bytes keep coming has until ``whole``, the deadline of the call. A
+        reply with id 0 refuses the connection or the frame; nothing ran. Raises
+        :class:`ConnectionLost`, also when ``cancel`` is set. Raises
+        :class:`~tracker_raft.errors.TooLarge` before sending anything.
         """
-        number = message.get("id") or self._take_id()
-        outgoing = [{"id": number, **message}]
-        if not self._greeted:
-            outgoing.insert(0, HELLO)
-        data = b"".join(wire.encode(each, self._frame_bytes_max) for each in outgoing)
-        if self._log:
-            for each in outgoing:
-                self._log.debug("%s <- %s", self.address, wire.elide(each))
-        self.usable = False
-        if (cancel := interrupting()) is None:
-            self._send(data, deadline)
-            reply = self._receive(number, deadline, silence_s, whole)
-        else:
-            with shut_down_by(cancel, self._sock):
-                self._send(data, deadline)
-                reply = self._receive(number, deadline, silence_s, whole)
-        self.replies += 1
-        self.usable = reply["id"] == number and not (cancel is not None and cancel.is_set())
-        return reply
+        silence_s = max(silence_s, ROUND_TRIPS * self._round_trip_s)
+        vigil = Vigil(self._clock(), silence_s, is_steady=traffic is Traffic.STEADY)
+        request = _Request(traffic, vigil, is_patient, self.replies > 0)
+        try:
+            self._enter(request, message)
+            self._flush()
+            if self._stream.is_backed_up:
+                self._stream.ring()  # the reader must wait for room too
+            if cancel is None:
+                self._await(request, deadline, whole)
+            else:
+                stop = partial(self._settle, request, ConnectionLost("had not answered yet"))
+                with cancel.waking(stop):
+                    self._await(request, deadline, whole)
+        finally:
+            self._leave(request)
+        if isinstance(outcome := request.outcome, ConnectionLost):
+            outcome.sent = self._stream.offered >= request.end
+            raise outcome
+        assert outcome is not None
+        return outcome
 
-    def _take_id(self) -> int:
-        number, self._next_id = self._next_id, self._next_id + 1
-        return number
-
-    def is_stale(self) -> bool:
-        """Whether the tracker closed an idle connection, or sent unexpected data. Processes pending
-        notifications.
+    def refresh(self) -> None:
+        """Process what has arrived while nobody was reading.
 
         The most frequent failure is a restarted tracker. Detecting it before sending avoids an
         unknown outcome.
         """
-        self._sock.settimeout(0)
-        while True:
-            for message in self._inbox:
-                is_hello = message.get("id") == 0 and "ok" in message and self.is_doubted
-                if "id" in message and not is_hello and not self._is_owed(message):
-                    return True  # a reply without a request
-                self._note(message)
-            self._inbox.clear()
-            try:
-                data = self._sock.recv(RECEIVE_BYTES)
-                self._inbox.extend(self._decoder.feed(data))
-            except (BlockingIOError, ssl.SSLWantReadError):
-                self.is_doubted = self.is_doubted and bool(self._owed)
-                return False
-            except (OSError, BadRequest):
-                return True
-            if not data:
-                return True
+        with self._lock:
+            if self._waiting or self._is_lost:
+                return
+            self._users += 1
+        try:
+            while self._receive():
+                pass
+        finally:
+            with self._lock:
+                self._users -= 1
+                self._close_if_done()
 
-    def doubt(self) -> None:
-        """Ping the tracker on an idle connection, which rests until the answer has come."""
-        if not self.is_doubted:
-            self.is_doubted, self.doubted_s = True, time.monotonic()
-            try:
-                self._ping(Deadline(0.001))
-            except ConnectionLost:
-                self.usable = False
+    @property
+    def is_idle(self) -> bool:
+        return not self._users
 
-    def _is_owed(self, message: wire.Message) -> bool:
-        return type(number := message.get("id")) is int and number in self._owed
+    def is_clogged(self) -> bool:
+        """Return whether a small request would wait behind bulky traffic."""
+        before_s = self._clock() - CLOGGED_S
+        if self._arriving_s <= before_s:
+            return True
+        with self._lock:
+            for one in self._waiting.values():  # the oldest come first
+                if one.vigil.sent_s > before_s:
+                    break
+                if one.traffic is Traffic.BULKY:
+                    return True
+            return any(one.traffic is Traffic.BULKY for one in self._left.values())
 
-    def _abandon(self, number: int) -> None:
-        self._owed.add(number)
-        self.usable, self.is_doubted, self.doubted_s = True, True, time.monotonic()
+    def nudge(self) -> None:
+        """Let the reader look at :attr:`tend` again."""
+        if (reader := self._reader) is not None and reader.traffic.is_poll:
+            self._stream.ring()
 
-    def shutdown(self) -> None:
-        """Wake a thread that waits in :meth:`request`; it gets :class:`ConnectionLost`."""
-        blocking_tls.wake(self._sock)
+    def recall(self) -> None:
+        """End the long polls with :class:`Recalled`, unless a reply is on its way."""
+        if not self._decoder.begun:
+            self._end_polls(lambda: Recalled("was left for another tracker"))
+
+    def retire(self) -> None:
+        """Take no further request, send the long polls to the next connection, and close once the
+        other callers have left."""
+        with self._lock:
+            self.usable = False
+            self._end_polls(lambda: ConnectionLost("had its connection replaced", stale=True))
+            self._close_if_done()
 
     def close(self) -> None:
-        self.usable = False
-        self._sock.close()
+        """Close the connection. Waiting callers get :class:`ConnectionLost`."""
+        self._lose(lambda _: ConnectionLost("had not answered yet"))
+
+    def abandon(self) -> None:
+        """Close a forked child's copies of the descriptors, without a lock or a shutdown."""
+        self.usable, self.is_closed = False, True
+        self._stream.close()
 
     def __repr__(self) -> str:
-        return f"<TrackerConnection {self.address} usable={self.usable} replies={self.replies}>"
+        return f"<TrackerConnection {self.address} waiting={len(self._waiting)}>"
 
-    def _send(self, data: bytes, deadline: Deadline) -> None:
-        view = memoryview(data)
-        try:
-            while view:  # `sendall` with TLS would apply the time limit to each part
-                # 1 ms at least: a time-out of 0 means "do not block" to a socket, not "in time".
-                self._sock.settimeout(max(deadline.left_s(), 0.001))
-                view = view[self._sock.send(view) :]
-        except TimeoutError as error:
-            raise ConnectionLost("took no request in time") from error
-        except OSError as error:
-            if isinstance(self._sock, ssl.SSLSocket) and not self.replies:
-                error = blocking_tls.alert_behind(self._sock, error)
-            raise broken(error, stale=self.replies > 0) from error
-        self._greeted = True
+    # -- one request ------------------------------------------------------------------------------
 
-    def _receive(
-        self, number: int, deadline: Deadline, silence_s: float, whole: Deadline | None
-    ) -> wire.Message:
+    def _enter(self, request: _Request, message: wire.Message) -> None:
+        with self._lock:
+            self._users += 1
+            if not self.usable:
+                raise ConnectionLost("closed the connection", stale=True)
+            request.number = number = self._free_id(message.get("id"))
+            message = {**message, "id": number}
+            data = wire.encode(message, self._frame_bytes_max)
+            if len(data) >= BULKY_BYTES and request.traffic is Traffic.SMALL:
+                request.traffic = Traffic.BULKY
+            if not self._stream.queued:
+                data = wire.encode(HELLO, self._frame_bytes_max) + data
+                self._show("<-", HELLO)
+            self._show("<-", message)
+            self._waiting[number] = request
+            request.end = self._stream.queue(data)
+
+    def _free_id(self, wanted: int | None = None) -> int:
+        while not wanted or wanted in self._waiting or wanted in self._left:
+            wanted, self._next_id = self._next_id, self._next_id + 1
+        return wanted
+
+    def _await(self, request: _Request, deadline: Deadline, whole: Deadline | None) -> None:
+        """Wait until ``request`` has an outcome, and read for all if nobody else does."""
         asked_s = deadline.left_s()
-        silence_s = max(silence_s, ROUND_TRIPS * self._round_trip_s)
-        heard = pinged = False
-        quiet_s, self.lag_s = silence_s, 0.0
-        while True:
-            reply = self._reply_among(number)
-            if reply is not None:
-                return reply
-            # The answer to a ping would wait behind a frame that is on its way.
-            if heard and self._decoder.begun and whole is not None and not whole.over:
-                gap_s = min(max(PATIENCE_S, 2 * silence_s), whole.left_s())
-                if self._read(max(gap_s, 0.001), heard):
-                    continue
-                self._abandon(number)
-                raise ConnectionLost("fell silent during its reply", sent=True, silent=True)
-            left_s = deadline.left_s()
-            if left_s <= 0:
-                self._abandon(number)
-                raise ConnectionLost(f"was silent for {asked_s:.3g} s", sent=True)
-            patience_s = silence_s if pinged else quiet_s
-            if self._read(min(left_s, patience_s), heard):
-                heard = True
-                if pinged:
-                    self.lag_s = max(self.lag_s, left_s - deadline.left_s())
-                    pinged, quiet_s = False, quiet_s * 2
-            elif left_s <= patience_s:
-                continue  # the time is over, or all but
-            elif pinged:
-                self._abandon(number)
-                for_s = asked_s - deadline.left_s()
-                raise ConnectionLost(
-                    f"was silent for {for_s:.3g} s and answered no ping", sent=True, silent=True
-                )
+        while request.outcome is None:
+            with self._lock:
+                reader = self._reader = self._reader or request
+            wait_s, act = self._next_step(request, deadline, whole, asked_s)
+            if wait_s > INSTANT_S:
+                if reader is not request:
+                    request.gate.acquire(timeout=min(wait_s, threading.TIMEOUT_MAX))
+                elif request.outcome is None:
+                    self._read(min(wait_s, self.tend()) if request.traffic.is_poll else wait_s)
+            elif self._stream.is_in_use and not (whole or deadline).over:
+                request.gate.acquire(timeout=AGAIN_S)
             else:
-                pinged = True
-                self._ping(deadline)
+                # This process may have been too busy to read an answer that has long arrived.
+                self._receive()
+                wait_s, act = self._next_step(request, deadline, whole, asked_s)
+                if wait_s <= INSTANT_S and request.outcome is None:
+                    act()
 
-    def _reply_among(self, number: int) -> wire.Message | None:
-        """The reply to request ``number`` among the received messages; processes the others."""
-        while self._inbox:
-            message = self._inbox.popleft()
-            if self._log:
-                self._log.debug("%s -> %s", self.address, wire.elide(message))
-            if message.get("id") == number or (message.get("id") == 0 and "error" in message):
-                return message
-            self._note(message)
-        return None
+    def _next_step(
+        self, request: _Request, deadline: Deadline, whole: Deadline | None, asked_s: float
+    ) -> tuple[float, Callable[[], None]]:
+        """Return how long ``request`` may wait, and what it does if nothing has happened then."""
+        now_s, vigil, heard_s, reader = self._clock(), request.vigil, self._heard_s, self._reader
+        step: tuple[float, Callable[[], None]]
+        if self._decoder.begun and heard_s is not None and whole is not None and not whole.over:
+            # The answer to a ping would wait behind the frame that is on its way.
+            gap_s = heard_s + max(PATIENCE_S, 2 * vigil.silence_s) - now_s
+            act = partial(self._give_up, request, "fell silent during its reply")
+            step = (gap_s, act) if gap_s < whole.left_s() else (whole.left_s(), lambda: None)
+        else:
+            step = deadline.left_s(), partial(self._overrun, request, asked_s)
+            if (pinged_s := self._pinged_s) is None:
+                due_s, act = vigil.ping_at_s(heard_s), partial(self._ping, request)
+            else:
+                due_s, act = vigil.dead_at_s(heard_s, pinged_s), partial(self._give_up, request)
+            is_looked_after = (
+                reader is not None
+                and reader is not request
+                and reader.traffic is request.traffic is Traffic.STEADY
+            )
+            if due_s - now_s < step[0] - INSTANT_S and not is_looked_after:
+                step = due_s - now_s, act
+        if request.traffic is Traffic.LEASE and step[0] > INSTANT_S:
+            look_s = vigil.sent_s + CLOGGED_S - now_s
+            if look_s <= 0 and self.is_clogged():
+                self._settle(request, Clogged("was busy with other replies to this client"))
+            elif (look_s := look_s if look_s > INSTANT_S else CLOGGED_S) < step[0]:
+                step = look_s, step[1]
+        return step
 
-    def _note(self, message: wire.Message) -> None:
-        """Process the hello, notifications of new members, and replies that nobody awaits."""
-        if self._is_owed(message):
-            self._owed.remove(message["id"])
-        elif message.get("id") == 0 or "id" not in message:
+    def _ping(self, request: _Request) -> None:
+        with self._lock:
+            if self._pinged_s is not None:
+                return
+            self._pinged_s = self._clock()
+            request.vigil.pinged(self._pinged_s)
+            ping = {"id": self._free_id(), "op": "ping"}
+            self._stream.queue(wire.encode(ping, RECEIVE_BYTES))
+        self._flush()
+
+    def _overrun(self, request: _Request, asked_s: float) -> None:
+        if self._heard_s is None or self._heard_s <= request.vigil.sent_s:
+            self.is_doubted = True
+        is_sent = self._stream.offered >= request.end
+        what = f"was silent for {asked_s:.3g} s" if is_sent else "took no request in time"
+        self._settle(request, ConnectionLost(what))
+
+    def _give_up(self, request: _Request, what: str = "") -> None:
+        """End ``request`` and the patient ones, because the tracker is silent."""
+        for_s = self._clock() - request.vigil.sent_s
+        what = what or f"was silent for {for_s:.3g} s and answered no ping"
+        with self._lock:
+            self.is_doubted = True
+            for one in [*self._waiting.values()]:
+                if one is request or one.is_patient:
+                    self._settle(one, ConnectionLost(what, silent=True))
+
+    def _settle(self, request: _Request, outcome: wire.Message | ConnectionLost) -> None:
+        with self._lock:
+            if request.outcome is None:
+                request.outcome = outcome
+                self._wake(request)
+
+    def _wake(self, request: _Request) -> None:
+        if request is self._reader:
+            self._stream.ring()
+        if request.gate.locked():
+            request.gate.release()
+
+    def _leave(self, request: _Request) -> None:
+        with self._lock:
+            self._users -= 1
+            self.used_s = self._clock()
+            if self._reader is request:
+                self._reader = None
+            if self._waiting.get(request.number) is request:
+                del self._waiting[request.number]
+                self._left[request.number] = request
+                if self._stream.offered < request.end:
+                    self._break_off()  # or the rest would be sent after the caller has gone
+                elif sum(one.traffic.is_poll for one in self._left.values()) >= LEFT_POLLS_MAX:
+                    self.retire()
+            if self._reader is None and self._waiting:
+                self._wake(next(reversed(self._waiting.values())))
+            self._close_if_done()
+
+    # -- the stream -------------------------------------------------------------------------------
+
+    def _read(self, wait_s: float) -> bool:
+        """Wait up to ``wait_s`` for data, and process it. Return whether there was any."""
+        try:
+            has_data = self._stream.wait(wait_s)
+        except OSError as error:
+            self._fail(error)
+            return False
+        if has_data:
+            return self._receive(is_reader=True)
+        self._flush()
+        return False
+
+    def _receive(self, *, is_reader: bool = False) -> bool:
+        if self._is_lost:
+            return False
+        try:
+            has_data = self._stream.receive(partial(self._take, is_reader))
+        except OSError as error:
+            self._fail(error)
+            return False
+        except BaseException:  # such as KeyboardInterrupt: bytes may be missing now
+            self._break_off()
+            raise
+        self._flush()
+        if not is_reader and self._stream.is_backed_up:
+            self._stream.ring()
+        return has_data
+
+    def _flush(self) -> None:
+        try:
+            self._stream.flush()
+        except OSError as error:
+            self._fail(error if self.replies else self._stream.explain(error))
+        except BaseException:
+            self._break_off()
+            raise
+
+    def _take(self, is_reader: bool, data: bytes) -> None:
+        if not data:
+            when = "during its reply" if self._decoder.begun else "without a reply"
+            self._lose(lambda stale: ConnectionLost(f"closed the connection {when}", stale=stale))
+            return
+        self._heard_s = now_s = self._clock()
+        if self._pinged_s is not None and self._waiting:
+            self.lag_s = max(self.lag_s, now_s - self._pinged_s)
+        self._pinged_s, self.is_doubted = None, False
+        try:
+            for message in self._decoder.feed(data):
+                self._dispatch(message, self._reader if is_reader else None)
+        except BadRequest as error:
+            what = f"sent an invalid reply ({error})"
+            self._lose(lambda _: ConnectionLost(what))
+        self._arriving_s = min(self._arriving_s, now_s) if self._decoder.begun else math.inf
+
+    def _dispatch(self, message: wire.Message, awake: _Request | None) -> None:
+        """Process a reply, the hello, or a notification of new members."""
+        self._show("->", message)
+        number = message.get("id", 0)
+        if number == 0 and "error" in message:
+            self._refused(message)
+        elif number == 0:
+            self._is_greeted = True
             match message.get("ok"):
                 case {"election_timeout_set_ms": int(set_ms)}:
                     self.election_timeout_s = max(set_ms / 1000, ELECTION_TIMEOUT_MIN_S)
             self._on_hello(message)
+        elif type(number) is int:
+            with self._lock:
+                self._is_greeted = True
+                if (request := self._waiting.pop(number, None)) is None:
+                    self._left.pop(number, None)
+                    return
+                self.replies += 1
+                request.outcome = message
+                if request is not awake:
+                    self._wake(request)
 
-    def _ping(self, deadline: Deadline) -> None:
-        self._owed.add(number := self._take_id())
-        try:
-            self._send(wire.encode({"id": number, "op": "ping"}, RECEIVE_BYTES), deadline)
-        except ConnectionLost as lost:  # the request itself was sent before
-            raise ConnectionLost(str(lost), sent=True) from lost
+    def _refused(self, message: wire.Message) -> None:
+        """Pass on the error with which the tracker ends the connection.
 
-    def _read(self, wait_s: float, heard: bool) -> bool:
-        """Wait up to ``wait_s`` for data; returns whether there was any."""
-        try:
-            data = self._recv(wait_s)
-        except TimeoutError:
-            return False
-        except OSError as error:
-            raise broken(error, sent=True, stale=self.replies > 0 and not heard) from error
-        if not data:
-            stale = self.replies > 0 and not heard
-            text = "closed the connection " + ("during its reply" if heard else "without a reply")
-            raise ConnectionLost(text, sent=True, stale=stale)
-        try:
-            self._inbox.extend(self._decoder.feed(data))
-        except BadRequest as error:
-            raise ConnectionLost(f"sent an invalid reply ({error})", sent=True) from error
-        return True
-
-    def _recv(self, wait_s: float) -> bytes:
-        """Receive data within ``wait_s``, and fail if the machine loses the connection's local
-        address. The operating system does not end such connections by itself."""
-        while wait_s > OWN_ADDRESS_S:
-            self._sock.settimeout(OWN_ADDRESS_S)
-            with suppress(TimeoutError):
-                return self._sock.recv(RECEIVE_BYTES)
-            if not own_addresses.is_own(own := self._sock.getsockname()[0]):
-                raise OSError(errno.EADDRNOTAVAIL, f"this machine has lost the address {own}")
-            wait_s -= OWN_ADDRESS_S
-        self._sock.settimeout(wait_s)
-        return self._sock.recv(RECEIVE_BYTES)
-
-
-DOUBTED_S = 60.0
-"""How long an idle connection is kept on which the tracker owes a reply."""
-UNUSED_S: Final = 600.0
-"""The connections to an endpoint close after this long without a use. The tracker may have left."""
-SURPLUS_S: Final = 5.0
-"""A busy client keeps idle connections beyond its limit for this long."""
-
-
-class ConnectionPool:
-    """Idle connections per endpoint, the last used first, and those in use. Thread-safe.
-
-    It connects and closes outside of its lock.
-    """
-
-    def __init__(
-        self,
-        config: ClientConfig,
-        on_hello: Callable[[wire.Message], None],
-        tls: TlsClient | None = None,
-    ) -> None:
-        """Create an empty pool. If ``tls`` is None, its connections do not use TLS."""
-        self._config = config
-        self._tls = tls
-        self._on_hello = on_hello
-        self._lock = threading.Lock()
-        self._idle: dict[Address, list[TrackerConnection]] = {}
-        self._in_use: set[TrackerConnection] = set()
-        self._closed = False
-
-    def take(self, address: Address) -> TrackerConnection | None:
-        """Take an open idle connection to ``address``, or return None. Hand it back with
-        :meth:`give_back`."""
-        doubted = list[TrackerConnection]()
-        while (connection := self._pop(address)) is not None:
-            if connection.is_stale():
-                connection.usable = False
-                self.give_back(connection)
-            elif connection.is_doubted:
-                doubted.append(connection)
-            else:
-                break
-        for one in reversed(doubted):
-            self.give_back(one)
-        return connection
-
-    def _pop(self, address: Address) -> TrackerConnection | None:
-        with self._lock:
-            if not (idle := self._idle.get(address)):
-                return None
-            self._in_use.add(connection := idle.pop())
-            return connection
-
-    def awaits_reply(self, address: Address) -> bool:
-        """Return whether a connection to ``address`` rests until a late reply has come."""
-        with self._lock:
-            return any(one.is_doubted for one in self._idle.get(address, ()))
-
-    def doubt(self, address: Address) -> None:
-        """Let the idle connections to an endpoint that failed rest until it answers on them."""
-        for connection in [*iter(partial(self._pop, address), None)]:
-            connection.doubt()
-            self.give_back(connection)
-
-    def connect(
-        self,
-        address: Address,
-        deadline: Deadline,
-        silence_s: float = math.inf,
-        accept_s: float = math.inf,
-    ) -> TrackerConnection:
-        """Open a new connection, which must be handed back with :meth:`give_back`. :func:`dial`
-        explains ``silence_s`` and ``accept_s``. Raises :class:`ConnectionLost`."""
-        sock, round_trip_s = dial(address, deadline, self._tls, silence_s, accept_s)
-        connection = TrackerConnection(
-            address, sock, self._config.frame_bytes_max, self._on_hello, round_trip_s
-        )
-        with self._lock:
-            closed = self._closed
-            if not closed:
-                self._in_use.add(connection)
-        if closed:
-            connection.close()
-            raise ConnectionLost("was not tried: this client was closed")
-        return connection
-
-    def give_back(self, connection: TrackerConnection) -> None:
-        """Keep a usable connection for reuse, and close the oldest beyond the limit.
-
-        While other calls run, those stay for :data:`SURPLUS_S`. Otherwise a program with many
-        threads would open and close connections all the time.
+        After the hello, it says "not run" only of a request that was alone. Among several, some may
+        have run, and only one may have had a bad frame. So those are sent again.
         """
-        now_s, ended = time.monotonic(), list[TrackerConnection]()
         with self._lock:
-            self._in_use.discard(connection)
-            idle = self._idle.setdefault(connection.address, [])
-            connection.idle_since_s = now_s
-            if connection.is_doubted and now_s - connection.doubted_s > DOUBTED_S:
-                connection.usable = False
-            (idle if connection.usable and not self._closed else ended).append(connection)
-            while len(idle) > self._config.idle_connections_max:
-                if self._in_use and now_s - idle[0].idle_since_s < SURPLUS_S:
-                    break
-                ended.append(idle.pop(0))
-            for address, some in [*self._idle.items()]:
-                if not some or now_s - some[-1].idle_since_s > UNUSED_S:
-                    ended += self._idle.pop(address)
-        for one in ended:
-            one.close()
+            unanswered = [*self._waiting.values(), *self._left.values()]
+            is_alone = sum(not one.traffic.is_poll for one in unanswered) == 1
+            is_for_polls = len(unanswered) == 1 or message["error"] not in _FRAME_ERRORS
+            for one in [*self._waiting.values()]:
+                if not self._is_greeted or (is_for_polls if one.traffic.is_poll else is_alone):
+                    self._settle(one, message)
+            what = f"closed the connection ({message.get('message')})"
+            self._lose(lambda _: ConnectionLost(what, stale=True))
 
-    def forget(self, address: Address) -> None:
-        """Close the idle connections to an endpoint."""
+    def _show(self, arrow: str, message: wire.Message) -> None:
+        if self._log:
+            self._log.debug("%s %s %s", self.address, arrow, wire.elide(message))
+
+    # -- the end ----------------------------------------------------------------------------------
+
+    def _end_polls(self, why: Callable[[], ConnectionLost]) -> None:
         with self._lock:
-            idle = self._idle.pop(address, [])
-        for connection in idle:
-            connection.close()
+            for one in [*self._waiting.values()]:
+                if one.traffic.is_poll:
+                    self._settle(one, why())
 
-    def close(self) -> None:
-        """Close all connections. Threads that wait on one get :class:`ConnectionLost`."""
+    def _fail(self, error: OSError) -> None:
+        self._lose(lambda stale: broken(error, stale=stale))
+
+    def _break_off(self) -> None:
+        """End the connection for a reason of this side, so that the others try again at once."""
+        self._lose(lambda _: ConnectionLost("had its connection replaced", stale=True))
+
+    def _lose(self, why: Callable[[bool], ConnectionLost]) -> None:
+        """End all requests. ``why`` is told whether a new connection is worth a try."""
         with self._lock:
-            self._closed = True
-            idle = [connection for some in self._idle.values() for connection in some]
-            self._idle.clear()
-            in_use = list(self._in_use)
-        for connection in idle:
-            connection.close()
-        for connection in in_use:  # its own thread closes it
-            connection.shutdown()
+            self.usable, self._is_lost = False, True
+            self._stream.shut_down()
+            for one in [*self._waiting.values()]:
+                self._settle(one, why(one.is_reuse and not self._decoder.begun))
+            self._close_if_done()
 
-    def abandon(self) -> None:
-        """Close a forked child's copies of the sockets.
-
-        Takes no lock, because the thread that holds it may not exist here. Does not shut the
-        connections down, because the parent uses them.
-        """
-        for some in self._idle.values():
-            for connection in some:
-                connection.close()
-        for connection in self._in_use:
-            connection.close()
-
-    def __repr__(self) -> str:
-        with self._lock:
-            idle = {str(address): len(some) for address, some in self._idle.items() if some}
-            return f"<ConnectionPool idle={idle} in_use={len(self._in_use)}>"
+    def _close_if_done(self) -> None:
+        if not (self.usable or self._users or self.is_closed):
+            self.is_closed = self._is_lost = True
+            with suppress(OSError):
+                self._stream.shut_down()
+            self._stream.close()

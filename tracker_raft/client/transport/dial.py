@@ -65,7 +65,8 @@ class ConnectionLost(Exception):
         self.sent = sent
         """Whether the whole request was sent, so that it may have run."""
         self.stale = stale
-        """Whether the request used an idle connection that had already been closed."""
+        """Whether the request lost a connection that had served before, so that a new one to the
+        same tracker is worth a try."""
 
 
 def broken(error: OSError, *, sent: bool = False, stale: bool = False) -> ConnectionLost:
@@ -83,15 +84,15 @@ def dial(
     address: Address,
     deadline: Deadline,
     tls: TlsClient | None = None,
-    silence_s: float = math.inf,
+    handshake_s: float = math.inf,
     accept_s: float = math.inf,
 ) -> tuple[socket.socket, float]:
     """Connect to a tracker, and return the socket and the round trip in seconds. Raises
     :class:`ConnectionLost`.
 
     The system accepts connections for a tracker that is paused, so only the TLS handshake shows
-    whether it is alive. That has :data:`HANDSHAKE_SILENCES` times ``silence_s``. Each address of
-    the name has ``accept_s`` to accept the connection.
+    whether it is alive. That has ``handshake_s``. Each address of the name has ``accept_s`` to
+    accept the connection.
     """
     if tls is not None:
         tls.check_time()
@@ -100,8 +101,8 @@ def dial(
     round_trip_s = left_s - deadline.left_s()
     if tls is None:
         return connected, round_trip_s
-    if silence_s < math.inf:
-        deadline = deadline.within(HANDSHAKE_SILENCES * silence_s)
+    if handshake_s < math.inf:
+        deadline = deadline.within(handshake_s)
     secure = tls.handshake(connected, deadline)
     if secure.selected_alpn_protocol() == RAFT_PROTOCOL:
         secure.close()

@@ -2,7 +2,7 @@
 :func:`~tracker_raft.support.system.cancel.interrupted_by`.
 
 An interrupted call raises :class:`~tracker_raft.errors.OutcomeUnknown` for a write that may have
-run, else :class:`~tracker_raft.errors.LocalError`. Its connection is closed. The tracker is not
+run, else :class:`~tracker_raft.errors.LocalError`. The connection stays open and the tracker is not
 blamed, so other threads of the client notice nothing.
 """
 

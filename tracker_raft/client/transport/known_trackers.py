@@ -1,17 +1,10 @@
-"""Shares new tracker addresses among all requesters of one client.
-
-A client has one requester for its calls and one for each watch. A waiting watch may have the only
-open connection when the cluster's members change, so addresses from any connection go to all
-requesters.
-"""
+"""Learns the addresses of new trackers from what any connection of a client receives."""
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any
-from weakref import WeakSet
 
 from tracker_raft.client.transport.rotation import ENDPOINTS_MAX, Rotation
 from tracker_raft.config import Address
@@ -23,23 +16,17 @@ class KnownTrackers:
     """The tracker addresses that trackers announce. Thread-safe."""
 
     def __init__(self, rotation: Rotation) -> None:
-        self._lock = threading.Lock()
-        self._rotations = WeakSet([rotation])
+        self._rotation = rotation
         self.on_hello: Callable[[Mapping[str, Any]], None] = lambda hello: None
         """The callback that gets the tracker's hello on each connection."""
         self.on_learned: Callable[[list[Address]], None] = lambda addresses: None
         """The callback that gets each announced list of trackers."""
 
     def after_fork(self, rotation: Rotation) -> KnownTrackers:
-        """Return a copy for a forked child, with the same callbacks and a lock of its own."""
+        """Return a copy for a forked child, with the same callbacks."""
         fresh = KnownTrackers(rotation)
         fresh.on_hello, fresh.on_learned = self.on_hello, self.on_learned
         return fresh
-
-    def share(self, rotation: Rotation) -> None:
-        """Send new addresses to ``rotation`` too."""
-        with self._lock:
-            self._rotations.add(rotation)
 
     def notified(self, message: wire.Message) -> None:
         """Learn tracker addresses from a hello, or from a notification of new members."""
@@ -57,14 +44,11 @@ class KnownTrackers:
                 self._learn(trackers, index)
 
     def _learn(self, trackers: object, index: object) -> None:
-        """Pass the announced ``trackers`` to all rotations. ``index`` is the log index of this full
+        """Pass the announced ``trackers`` to the rotation. ``index`` is the log index of this full
         list of members, or 0 if the list may be partial."""
         addresses = []
         for text in trackers[:ENDPOINTS_MAX] if isinstance(trackers, tuple) else ():
             with suppress(BadRequest):  # skip invalid addresses
                 addresses.append(Address.parse(str(text)))
-        with self._lock:
-            rotations = list(self._rotations)
-        for rotation in rotations:
-            rotation.learn(addresses, index if type(index) is int else 0)
+        self._rotation.learn(addresses, index if type(index) is int else 0)
         self.on_learned(addresses)

@@ -22,7 +22,8 @@ _is_reported: ContextVar[bool] = ContextVar("outages_are_reported", default=Fals
 
 @contextmanager
 def reporting_outages() -> Iterator[None]:
-    """Keep the calls in the block from logging an outage, because their caller reports it."""
+    """Mark the calls in the block as those of a background loop. They log no outage, because their
+    caller reports it. They are patient with a slow tracker, and dial rarely during an outage."""
     before = _is_reported.set(True)
     try:
         yield

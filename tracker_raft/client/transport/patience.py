@@ -13,6 +13,8 @@ Rules
 * After a tracker has answered a ping late, the next calls accept a longer silence too.
 * A tracker that accepts a connection and misses its handshake is *overloaded*. For a while, an
   attempt waits for a connection that is late, instead of dialling beside it.
+* A background call is patient, because thousands of hosts make the same one. It accepts a longer
+  silence, and waits for a slow handshake once its client has been served or has missed one.
 * A short election time-out shortens the default silence, so that the client has reached another
   tracker when the election ends. A slow request undoes that for the next calls, whether the cause
   was the network, a disk or load. Handshakes and repeated attempts keep their usual times.
@@ -28,6 +30,12 @@ from tracker_raft.client.transport.dial import HANDSHAKE_SILENCES
 from tracker_raft.config import Address, ClientConfig, DefaultSeconds
 from tracker_raft.support.backoff import backoff_s
 
+BACKGROUND_SILENCE_S: Final = 1.0
+BACKGROUND_HANDSHAKE_S: Final = 5.0
+"""As long as a tracker lets a connection wait for its handshake."""
+SILENCE_SHARE, HANDSHAKE_SHARE = 0.2, 0.5
+"""The most of its deadline that a background call spends on these two, so that it can still try
+another tracker."""
 DIAL_FACTOR_MAX: Final = 8
 ATTEMPT_FACTOR_MAX: Final = 8
 SILENCE_FACTOR_MAX: Final = 64
@@ -61,6 +69,7 @@ class Limits(NamedTuple):
     """How long an address may take to accept the connection."""
     dial_s: float
     """How long opening the connection may take, with its handshake."""
+    handshake_s: float
     silence_s: float
     """How long the tracker may be silent before it is pinged, and how long it has to answer the
     ping."""
@@ -79,8 +88,14 @@ class Patience:
         self._lag = _Lag(0.0, -math.inf)
         self._slowest = _Lag(0.0, -math.inf)
         self._overloaded: dict[Address, float] = {}
+        self._awaits_handshakes = False
+
+    def note_served(self) -> None:
+        """Record that a tracker has given a conclusive reply."""
+        self._awaits_handshakes = True
 
     def note_missed_handshake(self, address: Address, now_s: float) -> None:
+        self._awaits_handshakes = True
         recent = {one: end_s for one, end_s in self._overloaded.items() if now_s < end_s}
         self._overloaded = {**recent, address: now_s + OVERLOAD_S}
 
@@ -118,6 +133,25 @@ class Patience:
     def limits(self, call: Call, address: Address, now_s: float, *, is_only: bool) -> Limits:
         """Return the time-outs for the next attempt of ``call`` at ``address``. ``is_only`` says
         that the call could fail over, but the client knows no other tracker."""
+        limits = self._usual_limits(call, address, now_s, is_only)
+        if not call.is_background or not isinstance(self._config.silence_s, DefaultSeconds):
+            return limits
+        if call.silence_s is None:
+            silence_s = min(BACKGROUND_SILENCE_S, SILENCE_SHARE * call.had_s)
+            limits = limits._replace(
+                silence_s=max(limits.silence_s, silence_s),
+                reply_s=max(limits.reply_s, limits.attempt_s + silence_s),
+            )
+        if self._awaits_handshakes:
+            handshake_s = min(BACKGROUND_HANDSHAKE_S, HANDSHAKE_SHARE * call.had_s)
+            limits = limits._replace(
+                accept_s=min(limits.accept_s, limits.dial_s),
+                dial_s=max(limits.dial_s, handshake_s),
+                handshake_s=max(limits.handshake_s, handshake_s),
+            )
+        return limits
+
+    def _usual_limits(self, call: Call, address: Address, now_s: float, is_only: bool) -> Limits:
         config = self._config
         usual_s, connect_s = config.attempt_timeout_s, config.connect_timeout_s
         slow_s = min(LAGS * self._lag_s(now_s), usual_s)
@@ -132,6 +166,7 @@ class Patience:
             return Limits(
                 accept_s=dial_s,
                 dial_s=max(dial_s, ONLY_FACTOR * connect_s),
+                handshake_s=HANDSHAKE_SILENCES * max(silence_s, usual_s),
                 silence_s=max(silence_s, usual_s),
                 attempt_s=attempt_s,
                 reply_s=attempt_s + (ONLY_FACTOR - 1) * usual_s,
@@ -142,6 +177,7 @@ class Patience:
         return Limits(
             accept_s=max(ACCEPT_SILENCES * least_s, ACCEPT_AGE_SHARE * age_s),
             dial_s=max(dial_s, HANDSHAKE_SILENCES * slow_s),
+            handshake_s=HANDSHAKE_SILENCES * silence_s,
             silence_s=silence_s,
             attempt_s=attempt_s,
             reply_s=attempt_s,

@@ -5,7 +5,8 @@ Steps of a call
 1. The call has one deadline. A write takes ``(session, seq)`` from the request session, which is
    opened for the first write. All attempts of the call use the same two numbers.
 2. A round tries each available tracker (``rotation.py``), the next one immediately after a failure.
-   Rounds are separated by exponential back-off with full jitter.
+   Rounds are separated by exponential back-off with full jitter. That of background calls grows
+   with the outage (``pacing.py``).
 3. The first conclusive reply ends the call. These are not conclusive:
 
    =====================================  ===================================================
@@ -14,7 +15,9 @@ Steps of a call
    the time in ``patience.py``), or
    lost after sending
    the hello came too late                not run; next tracker
-   a pooled connection found closed       retried at once on a new one; does not count
+   a used connection found closed         retried at once on a new one; does not count
+   a lease's connection is clogged        may have run; retried at once on the side connection
+   a long poll's client has moved on      retried at once at the client's tracker
    busy, no_leader, shutting_down         not run by this attempt; the tracker is paused for
                                           ``retry_after`` plus up to 50 %; next tracker
    outcome_unknown                        may have run; next tracker, which may have the reply
@@ -41,6 +44,7 @@ What to re-check when you change it: the table above against ``docs/internals/pr
 
 from __future__ import annotations
 
+import copy
 import logging
 import math
 import os
@@ -49,20 +53,22 @@ import secrets
 import threading
 from collections.abc import Callable, Sequence
 from hashlib import sha256
-from weakref import WeakSet
 
 from tracker_raft.client.transport import interruption
 from tracker_raft.client.transport.breaker import JitteredBackoff
 from tracker_raft.client.transport.call import Call, ProtocolRefused, Reply
-from tracker_raft.client.transport.connection import ConnectionPool, TrackerConnection
+from tracker_raft.client.transport.connection import Clogged, Recalled, TrackerConnection
+from tracker_raft.client.transport.connections import Connections, Lane
 from tracker_raft.client.transport.deadline import Clock, Deadline
-from tracker_raft.client.transport.dial import HANDSHAKE_SILENCES, ConnectionLost, TlsClient
+from tracker_raft.client.transport.dial import ConnectionLost, TlsClient
 from tracker_raft.client.transport.known_trackers import KnownTrackers
 from tracker_raft.client.transport.outages import are_reported
+from tracker_raft.client.transport.pacing import Pacing
 from tracker_raft.client.transport.patience import Limits, Patience, starved_pause_s
 from tracker_raft.client.transport.request_session import RequestSession
 from tracker_raft.client.transport.rotation import Choice, Rotation
 from tracker_raft.client.transport.spans import traced
+from tracker_raft.client.transport.traffic import Traffic
 from tracker_raft.config import Address, ClientConfig, MachineLimits
 from tracker_raft.errors import (
     BadRequest,
@@ -82,7 +88,7 @@ from tracker_raft.protocol.changes import NOWHERE, place_of
 from tracker_raft.protocol.commands import Level, Operation
 from tracker_raft.protocol.plain_words import in_words
 from tracker_raft.support.net.admission import NO_HELLO
-from tracker_raft.support.system.cancel import Cancel, interrupted_by
+from tracker_raft.support.system.cancel import Cancel, interrupted_by, interrupting
 
 CLOSE_SESSION_S = 0.5
 """Time for closing the request session when the client is closed."""
@@ -97,9 +103,11 @@ may change again meanwhile."""
 NOTICE_S = 2.0
 """How long a call may find no tracker that can serve it before a warning is logged."""
 CALLS_MAX = 64
-"""The most calls of one client that run at once, each on a connection. Long polls do not count."""
+"""The most calls of one client that run at once. Long polls do not count."""
 REST_JITTER = 0.5
 """The largest random share by which a client extends a pause that a tracker requested."""
+CONNECT_AGAIN = "connect again"
+"""The last words of a refusal that concerns the connection's certificate."""
 _IN_SESSION = tuple(cls for cls in commands.WRITES if cls is not commands.OpenSession)
 
 
@@ -129,7 +137,8 @@ class Requester:
         self._clock = clock
         self._closed = Cancel()
         self._trackers = tuple(trackers)
-        self._siblings: WeakSet[Requester] = WeakSet()
+        self._owner: Requester | None = None
+        """The requester whose connections this one uses, if it is a sibling."""
         self.renew: Callable[[Deadline], bool] = lambda deadline: False
         """The callback that renews a certificate which trackers refuse. It returns whether there is
         a new one now, and raises :class:`Unavailable` if no tracker answers."""
@@ -168,6 +177,9 @@ class Requester:
         """Run ``operation`` on any live tracker, with retries until ``deadline``, and return its
         reply. The docstring of the module lists the errors."""
         self._check_usable()
+        if self._owner is not None:
+            with interrupted_by(self._cancel()):
+                return self._owner.call(operation, deadline, level)
         if isinstance(operation, commands.READS):
             return self._carry(Call(operation, deadline, level or Level.LINEARIZABLE))
         if not isinstance(operation, _IN_SESSION):
@@ -190,6 +202,7 @@ class Requester:
         """
         self._check_usable()
         call = Call(operation, deadline, attempt_s=attempt_s, silence_s=silence_s)
+        call.is_background |= are_reported()
         return traced(self._until_replied, call)
 
     def ask(
@@ -222,20 +235,11 @@ class Requester:
         self._check_usable()
 
     def sibling(self) -> Requester:
-        """Return another requester with the same trackers and its own connections. Closing this one
-        closes it too."""
+        """Return a requester that shares this one's tracker and connections. Closing it ends only
+        its own calls. Closing this one closes it too."""
         self._check_usable()
-        sibling = Requester(self._trackers, self._config, self._random, self._clock, self._tls)
-        sibling.rotation = self.rotation.copy()
-        sibling.known_trackers = self.known_trackers
-        sibling.renew = self.renew
-        sibling._patience = self._patience
-        sibling._start_afresh()
-        self.known_trackers.share(sibling.rotation)
-        with self._seen_lock:
-            self._siblings.add(sibling)
-        if self._closed.is_set():  # a concurrent close may have missed it
-            sibling.close()
+        sibling = copy.copy(self)
+        sibling._owner, sibling._closed = self._owner or self, Cancel(self._closed)
         return sibling
 
     @property
@@ -247,13 +251,11 @@ class Requester:
         if self._closed.is_set():
             return
         self._closed.set()
-        if self._pid != os.getpid():  # a forked child: the session is the parent's
-            self._pool.abandon()
+        if self._owner is not None:
             return
-        with self._seen_lock:
-            siblings = list(self._siblings)
-        for sibling in siblings:
-            sibling.close()
+        if self._pid != os.getpid():  # a forked child: the session is the parent's
+            self._connections.abandon()
+            return
         in_use, session = self.rotation.in_use, self._session
         if session is not None and in_use is not None:
             deadline = Deadline(CLOSE_SESSION_S, self._clock)
@@ -264,7 +266,7 @@ class Requester:
                     self._ask_once(in_use, call)
             except P2PError:
                 pass  # an unused session expires by itself
-        self._pool.close()
+        self._connections.close()
 
     # -- one call ---------------------------------------------------------------------------------
 
@@ -276,7 +278,7 @@ class Requester:
             session.answered(call.seq)
 
     def _carry(self, call: Call) -> Reply:
-        places = self._places
+        places, call.is_background = self._places, are_reported()
         if not interruption.acquire(places, call.deadline):
             interruption.require_uninterrupted()
             raise Busy(
@@ -298,12 +300,16 @@ class Requester:
                 if reply is not None:
                     self._has_warned = False
                     return reply
+                if not self._ended():
+                    self._pacing.round_failed(self._clock())
                 patience = patience or Deadline(NOTICE_S, self._clock)
                 if patience.over and not (self._has_warned or self._ended() or are_reported()):
                     self._has_warned = True
                     left_s, story = call.deadline.left_s(), call.story(self.rotation.addresses)
                     log.warning("waiting up to %.0f s more for the trackers: %s", left_s, story)
                 wait_s = max(backoff.next_s(), self.rotation.wake_in_s(self._clock()))
+                if call.is_background:
+                    wait_s = max(wait_s, self._pacing.pause_s(self._clock()))
                 self._back_off(wait_s, call.deadline)
                 if call.is_over(LAST_ATTEMPT_S) or self._ended():
                     if not self._ended():
@@ -326,6 +332,14 @@ class Requester:
             return "the client was closed"
         return "the call was cancelled" if interruption.is_interrupted() else ""
 
+    def _cancel(self) -> Cancel | None:
+        """Return the token that ends the wait for a reply. The close of a sibling must be part of
+        it, because its connections stay open."""
+        cancel = interrupting()
+        if self._owner is None:
+            return cancel
+        return self._closed if cancel is None else Cancel(self._closed, cancel)
+
     def _round(self, call: Call) -> Reply | None:
         """Try each available tracker once. Return the first conclusive reply, or None."""
         tried: list[Address] = []
@@ -334,7 +348,12 @@ class Requester:
             if choice is None:
                 break
             tried.append(choice.address)
-            reply = self._attempt(choice, call)
+            try:
+                reply = self._attempt(choice, call)
+            except Recalled as recalled:
+                call.note_lost(choice.address, str(recalled), sent=recalled.sent)
+                tried.clear()
+                continue
             if reply is not None:
                 return reply
         if (refused := call.refused_by_all(self.rotation.addresses)) and not call.may_have_run:
@@ -342,10 +361,17 @@ class Requester:
         return None
 
     def _attempt(self, choice: Choice, call: Call) -> Reply | None:
+        if held := self._held(choice.address, call):
+            call.note_lost(choice.address, held, sent=False)
+            self.rotation.abandoned(choice)
+            return None
         try:
             answer = self._exchange(choice.address, call, is_only=self._knows_one)
+        except Recalled:
+            self.rotation.abandoned(choice)
+            raise
         except ConnectionLost as lost:
-            if interruption.is_interrupted():
+            if self._ended():
                 call.note_lost(choice.address, "had not answered yet", sent=lost.sent)
                 self.rotation.abandoned(choice)
                 return None
@@ -358,13 +384,19 @@ class Requester:
             else:
                 call.note_lost(choice.address, str(lost), sent=lost.sent)
             self.rotation.failed(choice, self._clock())
-            if lost.sent:  # after a failed dial, an idle connection has answered meanwhile
-                self._pool.doubt(choice.address)
             return None
         except BaseException:  # release the breaker's probe in any case
             self.rotation.abandoned(choice)
             raise
-        return self._judge(choice, call, answer)
+        try:
+            return self._judge(choice, call, answer)
+        finally:
+            self._connections.settle()
+
+    def _held(self, address: Address, call: Call) -> str:
+        """Return what the last dial met if ``call`` may not dial yet, and otherwise empty text."""
+        what = self._pacing.held(address, self._clock()) if call.is_background else ""
+        return what if what and self._connections.find(Lane(address)) is None else ""
 
     def _renew_for(self, call: Call) -> str:
         """Renew a refused certificate. Return what the tracker did if the call should try again,
@@ -381,7 +413,7 @@ class Requester:
         another tracker should be tried."""
         self.known_trackers.learn_from_reply(answer)
         if "ok" in answer:
-            self.rotation.answered(choice)
+            self._served(choice)
             return self._reply(choice.address, call, answer)
         error = from_wire(answer)
         if answer.get("id") == 0 and error.message.startswith(NO_HELLO):
@@ -390,6 +422,9 @@ class Requester:
             call.overruns[choice.address] += 1
         if isinstance(error, Unavailable | OutcomeUnknown):
             call.note_declined(choice.address, error)
+            if answer.get("id") == 0:
+                what = call.happened[choice.address]
+                self._pacing.dial_failed(choice.address, what, self._clock())
             rest_s = min(error.retry_after_s or 0.0, self._config.breaker_open_max_s)
             # Add jitter, because many clients may have been given the same pause.
             rest_s *= 1 + self._random.random() * REST_JITTER
@@ -399,7 +434,7 @@ class Requester:
             call.note_declined(choice.address, ProtocolRefused(error.message))
             self.rotation.failed(choice, self._clock())
             return None
-        self.rotation.answered(choice)
+        self._served(choice)
         self._note_position(answer)
         if call.may_have_run and isinstance(error, SessionExpired | BadRequest | Forbidden):
             raise OutcomeUnknown(
@@ -408,62 +443,107 @@ class Requester:
             ) from error
         raise error
 
+    def _served(self, choice: Choice) -> None:
+        self.rotation.answered(choice)
+        self._pacing.served()
+        self._patience.note_served()
+
     def _exchange(self, address: Address, call: Call, *, is_only: bool = False) -> wire.Message:
-        """Send the call to ``address`` and return the answer. Use an idle connection if one is
-        open, else a new one."""
+        """Send the call to ``address`` and return the answer. Use the open connection if there is
+        one, else a new one."""
         call.attempts += 1
         limits = self._patience.limits(call, address, self._clock(), is_only=is_only)
-        connection = self._pooled(address, call, limits)
-        if connection is not None:
+        if self._knows_one and not is_only:
+            limits = limits._replace(accept_s=math.inf)
+        main = self._open(Lane(address), call, limits)
+        avoids_main = main is not None and call.traffic.is_small and main.is_clogged()
+        if not avoids_main:
             try:
-                return self._request(connection, call, limits)
+                connection = main or self._dial(Lane(address), call, limits)
+                return self._request(connection, call, limits, call.traffic)
             except ConnectionLost as lost:
-                if not lost.stale or interruption.is_interrupted():
+                avoids_main = isinstance(lost, Clogged)
+                if not (lost.stale or avoids_main) or self._ended():
                     raise
                 call.note_lost(address, str(lost), sent=lost.sent)
-                self._pool.forget(address)  # the others are probably closed too
-        dialling = call.deadline.within(limits.dial_s)
-        accept_s = math.inf if self._knows_one and not is_only else limits.accept_s
-        try:
-            connection = self._pool.connect(address, dialling, limits.silence_s, accept_s)
-        except ConnectionLost as lost:
-            if lost.silent:
-                self._patience.note_missed_handshake(address, self._clock())
-            self.has_reached |= lost.silent
-            call.silences += lost.silent
-            call.slow_dials += lost.silent and dialling.left_s() <= 0
-            raise
-        self.has_reached = True
-        return self._request(connection, call, limits)
+        traffic = Traffic.SMALL if call.traffic is Traffic.LEASE else call.traffic
+        if avoids_main and (side := self._side(address, call, limits)) is not None:
+            return self._request(side, call, limits, traffic)
+        return self._request(self._dial(Lane(address), call, limits), call, limits, traffic)
 
-    def _pooled(self, address: Address, call: Call, limits: Limits) -> TrackerConnection | None:
-        """Take an idle connection. At an overloaded tracker, wait for one as long as for a dial."""
-        waiting = call.deadline.within(min(limits.dial_s, HANDSHAKE_SILENCES * limits.silence_s))
-        while (connection := self._pool.take(address)) is None:
-            is_overloaded = self._patience.is_overloaded(address, self._clock())
-            if not (is_overloaded and self._pool.awaits_reply(address)):
-                break
+    def _side(self, address: Address, call: Call, limits: Limits) -> TrackerConnection | None:
+        """Return the side connection, or None if the tracker gives none."""
+        lane = Lane(address, is_side=True)
+        try:
+            return self._open(lane, call, limits) or self._dial(lane, call, limits)
+        except ConnectionLost:
+            if self._ended():
+                raise
+            return None
+
+    def _open(self, lane: Lane, call: Call, limits: Limits) -> TrackerConnection | None:
+        """Return the open connection unless it is doubted. At an overloaded tracker, wait for the
+        end of the doubt as long as for a dial."""
+        waiting = None
+        while (connection := self._connections.find(lane)) is not None and connection.is_doubted:
+            if not self._patience.is_overloaded(lane.address, self._clock()):
+                return None
+            waiting = waiting or call.deadline.within(min(limits.dial_s, limits.handshake_s))
             if waiting.over or self._ended():
                 call.silences += 1
                 raise ConnectionLost("was silent, and still owes a reply", silent=True)
             interruption.sleep(min(limits.silence_s / 4, waiting.left_s()), self._closed)
         return connection
 
-    def _request(self, connection: TrackerConnection, call: Call, limits: Limits) -> wire.Message:
+    def _dial(self, lane: Lane, call: Call, limits: Limits) -> TrackerConnection:
+        dialling = call.deadline.within(limits.dial_s)
+        try:
+            with interrupted_by(self._cancel()):
+                connection = self._connections.connect(
+                    lane, dialling, limits.handshake_s, limits.accept_s
+                )
+        except ConnectionLost as lost:
+            if not (lost.forbidden or self._ended()):
+                self._pacing.dial_failed(lane.address, str(lost), self._clock())
+                if lost.silent:
+                    self._patience.note_missed_handshake(lane.address, self._clock())
+            self.has_reached |= lost.silent
+            call.silences += lost.silent
+            call.slow_dials += lost.silent and dialling.left_s() <= 0
+            raise
+        self.has_reached = True
+        return connection
+
+    def _request(
+        self, connection: TrackerConnection, call: Call, limits: Limits, traffic: Traffic
+    ) -> wire.Message:
         waiting = call.deadline.within(limits.reply_s)
         silence_s = self._patience.silence_s(call, limits, connection.election_timeout_s)
         begun_s = self._clock()
+        if traffic.is_poll:
+            self.rotation.waits_at(connection.address)
         try:
             message = call.envelope(self.seen, waiting.within(limits.attempt_s))
             session = call.session
             shows = session is not None and connection.shown is not session
             if session is not None and shows and session.secret:
                 message["secret"] = session.secret
-            answer = connection.request(message, waiting, silence_s, call.deadline)
-            if connection.lag_s:
-                self._patience.note_lag(connection.lag_s, self._clock())
+            answer = connection.request(
+                message,
+                waiting,
+                silence_s,
+                call.deadline,
+                traffic=traffic,
+                is_patient=call.is_background or traffic.is_poll,
+                cancel=self._cancel(),
+            )
+            if lag_s := connection.lag_s:
+                connection.lag_s = 0.0
+                self._patience.note_lag(lag_s, self._clock())
             if shows and ("ok" in answer or "at" in answer):  # the tracker has checked the secret
                 connection.shown = session
+            if "error" in answer and str(answer.get("message")).endswith(CONNECT_AGAIN):
+                connection.retire()  # the tracker would close it only once it is idle
             return answer
         except ConnectionLost as lost:
             call.silences += lost.silent
@@ -471,7 +551,6 @@ class Requester:
                 call.overruns[connection.address] += 1
             raise
         finally:
-            self._pool.give_back(connection)
             now_s = self._clock()
             self._patience.note_request(call, now_s - begun_s, now_s)
 
@@ -483,7 +562,8 @@ class Requester:
             raise call.failure((address,), self._ended()) from lost
         finally:
             if address not in self.rotation.addresses:
-                self._pool.forget(address)
+                self._connections.forget(address)
+            self._connections.settle()
         self.known_trackers.learn_from_reply(answer)
         if "ok" in answer:
             return self._reply(address, call, answer)
@@ -539,17 +619,26 @@ class Requester:
         if self._closed.is_set():
             raise LocalError("this client is closed; nothing was sent")
         interruption.require_uninterrupted()
-        if self._pid != os.getpid():
+        if self._pid == os.getpid():
+            return
+        if (owner := self._owner) is not None:
+            owner._check_usable()
+            vars(self).update(vars(owner), _owner=owner, _closed=self._closed)
+        else:
             # A forked child must not use the connections and the request session of its parent: its
             # writes would get the replies to the parent's writes.
-            self._pool.abandon()
+            self._connections.abandon()
             self.rotation = Rotation(self._trackers, self._config, self._random)
             self.known_trackers = self.known_trackers.after_fork(self.rotation)
             self._start_afresh()
 
     def _start_afresh(self) -> None:
         self._pid = os.getpid()
-        self._pool = ConnectionPool(self._config, self.known_trackers.notified, self._tls)
+        rotation, notified = self.rotation, self.known_trackers.notified
+        self._connections = Connections(
+            self._config, notified, lambda: rotation.in_use, self._clock, self._tls
+        )
+        self._pacing = Pacing(self._random)
         self._session = None
         self._has_warned = False  # whether the present outage of the trackers was logged
         self._places = threading.Semaphore(CALLS_MAX)
@@ -557,4 +646,4 @@ class Requester:
         self._seen_lock = threading.Lock()
 
     def __repr__(self) -> str:
-        return f"<Requester {self.rotation!r} {self._pool!r} seen={self.seen}>"
+        return f"<Requester {self.rotation!r} {self._connections!r} seen={self.seen}>"

@@ -73,19 +73,6 @@ class Rotation:
         self._index = 0
         """Log index of the newest list of members."""
 
-    def copy(self) -> Rotation:
-        """A copy with the same endpoints and closed breakers."""
-        with self._lock:
-            known = [endpoint.address for endpoint in self._ring]
-            given = {endpoint.address for endpoint in self._ring if endpoint.given}
-            gone = {endpoint.address for endpoint in self._ring if endpoint.gone}
-            index = self._index
-        other = Rotation(known, self._config, self._random)
-        for endpoint in other._ring:
-            endpoint.given, endpoint.gone = endpoint.address in given, endpoint.address in gone
-        other._index = index
-        return other
-
     @property
     def in_use(self) -> Address | None:
         """The endpoint that replied last; None before the first reply and after a failure."""
@@ -122,11 +109,22 @@ class Rotation:
             return max(0.0, min(e.rest_until for e in self._ring) - now)
 
     def answered(self, choice: Choice) -> None:
-        """Stay with the chosen tracker, which gave a conclusive reply."""
+        """Stay with the chosen tracker, which gave a conclusive reply. A late reply from a former
+        tracker does not draw the client away from one that answers."""
         with self._lock:
             if endpoint := self._find(choice.address):
                 endpoint.breaker.succeeded()
-                self._current, self._answered = endpoint, True
+                if not self._answered or self._current.gone:
+                    self._current, self._answered = endpoint, True
+
+    def waits_at(self, address: Address) -> None:
+        """Lead the next calls to the tracker at which a long poll begins, unless another one
+        answers. The poll's own reply may take minutes."""
+        with self._lock:
+            if endpoint := self._find(address):
+                endpoint.breaker.succeeded()
+                if not self._answered:
+                    self._current = endpoint
 
     def declined(self, choice: Choice, rest_until: float) -> None:
         """Avoid the chosen tracker until ``rest_until``, because it replied that it cannot serve

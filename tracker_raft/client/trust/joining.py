@@ -19,7 +19,7 @@ import random
 import shutil
 import ssl
 from collections.abc import Mapping
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import replace
 from enum import Enum, auto
 from pathlib import Path
@@ -53,6 +53,7 @@ from tracker_raft.protocol import commands
 from tracker_raft.protocol.failure_phrases import LAPSED
 from tracker_raft.support.net import blocking_tls
 from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.cancel import interrupting
 
 JOIN_S = 20.0
 MOVED_S = 3.0
@@ -293,7 +294,9 @@ def _ask_authority(address: Address, deadline: Deadline, config: ClientConfig) -
         connection = TrackerConnection(
             address, sock, config.frame_bytes_max, on_hello=lambda hello: None
         )
-        reply = connection.request(commands.ReadAuthority().to_wire(), deadline)
+        with closing(connection):
+            asked = commands.ReadAuthority().to_wire()
+            reply = connection.request(asked, deadline, cancel=interrupting())
     except OSError as error:
         raise broken(error) from error
     finally:

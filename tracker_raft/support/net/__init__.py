@@ -9,7 +9,7 @@
 * :mod:`same_machine`: peers on one machine use TLS for their handshake only
 * :mod:`raft_port`: tells a client that it has dialled the port between trackers
 * :mod:`local_users`: which user of this machine opened a connection
-* :mod:`waking`: ends the wait of a socket when a token is set
+* :mod:`waking`: ends the wait for a socket from another thread
 * :mod:`paced_http`: HTTP replies that fail if they only trickle
 * :mod:`least_rate`: tells a trickle from a slow transfer. Pure
 * :mod:`cooperative`: sockets under gevent

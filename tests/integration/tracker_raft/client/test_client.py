@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 import random
-import re
 import socket
 import threading
 from collections.abc import Callable
@@ -20,7 +19,7 @@ from waiting import LIMIT_S
 
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.features import Feature, supports
-from tracker_raft.client.transport import connection, requester
+from tracker_raft.client.transport import connection, connections, requester
 from tracker_raft.client.transport.dial import ConnectionLost
 from tracker_raft.client.transport.requester import CLOSE_SESSION_S, REST_JITTER
 from tracker_raft.config import Address, ClientConfig
@@ -368,21 +367,21 @@ def test_a_busy_new_node_has_until_the_deadline(
     simulated_time: SimulatedTime, slow: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Broken: ``add-node`` says after a second that the node does not answer."""
-    dial, read, stalls = connection.dial, connection.TrackerConnection._read, [slow]
+    dial, read, stalls = connections.dial, connection.TrackerConnection._read, [slow]
 
     def dial_late(*arguments):
         if stalls == ["handshake"]:
             raise ConnectionLost(f"did not answer the {stalls.pop()} in time", silent=True)
         return dial(*arguments)
 
-    def read_late(own, wait_s, heard):
+    def read_late(own, wait_s):
         if stalls and wait_s < 5:
             simulated_time.now_s += wait_s
             return False
         stalls.clear()
-        return read(own, wait_s, heard)
+        return read(own, wait_s)
 
-    monkeypatch.setattr(connection, "dial", dial_late)
+    monkeypatch.setattr(connections, "dial", dial_late)
     monkeypatch.setattr(connection.TrackerConnection, "_read", read_late)
     with (
         FakeTracker(always=LEAD) as one,
@@ -609,8 +608,7 @@ def test_sixteen_threads_share_one_client() -> None:
         assert one.cluster.runs.count("publish") == 160
         seqs = [r["seq"] for r in one.requests if r["op"] == "publish"]
         assert sorted(seqs) == list(range(1, 161))
-        shown = re.search(rf"idle={{'{one.address}': (\d+)}} in_use=0", repr(tracker._requester))
-        assert shown and 1 <= int(shown[1]) <= PATIENT.idle_connections_max
+        assert one.connections == 1
 
 
 def test_a_forked_child_uses_nothing_of_its_parent(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -659,7 +657,7 @@ def test_a_name_that_is_not_known_is_told_like_any_other_trouble(
     def unknown(*args: object, **options: object) -> object:
         raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
 
-    monkeypatch.setattr("tracker_raft.client.transport.connection.socket.getaddrinfo", unknown)
+    monkeypatch.setattr("socket.getaddrinfo", unknown)
     text = "tracker.test:7001 has no known address .*Name or service not known"
     with client(Address("tracker.test", 7001)) as tracker, pytest.raises(NoTracker, match=text):
         tracker.lookup("a", deadline_s=0.1)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import queue
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
@@ -255,19 +256,13 @@ def test_low_says_what_is_still_waited_for_and_abandoned_ones_are_not() -> None:
         tracker.call(CloseSession(999))
         assert one.requests[-1]["low"] == one.requests[-1]["seq"] == 3
         with ThreadPoolExecutor(1) as pool:
-            arrived, answer = threading.Event(), threading.Event()
-
-            def wait_then_serve(line: fake.Line, request: dict[str, object]) -> None:
-                arrived.set()
-                assert answer.wait(LIMIT_S)
-                fake.serve(line, request)
-
-            one.script(wait_then_serve)
+            held = queue.SimpleQueue()
+            one.script(lambda *request: held.put(request))
             slow = pool.submit(publish, tracker, "slow")
-            assert arrived.wait(LIMIT_S)
+            request = held.get(timeout=LIMIT_S)
             publish(tracker, "quick")
             assert (one.requests[-1]["seq"], one.requests[-1]["low"]) == (5, 4)
-            answer.set()
+            fake.serve(*request)
             assert slow.result(LIMIT_S).created
 
 

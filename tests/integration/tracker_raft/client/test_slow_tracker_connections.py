@@ -8,73 +8,66 @@ from unittest.mock import Mock
 import pytest
 from waiting import LIMIT_S
 
-from tracker_raft.client.transport.connection import (
-    ConnectionLost,
-    ConnectionPool,
-    TrackerConnection,
-)
+from tracker_raft.client.transport import connections
+from tracker_raft.client.transport.connections import Lane
 from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.client.transport.dial import ConnectionLost
 from tracker_raft.client.transport.requester import Requester
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.protocol import commands, wire
 
-TRACKER = Address("127.0.0.1", 1)
+LANE = Lane(Address("127.0.0.1", 1))
 
 
 @pytest.fixture
-def ends():
-    """A pool, a connection, and a function that sends the replies with the given ids on it."""
+def doubted(monkeypatch):
+    """A requester, its doubted connection, a function that sends the replies with the given ids on
+    that, and the requester's time."""
     ours, theirs = socket.socketpair()
+    now_s = [0.0]
 
     def answer(*numbers):
-        theirs.sendall(b"".join(wire.encode({"id": one, "ok": {}}, 1000) for one in numbers))
+        theirs.sendall(b"".join(wire.encode({"id": n, "ok": {"n": n}}, 1000) for n in numbers))
 
-    with ours, theirs, closing(ConnectionPool(ClientConfig(), lambda hello: None)) as pool:
-        yield pool, TrackerConnection(TRACKER, ours, 1000, lambda hello: None), answer
+    def pass_by(seconds):
+        now_s[0] += seconds
+        return False
 
-
-def test_a_connection_is_used_again_once_its_late_replies_have_come(ends):
-    pool, connection, answer = ends
-    with pytest.raises(ConnectionLost, match="answered no ping"):
-        connection.request({"op": "status"}, Deadline(LIMIT_S), silence_s=0.001)
-    pool.give_back(connection)
-    answer(0, 2)  # the hello and the ping
-    assert pool.take(TRACKER) is None
-    answer(1)
-    assert pool.take(TRACKER) is connection
-
-
-def test_a_reply_that_overtakes_a_ping_does_not_end_the_connection(ends):
-    pool, connection, answer = ends
-    ping = connection._ping
-    connection._ping = lambda deadline: (ping(deadline), answer(0, 1, 2))
-    assert connection.request({"op": "status"}, Deadline(LIMIT_S), silence_s=0.001)["id"] == 1
-    pool.give_back(connection)
-    assert pool.take(TRACKER) is connection
+    monkeypatch.setattr(connections, "dial", lambda *_: (ours, 0.0))
+    requester = Requester([LANE.address], ClientConfig(), random.Random(1), lambda: now_s[0])
+    with theirs, closing(requester):
+        connection = requester._connections.connect(LANE, Deadline(LIMIT_S))
+        connection._stream.wait = pass_by
+        with pytest.raises(ConnectionLost, match="answered no ping"):
+            connection.request({"id": 7, "op": "status"}, Deadline(LIMIT_S), silence_s=0.001)
+        del connection._stream.wait
+        yield requester, connection, answer, now_s
 
 
-def test_idle_connections_to_a_silent_tracker_rest_until_it_answers(ends):
-    pool, connection, answer = ends
-    pool.give_back(connection)
-    pool.doubt(TRACKER)
-    assert pool.take(TRACKER) is None
-    answer(1)
-    assert pool.take(TRACKER) is connection
+def test_a_connection_is_used_again_once_the_tracker_has_said_anything(doubted):
+    requester, connection, answer, _ = doubted
+    assert requester._connections.find(LANE).is_doubted
+    answer(0)
+    assert requester._connections.find(LANE) is connection
+    assert not connection.is_doubted
 
 
-def test_after_a_missed_handshake_a_call_waits_for_the_late_connection(ends, monkeypatch):
+def test_a_late_reply_is_not_taken_for_that_of_a_request_with_the_same_id(doubted):
+    _, connection, answer, _ = doubted
+    answer(0, 7, 1, 2)  # the hello, the late reply, the ping, the new request
+    assert connection.request({"id": 7, "op": "status"}, Deadline(LIMIT_S))["ok"] == {"n": 2}
+
+
+def test_after_a_missed_handshake_a_call_waits_for_the_late_connection(doubted, monkeypatch):
     def sleep(seconds, _):
         now_s[0] += seconds
         if now_s[0] > 5:
             answer(1)
 
-    pool, connection, answer = ends
-    pool.give_back(connection)
-    pool.doubt(TRACKER)
-    pool.connect = Mock(side_effect=ConnectionLost("missed the handshake", silent=True))
-    connection.request, now_s = Mock(return_value={"ok": {}}), [0.0]
+    requester, connection, answer, now_s = doubted
+    dial = Mock(side_effect=ConnectionLost("missed the handshake", silent=True))
+    connection.request = Mock(return_value={"ok": {}})
+    monkeypatch.setattr(connections, "dial", dial)
     monkeypatch.setattr("tracker_raft.client.transport.interruption.sleep", sleep)
-    requester = Requester([TRACKER], ClientConfig(), random.Random(1), lambda: now_s[0])
-    requester._pool = pool
     requester.call(commands.Status(), Deadline(10, lambda: now_s[0]))
-    assert (pool.connect.call_count, connection.request.call_count) == (1, 1)
+    assert (dial.call_count, connection.request.call_count) == (1, 1)

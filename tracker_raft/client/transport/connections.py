@@ -1,0 +1,198 @@
+"""The connections of one client. At rest it has one, to the tracker that it uses.
+
+Rules
+-----
+* All calls to a tracker share its *main* connection. While that is clogged (:mod:`.traffic`), small
+  calls share a *side* connection.
+* A connection is dialled once. Calls that need it meanwhile wait for that dial, and share its end.
+* When another tracker has answered, the long polls follow the client there.
+* Every other connection closes after :data:`SURPLUS_S` without a call. No thread exists for that:
+  the next call does it, or a waiting long poll. During a failover all stay, because the client may
+  come back to each.
+"""
+
+from __future__ import annotations
+
+import math
+import threading
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+from tracker_raft.client.transport import interruption
+from tracker_raft.client.transport.connection import TrackerConnection
+from tracker_raft.client.transport.deadline import Clock, Deadline
+from tracker_raft.client.transport.dial import ConnectionLost, TlsClient, dial
+from tracker_raft.config import Address, ClientConfig
+from tracker_raft.protocol import wire
+from tracker_raft.support.system.cancel import Cancel
+
+SURPLUS_S: Final = 5.0
+CLOSED: Final = "was not tried: this client was closed"
+
+
+class Lane(NamedTuple):
+    """The place of one connection."""
+
+    address: Address
+    is_side: bool = False
+
+
+class _Dial:
+    """A dial that is under way."""
+
+    def __init__(self) -> None:
+        self.done = Cancel()
+        self.failure: ConnectionLost | None = None
+
+
+class Connections:
+    """Opens, shares and closes the connections of a client. Thread-safe."""
+
+    def __init__(
+        self,
+        config: ClientConfig,
+        on_hello: Callable[[wire.Message], None],
+        in_use: Callable[[], Address | None],
+        clock: Clock,
+        tls: TlsClient | None = None,
+    ) -> None:
+        """``in_use`` returns the client's tracker, or None during a failover. If ``tls`` is None,
+        the connections do not use TLS."""
+        self._config = config
+        self._on_hello = on_hello
+        self._in_use = in_use
+        self._clock = clock
+        self._tls = tls
+        self._lock = threading.RLock()
+        self._open: dict[Lane, TrackerConnection] = {}
+        self._retired: list[TrackerConnection] = []
+        """The replaced connections on which callers may still wait."""
+        self._dials: dict[Lane, _Dial] = {}
+        self._closed = False
+
+    def find(self, lane: Lane) -> TrackerConnection | None:
+        """Return the open connection of ``lane``, which may be doubted, or None."""
+        if (connection := self._open.get(lane)) is None:
+            return None
+        connection.refresh()
+        return connection if connection.usable else None
+
+    def connect(
+        self,
+        lane: Lane,
+        deadline: Deadline,
+        handshake_s: float = math.inf,
+        accept_s: float = math.inf,
+    ) -> TrackerConnection:
+        """Open a connection in place of a missing or doubted one, or wait for the call that does.
+        :func:`dial` explains the times. Raises :class:`ConnectionLost`."""
+        waiting = deadline.within(min(accept_s + handshake_s, deadline.seconds))
+        while True:
+            with self._lock:
+                if self._closed:
+                    raise ConnectionLost(CLOSED)
+                found = self._open.get(lane)
+                if found is not None and found.usable and not found.is_doubted:
+                    return found
+                if (other := self._dials.get(lane)) is None:
+                    own = self._dials[lane] = _Dial()
+                    break
+            interruption.sleep(waiting.left_s(), other.done)
+            if not other.done.is_set():
+                raise ConnectionLost("was still being connected to", silent=True)
+            # A patient call does not share the time-out of a hasty one.
+            if (lost := other.failure) is not None and (not lost.silent or waiting.over):
+                raise ConnectionLost(
+                    str(lost), silent=lost.silent, forbidden=lost.forbidden, outdated=lost.outdated
+                )
+        try:
+            return self._dial(lane, deadline, handshake_s, accept_s)
+        except ConnectionLost as lost:
+            if not (interruption.is_interrupted() or deadline.over):
+                own.failure = lost
+            raise
+        finally:
+            with self._lock:
+                del self._dials[lane]
+            own.done.set()
+
+    def _dial(
+        self, lane: Lane, deadline: Deadline, handshake_s: float, accept_s: float
+    ) -> TrackerConnection:
+        address, most = lane.address, self._config.frame_bytes_max
+        sock, round_trip_s = dial(address, deadline, self._tls, handshake_s, accept_s)
+        try:
+            made = TrackerConnection(address, sock, most, self._on_hello, round_trip_s, self._clock)
+        except OSError as error:
+            sock.close()
+            raise ConnectionLost(f"was not reached ({error})") from error
+        made.tend = self.sweep
+        with self._lock:
+            if self._closed:
+                made.close()
+                raise ConnectionLost(CLOSED)
+            self._retire(lane)
+            self._open[lane] = made
+        return made
+
+    def settle(self) -> None:
+        """Gather the long polls at the client's tracker, and close what is not needed. Call it
+        after each reply."""
+        if len(self._open) > 1 and (address := self._in_use()) is not None:
+            for lane, connection in self._open.copy().items():
+                if lane.address != address:
+                    connection.recall()
+            if self.sweep() < math.inf and (main := self._open.get(Lane(address))):
+                main.nudge()
+        elif not self._config.idle_connections_max:
+            self.sweep()
+
+    def sweep(self) -> float:
+        """Close the connections that are not needed. Return the seconds until the next may be."""
+        kept, due_s = self._config.idle_connections_max, math.inf
+        if kept and len(self._open) < 2:
+            return due_s
+        address, now_s = self._in_use(), self._clock()
+        with self._lock:
+            for lane, connection in [*self._open.items()]:
+                is_needed = not lane.is_side and address in (None, lane.address)
+                left_s = math.inf if is_needed else SURPLUS_S
+                if connection.is_idle:
+                    left_s = left_s + connection.used_s - now_s if kept > lane.is_side else 0.0
+                if left_s <= 0 or not connection.usable:
+                    self._retire(lane)
+                else:
+                    due_s = min(due_s, left_s)
+        return due_s
+
+    def forget(self, address: Address) -> None:
+        """Close the idle connections to an endpoint."""
+        with self._lock:
+            for lane, connection in [*self._open.items()]:
+                if lane.address == address and connection.is_idle:
+                    self._retire(lane)
+
+    def _retire(self, lane: Lane) -> None:
+        if (connection := self._open.pop(lane, None)) is not None:
+            connection.retire()
+            self._retired = [one for one in (*self._retired, connection) if not one.is_closed]
+
+    def close(self) -> None:
+        """Close all connections. Threads that wait on one get :class:`ConnectionLost`."""
+        with self._lock:
+            self._closed = True
+            for connection in (*self._open.values(), *self._retired):
+                connection.close()
+
+    def abandon(self) -> None:
+        """Close a forked child's copies of the sockets.
+
+        Takes no lock, because the thread that holds it may not exist here. Does not shut the
+        connections down, because the parent uses them.
+        """
+        for connection in (*self._open.values(), *self._retired):
+            connection.abandon()
+
+    def __repr__(self) -> str:
+        lanes = [lane for lane, one in self._open.copy().items() if one.usable]
+        return f"<Connections {[str(lane.address) for lane in lanes]}>"

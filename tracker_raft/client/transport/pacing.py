@@ -1,0 +1,66 @@
+"""Slows the background loops of a client down while no tracker serves it. Pure: time and randomness
+are parameters.
+
+A tracker does some hundred handshakes a second, so a fleet that dials all the time cannot return.
+
+Rules
+-----
+* An outage begins with the first round of attempts that fails, and ends with a conclusive reply. It
+  lasts across calls.
+* The pause is a share of the outage's age, so an ordinary failover hardly meets one. It grows to
+  :data:`PAUSE_MAX_S` on average.
+* After a failed dial, no background call dials that tracker for one pause. So all loops together
+  dial each tracker once in that time.
+* Calls that a user waits for are never slowed down.
+"""
+
+from __future__ import annotations
+
+import math
+import random as random_module
+from typing import Final
+
+from tracker_raft.config import Address
+
+AGE_SHARE: Final = 0.25
+PAUSE_MAX_S: Final = 5.0
+JITTER: Final = 0.5
+"""A pause is longer or shorter by up to this share, at random."""
+FORGOTTEN_S: Final = 30.0
+"""An outage counts as over after this long without a failed round."""
+
+
+class Pacing:
+    """The present outage of one client. Any thread may use it."""
+
+    def __init__(self, random: random_module.Random) -> None:
+        self._random = random
+        self._since_s = self._last_s = -math.inf
+        self._held: dict[Address, tuple[float, str]] = {}
+
+    def round_failed(self, now_s: float) -> None:
+        """Record that a call has tried all trackers in vain."""
+        if now_s - self._last_s > FORGOTTEN_S:
+            self._since_s = now_s
+        self._last_s = now_s
+
+    def served(self) -> None:
+        """Record a conclusive reply."""
+        self._last_s, self._held = -math.inf, {}
+
+    def pause_s(self, now_s: float) -> float:
+        """Draw the pause of a background call before its next round. It is 0 without an outage."""
+        if now_s - self._last_s > FORGOTTEN_S:
+            return 0.0
+        mean_s = min(AGE_SHARE * (now_s - self._since_s), PAUSE_MAX_S)
+        return mean_s * self._random.uniform(1 - JITTER, 1 + JITTER)
+
+    def dial_failed(self, address: Address, what: str, now_s: float) -> None:
+        """Record that a tracker gave no connection, and ``what`` it did."""
+        held = {one: hold for one, hold in self._held.items() if now_s < hold[0]}
+        self._held = {address: (now_s + self.pause_s(now_s), what), **held}
+
+    def held(self, address: Address, now_s: float) -> str:
+        """Return what the tracker did if no background call may dial it now, else empty text."""
+        until_s, what = self._held.get(address, (-math.inf, ""))
+        return what if now_s < until_s else ""
