@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import random
 import queue
+import random
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace

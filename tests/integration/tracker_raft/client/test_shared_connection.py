@@ -1,0 +1,212 @@
+"""All calls of a client share one connection, and none of them harms another."""
+
+import queue
+import socket
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+
+import fake_tracker as fake
+import pytest
+from fake_tracker import FakeTracker
+from quick_client import CONTENT, PATIENT, client, publish
+from waiting import LIMIT_S, wait_until
+
+from tracker_raft.client.transport import connection, connections, stream
+from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.errors import LocalError
+from tracker_raft.protocol import commands, wire
+from tracker_raft.support.system.cancel import Cancel, interrupted_by
+
+pytestmark = pytest.mark.usefixtures("with_and_without_tls")
+NONE = {"ok": {"invitations": []}}
+
+
+class Holding(FakeTracker):
+    """A tracker that leaves the requests with these names to the test."""
+
+    def __init__(self, *names):
+        def hold(line, request):
+            if request["op"] in names:
+                self.held.put((line, request))
+            elif request["op"] == "renew":
+                line.answer(request, {"ok": {"lease_ms": 1000}})
+            else:
+                fake.serve(line, request)
+
+        self.held = queue.SimpleQueue()
+        super().__init__(always=hold)
+
+    def next(self):
+        return self.held.get(timeout=LIMIT_S)
+
+
+@pytest.fixture
+def start():
+    """Run a call in a thread. Clients are closed before the threads are awaited."""
+    with ThreadPoolExecutor(32) as pool:
+        yield pool.submit
+
+
+def open_at(tracker):
+    return len(tracker._open)
+
+
+def test_polls_and_calls_share_a_connection_and_get_their_replies_in_any_order(start):
+    with Holding("invitations", "list") as one, client(one) as tracker:
+        polls = [start(tracker.invitations(peer).wait) for peer in "abc"]
+        held = [one.next() for _ in polls]
+        publish(tracker)
+        for port, (line, request) in reversed([*enumerate(held, 1)]):
+            invited = [(f"{request['peer']}:{port}", bytes(16))]
+            line.answer(request, {"ok": {"invitations": invited}})
+        assert [poll.result(LIMIT_S)[0].address.host for poll in polls] == [*"abc"]
+        assert one.connections == 1
+
+
+@pytest.mark.parametrize("ended", [0, 1], ids=["the reader", "another"])
+@pytest.mark.parametrize("how", ["cancel", "close"])
+def test_the_end_of_one_poll_leaves_the_other(start, ended, how):
+    def wait(feed, cancel):
+        with interrupted_by(cancel):
+            return feed.wait()
+
+    with Holding("invitations") as one, client(one) as tracker:
+        feeds, cancels = [tracker.invitations(peer) for peer in "ab"], [Cancel(), Cancel()]
+        polls, held = zip(
+            *((start(wait, *own), one.next()) for own in zip(feeds, cancels, strict=True)),
+            strict=True,
+        )
+        cancels[ended].set() if how == "cancel" else feeds[ended].close()
+        assert type(polls[ended].exception(LIMIT_S)) is LocalError
+        for line, request in held:
+            line.answer(request, NONE)
+        assert polls[1 - ended].result(LIMIT_S) == ()
+        assert one.connections == 1
+
+
+@pytest.mark.parametrize(("step", "dials"), [("wait", 1), ("receive", 2)])
+def test_a_keyboard_interrupt_in_the_reader_ends_only_its_call(start, monkeypatch, step, dials):
+    genuine, victim, may_go = getattr(stream.Stream, step), [], threading.Event()
+
+    def interrupted(own, *arguments):
+        if threading.get_ident() in victim and may_go.wait(LIMIT_S):
+            raise KeyboardInterrupt
+        return genuine(own, *arguments)
+
+    def read():
+        victim.append(threading.get_ident())
+        tracker.list()
+
+    monkeypatch.setattr(stream.Stream, step, interrupted)
+    with Holding("list", "invitations") as one, client(one) as tracker:
+        first = start(read)
+        fake.serve(*one.next())
+        (shared,) = tracker._requester._connections._open.values()
+        wait_until(lambda: shared._reader, "the first call reads")
+        poll = start(tracker.invitations("a").wait)
+        line, request = one.next()
+        may_go.set()
+        assert type(first.exception(LIMIT_S)) is KeyboardInterrupt
+        victim.clear()
+        if dials == 2:
+            line, request = one.next()
+        line.answer(request, NONE)
+        assert poll.result(LIMIT_S) == () and one.connections == dials
+
+
+def test_abandoned_polls_do_not_fill_the_limit_of_a_connection(start, monkeypatch):
+    monkeypatch.setattr(connection, "LEFT_POLLS_MAX", 3)
+    with Holding("invitations") as one, client(one) as tracker:
+        stays = start(tracker.invitations("stays").wait)
+        one.next()
+        for _ in range(3):
+            feed = tracker.invitations("goes")
+            poll, _ = start(feed.wait), one.next()
+            feed.close()
+            poll.exception(LIMIT_S)
+        line, request = one.next()
+        line.answer(request, NONE)
+        assert stays.result(LIMIT_S) == () and one.connections == 2
+        wait_until(lambda: open_at(one) == 1, "the first connection is closed")
+
+
+@pytest.mark.parametrize("trouble", [fake.silent, fake.fail("no_leader")], ids=["frozen", "alone"])
+def test_a_poll_follows_a_call_to_the_next_tracker(start, monkeypatch, trouble):
+    monkeypatch.setattr(connections, "SURPLUS_S", 0.01)
+    with Holding("invitations") as one, Holding("invitations") as two, client(one, two) as tracker:
+        start(tracker.invitations("a").wait)
+        one.next()
+        one.script(trouble)
+        silence_s = 0.01 if trouble is fake.silent else LIMIT_S
+        requester = tracker._requester
+        requester.wait(commands.Status(), Deadline(LIMIT_S), attempt_s=LIMIT_S, silence_s=silence_s)
+        assert two.next()[1]["peer"] == "a"
+        wait_until(lambda: (open_at(one), open_at(two)) == (0, 1), "only one connection stays")
+
+
+@pytest.mark.parametrize("cause", ["slow read", "large reply"])
+def test_a_lease_leaves_a_clogged_connection(start, monkeypatch, cause):
+    monkeypatch.setattr(connection, "CLOGGED_S", 0.01)
+    monkeypatch.setattr(connections, "SURPLUS_S", 0.01)
+    with Holding("invitations", "list") as one, client(one) as tracker:
+        poll = start(tracker.invitations("a").wait)
+        line, request = one.next()
+        frame = wire.encode({"id": request["id"], **NONE, "more": bytes(50_000)}, 100_000)
+        cut = 1000 if cause == "large reply" else 0
+        if not cut:
+            listing, read = start(tracker.list), one.next()
+        serve = one.always
+
+        def clog(own, asked):
+            if own is line:
+                line.sock.sendall(frame[:cut])
+            else:
+                serve(own, asked)
+
+        one.always = clog
+        assert tracker.renew("a") == 1
+        assert one.connections == 2 and not poll.done()
+        wait_until(lambda: open_at(one) == 1, "the side connection is closed")
+        line.sock.sendall(frame[cut:])
+        assert poll.result(LIMIT_S) == ()
+        if not cut:
+            fake.serve(*read)
+            assert not listing.result(LIMIT_S).files
+
+
+def test_a_refusal_of_the_connection_is_no_verdict_on_the_writes_in_flight(start):
+    with Holding("publish") as one, client(one) as tracker:
+        writes = [start(publish, tracker, name) for name in "ab"]
+        (line, request), _ = one.next(), one.next()
+        one.cluster.serve(request)
+        one.always = fake.serve
+        line.send({"id": 0, "error": "bad_request", "message": "a bad frame"})
+        assert all(write.result(LIMIT_S).created for write in writes)
+        assert one.cluster.runs.count("publish") == 2
+
+
+def test_an_ended_certificate_replaces_a_connection_on_which_a_poll_waits(start):
+    ended = "the certificate of this connection has ended; connect again"
+    with Holding("invitations") as one, client(one) as tracker:
+        start(tracker.invitations("a").wait)
+        old, _ = one.next()
+        one.script(fake.fail("unavailable", message=ended))
+        tracker.peers(CONTENT)
+        assert one.next()[0] is not old and one.connections == 2
+
+
+def test_requests_that_exceed_the_buffer_of_the_socket_arrive_whole(start):
+    config = replace(PATIENT, frame_bytes_max=fake.FRAME_BYTES_MAX)
+
+    def measure(line, request):
+        line.answer(request, {"ok": {"bytes": len(request.get("data", b""))}})
+
+    with FakeTracker(always=measure) as one, client(one, config=config) as tracker:
+        tracker.call(commands.Status())
+        (shared,) = tracker._requester._connections._open.values()
+        shared._stream.sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
+        sizes = [200_000 + more for more in range(6)]
+        asked = [{"op": "status", "data": bytes(size)} for size in sizes]
+        calls = [start(shared.request, message, Deadline(LIMIT_S)) for message in asked]
+        assert [call.result(LIMIT_S)["ok"]["bytes"] for call in calls] == sizes

@@ -1,0 +1,97 @@
+"""An idle client pings rarely, and a fleet in an outage dials rarely."""
+
+import random
+
+import pytest
+
+from tracker_raft.client.transport import connections, interruption
+from tracker_raft.client.transport.call import Call
+from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.client.transport.dial import ConnectionLost
+from tracker_raft.client.transport.liveness import Vigil
+from tracker_raft.client.transport.outages import reporting_outages
+from tracker_raft.client.transport.pacing import FORGOTTEN_S, Pacing
+from tracker_raft.client.transport.patience import Patience
+from tracker_raft.client.transport.requester import Requester
+from tracker_raft.config import Address, ClientConfig
+from tracker_raft.errors import NoTracker
+from tracker_raft.protocol import commands
+
+TRACKERS = [Address("127.0.0.1", port) for port in (1, 2, 3)]
+
+
+def test_each_answered_ping_doubles_the_next_silence():
+    vigil, heard_s, pings = Vigil(0.0, 0.5), 0.0, []
+    for _ in range(4):
+        pings.append(heard_s := vigil.ping_at_s(heard_s))
+        vigil.pinged(heard_s)
+    assert pings == [0.5, 1.5, 3.5, 7.5]
+
+
+def test_heartbeats_spare_a_steady_poll_its_pings():
+    vigil = Vigil(0.0, 5.0, is_steady=True)
+    assert vigil.ping_at_s(None) == 5
+    for heard_s in range(0, 200, 20):
+        assert vigil.ping_at_s(heard_s) > heard_s + 20
+    assert vigil.dead_at_s(200, vigil.ping_at_s(200)) == pytest.approx(226)
+
+
+def test_the_ping_of_another_request_does_not_shorten_the_wait():
+    assert Vigil(10.0, 1.0).dead_at_s(heard_s=2.0, pinged_s=9.0) == 12
+
+
+def test_the_pause_grows_with_the_outage_and_ends_with_it():
+    pacing, pauses = Pacing(random.Random(1)), []
+    for now_s in range(100):
+        pacing.round_failed(now_s)
+        pauses.append(pacing.pause_s(now_s))
+    assert pauses[0] == 0 and pauses[1] < 0.5
+    assert 2.5 <= min(pauses[20:]) < 3 and 7 < max(pauses) <= 7.5
+    assert pacing.pause_s(100 + FORGOTTEN_S) == 0
+    pacing.dial_failed(TRACKERS[0], "refused", 99)
+    assert [pacing.held(one, 100) for one in TRACKERS] == ["refused", "", ""]
+    pacing.served()
+    assert (pacing.pause_s(100), pacing.held(TRACKERS[0], 100)) == (0, "")
+
+
+def test_in_an_outage_loops_dial_rarely_and_a_user_dials_at_once(monkeypatch):
+    now_s, dials = 0.0, []
+
+    def sleep(seconds, _):
+        nonlocal now_s
+        now_s += seconds
+
+    def refuse(*_):
+        dials.append(now_s)
+        raise ConnectionLost("refused the connection")
+
+    def call(seconds):
+        with pytest.raises(NoTracker, match="refused the connection"):
+            requester.call(commands.Status(), Deadline(seconds, lambda: now_s))
+
+    monkeypatch.setattr(interruption, "sleep", sleep)
+    monkeypatch.setattr(connections, "dial", refuse)
+    requester = Requester(TRACKERS, ClientConfig(), random.Random(1), lambda: now_s)
+    with reporting_outages():
+        while now_s < 130:
+            call(0.5)
+    assert 30 <= sum(at_s > 30 for at_s in dials) <= 70  # three trackers, 20 rounds
+    begun_s = now_s
+    call(0.1)
+    assert begun_s in dials
+
+
+@pytest.mark.parametrize(
+    ("is_background", "was_served", "silence_s", "handshake_s"),
+    [(False, True, 0.08, 0.32), (True, False, 1.0, 0.32), (True, True, 1.0, 2.5)],
+)
+def test_a_heartbeat_is_patient_but_keeps_time_for_another_tracker(
+    is_background, was_served, silence_s, handshake_s
+):
+    patience = Patience(ClientConfig())
+    if was_served:
+        patience.note_served()
+    call = Call(commands.Renew("a"), Deadline(5, lambda: 0.0), is_background=is_background)
+    limits = patience.limits(call, TRACKERS[0], 0.0, is_only=False)
+    assert (limits.silence_s, limits.handshake_s) == pytest.approx((silence_s, handshake_s))
+    assert 2 * limits.silence_s < limits.reply_s <= 2.5
