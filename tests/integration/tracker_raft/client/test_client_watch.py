@@ -348,19 +348,18 @@ def test_news_come_while_a_watch_waits() -> None:
 def test_news_on_an_idle_connection_are_read_before_it_is_used_again() -> None:
     """Broken: a client that rested while all trackers were replaced finds none of them."""
 
-    def answer_and_tell(line: Line, request: wire.Message) -> None:
+    def answer(line: Line, request: wire.Message) -> None:
+        lines.append(line)
         fake.serve(line, request)
-        line.send(news(new))
-        sent.set()
 
-    sent = threading.Event()
+    lines: list[Line] = []
     with (
         FakeTracker() as new,
-        FakeTracker(always=answer_and_tell) as old,
+        FakeTracker(always=answer) as old,
         TrackerClient([old.address], config=CONFIG) as client,
     ):
         client.list()
-        assert sent.wait(LIMIT_S)
+        lines[0].send(news(new))
         assert new.address not in client.endpoints
         old.close()
         client.list()
