@@ -120,9 +120,10 @@ class WireLimits:
 
     client_frame_bytes_max: int = 1 * MIB
     link_frame_bytes_max: int = 8 * MIB
-    client_connections_max: int = 10_000
-    """The most client connections. Further ones get ``busy`` and are closed. The limit is lowered
-    if the process may open few files."""
+    client_connections_max: int = 15_000
+    """The most client connections: one for each agent, and half as many again for other clients.
+    Further ones get ``busy`` and are closed. The limit is lowered if the process may open few
+    files."""
     client_pending_max: int = 256
     """The most client connections that have sent no hello yet. Above it the oldest is closed."""
     raft_pending_max: int = 64
@@ -151,7 +152,7 @@ class WireLimits:
     sent again later."""
     link_buffer_bytes_max: int = 64 * MIB
     """Above this much in its send buffer, a link is closed."""
-    watches_max: int = 10_000
+    watches_max: int = 15_000
     """Watches waiting on one tracker; further ones get ``busy``."""
     watches_per_connection_max: int = 64
     page_items_max: int = 1_000
@@ -186,8 +187,9 @@ class RaftTiming:
         """Size of the operations that share an entry or a message between trackers. A single
         operation may be longer.
 
-        Applying this much takes a tracker about 10 ms, and replying as long again. Larger entries
-        would delay heartbeats.
+        Applying this much of publishes takes a tracker about 10 ms, and replying as long again.
+        Larger entries would delay heartbeats. Other operations count by their work
+        (:mod:`tracker_raft.raft.proposals.work`).
         """
         return min(TOGETHER_BYTES_MAX, self.entry_bytes_max)
 

@@ -463,7 +463,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             "2026-11-22",
             UNKNOWN,
             ByTest(
-                instead(forwarding, "check_forwarded", lambda *_: ""),
+                instead(forwarding, "check_forwarded", lambda *_: [""]),
                 f"{RAFT}proposals/test_forwarding.py::"
                 "test_only_one_known_operation_comes_into_the_log",
                 r'assert \(refusal\["error"\], nowhere\)',

@@ -16,12 +16,14 @@ from typing import TYPE_CHECKING, Any, Final
 
 from pysyncobj import FAIL_REASON
 
-from tracker_raft.raft.engine.library import SyncObj
+from tracker_raft.raft.engine.library import SyncObj, syncobj
 from tracker_raft.raft.log.journal import SegmentJournal
 
 APPLY_BYTES_MAX: Final = 64 * 1024
-"""The bytes of commands after which one step stops applying entries. That is about 10 ms of work
-for the state machine."""
+"""The bytes of commands after which one step stops applying entries."""
+APPLY_S: Final = 0.005
+"""The time after which one step begins no further entry. The leader has bounded the work of each
+(:mod:`tracker_raft.raft.proposals.work`), and where a step ends changes no state."""
 ENTRY_BYTES_LEAST: Final = 64
 """The bytes that each entry counts toward :data:`APPLY_BYTES_MAX` beyond its command, however short
 that is."""
@@ -153,8 +155,9 @@ class LogMotion(SyncObj):  # type: ignore[misc]  # the library is untyped
         A node that restarts has a whole log to apply. Meanwhile it votes, acknowledges and answers
         pings, which need none of that. Blocked for seconds it would be taken for dead.
         """
-        waiting = self._SyncObj__commandsWaitingCommit
-        for command, index, term in self._slice():
+        waiting, entries = self._SyncObj__commandsWaitingCommit, self._slice()
+        until_s = syncobj.monotonicTime() + APPLY_S if len(entries) > 1 else None
+        for command, index, term in entries:
             callbacks = waiting.pop(index, ())
             result = self._SyncObj__doApplyCommand(command)
             for asked_in, callback in callbacks:
@@ -163,10 +166,12 @@ class LogMotion(SyncObj):  # type: ignore[misc]  # the library is untyped
                 else:
                     callback(None, FAIL_REASON.DISCARDED)
             self._SyncObj__raftLastApplied = index
+            if until_s is not None and syncobj.monotonicTime() >= until_s:
+                break
         return False
 
     def _slice(self) -> list[tuple[bytes, int, int]]:
-        """Return the committed entries to apply in one step: the next one, and more up to
+        """Return the committed entries that one step may apply: the next one, and more up to
         :data:`APPLY_BYTES_MAX`."""
         log = self._log
         start = self._SyncObj__raftLastApplied + 1 - log.first_index

@@ -58,16 +58,16 @@ def _number(message: Message, name: str) -> int:
     return check_int(name, message[name], 0, INTEGER_MAX)
 
 
-def check_forwarded(*packed: Any) -> str:
-    """Check that these are well-formed operations that this version knows. Returns the name of the
-    last.
+def check_forwarded(*packed: Any) -> list[str]:
+    """Check that these are well-formed operations that this version knows, and return their
+    names.
 
     Bytes that do not decode would make the whole entry unreadable, other clients' operations
     included. A committed operation that is unknown would stop every tracker of this version. They
     are decoded as they will stand in the log, one behind the other. Raises :class:`BadRequest` or
     :class:`UnknownOperation`, even if only one of them is wrong.
     """
-    op: Any = ""
+    kinds = list[str]()
     if not {*map(type, packed)} <= {bytes}:
         raise BadRequest("a forwarded operation that is not bytes")
     for _, _, _, body in unpack_operations(b"".join(packed), len(packed)):
@@ -75,7 +75,8 @@ def check_forwarded(*packed: Any) -> str:
         known = ROW_OPERATIONS if type(body) is tuple else LOG_OPERATIONS
         if type(op) is not str or op not in known or op == RAISE_VERSION:
             raise UnknownOperation(f"operation {op!a} is not known to the leader; not run")
-    return str(op)
+        kinds.append(op)
+    return kinds
 
 
 def check_run(index: object, positions: Any, replies: Any) -> None:
@@ -322,12 +323,11 @@ class Forwarding:
         if that is refused. ``times_s`` holds their arrival and their deadline."""
         some = operations[start:end]
         try:
-            op = check_forwarded(*some)
+            kinds = check_forwarded(*some)
             answer = partial(batch.answer, start)
             since_s, deadline_s = times_s
-            self._queue.add_batch(
-                b"".join(some), len(some), deadline_s, answer, op=op, since_s=since_s
-            )
+            batched = b"".join(some), len(some), deadline_s, answer
+            self._queue.add_batch(*batched, op=kinds[-1], since_s=since_s, kinds=kinds)
         except P2PError as error:
             if len(some) == 1:
                 batch.answer(start, [error.to_wire()], 0, [0])

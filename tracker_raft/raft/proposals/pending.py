@@ -62,6 +62,7 @@ class PendingOperation:
         "packed",
         "since_s",
         "unknown",
+        "work",
     )
     count = 1
     """The number of operations in ``packed``."""
@@ -84,6 +85,8 @@ class PendingOperation:
         self.deadline_s = deadline_s
         self.since_s = since_s
         self.op = op
+        self.work = len(packed)
+        """What the operation takes of an entry (:mod:`tracker_raft.raft.proposals.work`)."""
         self.handed_on = False
         self.unknown = False
         """Whether an attempt was proposed or forwarded and then lost, so that the operation may

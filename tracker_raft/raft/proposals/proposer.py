@@ -98,8 +98,8 @@ class Proposer:
         return len(self._queue.waiting) < GATHER_MAX
 
     def propose(self, now_s: float) -> None:
-        """Append everything that waits, in entries of at most ``together_bytes``, or of one
-        operation."""
+        """Append everything that waits, in entries with the work of at most ``together_bytes`` of
+        publishes, or of one operation."""
         stamp_ms = self._clock.stamp_ms(now_s)
         self.gathered_s = now_s + GATHER_S
         version = self._host.machine.version

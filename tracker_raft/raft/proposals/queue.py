@@ -23,11 +23,11 @@ from __future__ import annotations
 import heapq
 import math
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from tracker_raft import versions
 from tracker_raft.errors import Busy, NoLeader, OutcomeUnknown, P2PError, TooLarge
-from tracker_raft.protocol.commands import too_early
+from tracker_raft.protocol.commands import Publish, too_early
 from tracker_raft.raft.proposals.admission import AdmissionControl
 from tracker_raft.raft.proposals.pending import (
     At,
@@ -39,18 +39,27 @@ from tracker_raft.raft.proposals.pending import (
     ReplyCallback,
     error_of,
 )
+from tracker_raft.raft.proposals.work import work_of
 from tracker_raft.raft.proposals.write_log import SLOW_S, WriteLog
 from tracker_raft.support.boundary import Boundary
 
 Batch = list[PendingOperation]
+_PUBLISH = Publish.op
 
 
 class ProposalQueue:
-    """All operations of one tracker that are not answered yet."""
+    """All operations of one tracker that are not answered yet. ``placed`` returns the number of
+    placed references, on which the work of a host's report depends."""
 
     def __init__(
-        self, *, pending_max: int, operation_bytes_max: int, boundary: Boundary | None = None
+        self,
+        *,
+        pending_max: int,
+        operation_bytes_max: int,
+        boundary: Boundary | None = None,
+        placed: Callable[[], int] = int,
     ) -> None:
+        self._placed = placed
         self._boundary = boundary or Boundary()
         self.write_log = WriteLog(self._boundary)
         self.pending_max = pending_max
@@ -91,9 +100,11 @@ class ProposalQueue:
         refusal = self.refusal(unless_full=own)
         if refusal is not None:
             raise refusal
-        self._take_in(
-            PendingOperation(packed, deadline_s, done, self.admission, op, self._boundary, since_s)
-        )
+        control, boundary = self.admission, self._boundary
+        pending = PendingOperation(packed, deadline_s, done, control, op, boundary, since_s)
+        if op != _PUBLISH:
+            pending.work = work_of(op, len(packed), self._placed())
+        self._take_in(pending)
 
     def add_batch(
         self,
@@ -104,8 +115,10 @@ class ProposalQueue:
         *,
         op: str = "",
         since_s: float = math.inf,
+        kinds: Sequence[str] = (),
     ) -> None:
-        """Take in ``count`` operations of another tracker, all or none."""
+        """Take in ``count`` operations of another tracker, all or none. ``kinds`` has the name of
+        each."""
         if len(packed) > self.operation_bytes_max:
             raise TooLarge(
                 f"{count} operations of {len(packed)} bytes, limit {self.operation_bytes_max}; "
@@ -115,7 +128,11 @@ class ProposalQueue:
         if refusal is not None:
             raise refusal
         control, boundary = self.admission, self._boundary
-        self._take_in(PendingBatch(packed, count, deadline_s, done, control, op, boundary, since_s))
+        pending = PendingBatch(packed, count, deadline_s, done, control, op, boundary, since_s)
+        if kinds.count(_PUBLISH) < len(kinds):
+            size, placed = len(packed) // count, self._placed()
+            pending.work = sum(work_of(kind, size, placed) for kind in kinds)
+        self._take_in(pending)
 
     def _take_in(self, pending: PendingOperation) -> None:
         self.admission.taken(pending.count)
@@ -133,18 +150,18 @@ class ProposalQueue:
         most = self.pending_max if unless_full else admission.limit
         return admission.refusal(most) if admission.under_way + count > most else None
 
-    def take(self, bytes_max: int, version: int = versions.NEWEST) -> Batch:
-        """Remove and return the oldest waiting operations that fit into ``bytes_max`` together.
-        Operations that a cluster at ``version`` does not allow are refused."""
+    def take(self, work_max: int, version: int = versions.NEWEST) -> Batch:
+        """Remove and return the oldest waiting operations whose work fits into ``work_max``. So do
+        their bytes. Operations that a cluster at ``version`` does not allow are refused."""
         batch: Batch = []
-        size, waiting = 0, self.waiting
+        work, waiting = 0, self.waiting
         while waiting:
             pending = waiting[0]
             if version < versions.NEWEST and (early := too_early(pending.op, version)):
                 pending.refuse(early)
             if not pending.answered:
-                size += len(pending.packed)
-                if size > bytes_max and batch:
+                work += pending.work
+                if work > work_max and batch:
                     break
                 pending.handed_on = True
                 batch.append(pending)

@@ -11,6 +11,7 @@ import pytest
 from engine_driver import REGULAR, Member, acknowledgement, append, entry
 
 from tracker_raft.config import RaftTiming
+from tracker_raft.raft.engine import fast_path
 from tracker_raft.raft.engine.engine import Role
 from tracker_raft.raft.engine.fast_path import APPLY_BYTES_MAX, COMMIT_TOLD_S
 from tracker_raft.raft.engine.library import syncobj
@@ -120,8 +121,18 @@ def test_an_older_leader_is_left_for_a_newer_one(member: Member) -> None:
     assert member.roles == [Role.CANDIDATE, Role.LEADER, Role.FOLLOWER]
 
 
-def test_a_long_log_is_applied_in_slices(member: Member) -> None:
+def test_slow_entries_end_a_step(member, monkeypatch):
+    began_s = time.monotonic()
+    monkeypatch.setattr(syncobj, "monotonicTime", lambda: began_s + len(member.applied) * 0.003)
+    entries = [(REGULAR + b"short", index, 1) for index in range(2, 12)]
+    member.filtered("n2", append(1, (1, 0), entries, commit=11))
+    member.engine.move_log(began_s)
+    assert (len(member.applied), member.engine.applies_more) == (2, True)
+
+
+def test_a_long_log_is_applied_in_slices(member: Member, monkeypatch: pytest.MonkeyPatch) -> None:
     """Broken: a node that comes back is deaf for seconds, and is taken for dead meanwhile."""
+    monkeypatch.setattr(fast_path, "APPLY_S", 3600.0)
     command = REGULAR + bytes(APPLY_BYTES_MAX // 4)
     entries = [(command, index, 1) for index in range(2, 12)]
     member.filtered("n2", append(1, (1, 0), entries, commit=11))

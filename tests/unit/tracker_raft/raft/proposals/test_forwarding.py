@@ -228,7 +228,7 @@ def test_what_was_forwarded_together_is_logged_and_answered_together(office: Off
     office.forwarding.received("n2", message)
     own: list[object] = []
     office.queue.add(OPEN, 101.0, lambda *answer: own.append(answer))
-    taken = office.queue.take(10_000)
+    taken = office.queue.take(100_000)
     assert [one.count for one in taken] == [8, 8, 8, 1, 1], "of 1,000 bytes at most"
     assert b"".join(one.packed for one in taken) == b"".join(many) + OPEN
     replies = [bytes([place]) for place in range(26)]
@@ -245,7 +245,7 @@ def test_of_a_batch_so_many_are_taken_in_as_there_is_room_for(office: Office) ->
     office.lead()
     message = {"type": "forward", "batch": 3, "left_ms": 50, "ops": (OPEN,) * 12}
     office.forwarding.received("n2", message)
-    taken = office.queue.take(1000)
+    taken = office.queue.take(100_000)
     assert sum(one.count for one in taken) == 10 == office.queue.pending_max
     office.queue.committed(office.queue.proposed(taken), 8, [b"\x80"] * 10)
     ((_, answer),) = office.links.sent

@@ -1,0 +1,44 @@
+"""An entry holds a bounded amount of work, whatever its operations are."""
+
+import pytest
+
+from tracker_raft.config import RaftTiming
+from tracker_raft.machine import LOG_OPERATIONS
+from tracker_raft.raft.proposals.queue import ProposalQueue
+from tracker_raft.raft.proposals.work import COSTS
+
+BUDGET = RaftTiming().together_bytes
+
+
+def new_queue(names):
+    return ProposalQueue(pending_max=5000, operation_bytes_max=BUDGET, placed=lambda: names)
+
+
+@pytest.mark.parametrize(
+    ("op", "size", "names", "least", "most"),
+    [
+        ("publish", 100, 20, 600, 700),
+        ("report_switch", 150, 20, 20, 50),
+        ("report_copies", 150, 1, 15, 40),
+        ("report_copies", 1000, 20, 2, 6),
+        ("register_agent", 150, 500, 1, 1),
+        ("join_many", 3500, 0, 1, 2),
+        ("place", 50, 0, 1, 2),
+    ],
+)
+def test_the_operations_of_one_entry(op, size, names, least, most):
+    queue = new_queue(names)
+    for _ in range(900):
+        queue.add(bytes(size), 9.0, print, op=op)
+    assert least <= len(queue.take(BUDGET)) <= most
+
+
+def test_a_forwarded_batch_counts_each_of_its_operations():
+    queue, kinds = new_queue(20), ["report_copies"] * 3 + ["publish"]
+    for _ in range(5):
+        queue.add_batch(bytes(400), 4, 9.0, print, op="publish", kinds=kinds)
+    assert len(queue.take(BUDGET)) == 1
+
+
+def test_each_cost_belongs_to_an_operation():
+    assert COSTS.keys() - LOG_OPERATIONS == {""}
