@@ -197,9 +197,13 @@ class Acceptor:
                 self._problem(f"a connection was not accepted: {error!r}")
 
     def _accepted(self, connection: socket.socket, host: str) -> None:
+        source = source_of(host)
+        if self.admission.turns_away(source, self._ready_to_open.sources):
+            connection.close()
+            return
         connection.setblocking(False)
         pending = PendingConnection(self, connection)
-        source = self._local_users.source_of(connection, source_of(host))
+        source = self._local_users.source_of(connection, source)
         pending.place, victim = self.admission.admit(source, self._loop.time(), pending)
         self._waiting[connection] = pending
         # By number: with the socket, asyncio formats it for an error that nobody sees.

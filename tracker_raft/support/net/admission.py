@@ -6,9 +6,10 @@ source is an IPv4 address, or the /64 network of an IPv6 address.
 
 Rules
 -----
-* A new connection is always accepted as pending. At the limit, the oldest pending connection of the
+* A new connection is accepted as pending. At the limit, the oldest pending connection of the
   source with the most is closed. So a client that sends its hello at once is served, however many
-  half-open connections others hold.
+  half-open connections others hold. Only while many sources wait for their handshakes is the
+  newcomer refused instead (:meth:`Admission.turns_away`).
 * After its hello a connection needs a free place. At the limit, one connection is closed for it, of
   the source with the most places:
 
@@ -190,6 +191,22 @@ class Admission:
         is_full = self._pending.count >= self.limits.pending_max
         moves = now_s - self._greeted_s < self.limits.hello_s
         return is_full and moves and 2 * len(self._pending.by_source) > self._pending.count
+
+    def turns_away(self, source: str, waiting: int) -> bool:
+        """Return whether to refuse a new connection of ``source`` at once, while ``waiting``
+        sources wait for their handshakes.
+
+        That is so when a fleet returns. To close the oldest for each newcomer would end every
+        handshake just as it begins. A source with reserved places may still use those.
+        """
+        limits, table = self.limits, self._pending
+        if 2 * waiting <= limits.pending_max:
+            return False
+        if self._is_kept(source) and table.count - table.ordinary < limits.kept:
+            return False
+        is_refused = table.is_full(limits.pending_max, limits.kept, kept=self._is_kept(source))
+        self.refused += is_refused
+        return is_refused
 
     def is_evenly_full(self) -> bool:
         """Return whether all places are taken, and no source has a large share."""

@@ -67,5 +67,10 @@ class HandshakeQueue(Generic[One]):
             table[source] = own  # behind the other sources
         return one
 
+    @property
+    def sources(self) -> int:
+        """The number of sources that have a waiting connection."""
+        return len(self._reserved) + len(self._others)
+
     def __len__(self) -> int:
         return sum(map(len, [*self._reserved.values(), *self._others.values()]))

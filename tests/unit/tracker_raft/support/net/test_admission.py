@@ -258,3 +258,13 @@ def test_only_a_moving_queue_of_many_sources_may_keep_a_newcomer_out(sources, no
     for source in sources:
         came(admission, source, now_s)
     assert admission.is_rushed(now_s) is is_queue
+
+
+def test_a_returning_fleet_ends_no_handshake_and_leaves_room_for_this_machine():
+    admission = Admission(AdmissionLimits(100, 10, kept=2), is_kept=is_local)
+    for number in range(8):
+        assert not admission.turns_away(f"10.0.0.{number}", waiting=number)
+        came(admission, f"10.0.0.{number}")
+    assert admission.turns_away("10.0.1.1", waiting=8)
+    assert not admission.turns_away("127.0.0.1", waiting=8)
+    assert not admission.turns_away("10.0.1.1", waiting=1), "silent connections keep nobody out"
