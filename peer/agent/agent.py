@@ -126,7 +126,10 @@ class Agent:
             store.watch_removals(lambda _: fetcher.sources.service.close_idle_files())
             watch_reserve(store, self.scope, on_event)
             store.loans.is_downloaded = fetcher.sources.service.is_downloaded
-            dropped = DroppedVersions(store, trackers, grace_s=RETURN_S)
+            heartbeat = self.core.heartbeat
+            if (lease := fetcher.sources.service.start().lease) is not None:
+                heartbeat.on_renewed = lease.renewed
+            dropped = DroppedVersions(store, trackers, RETURN_S, lambda: heartbeat.drops)
             ends.callback(store.loans.close)
             ends.callback((freeing := self.scope.child()).close)
             freeing.every("agent-dropped", dropped.step)

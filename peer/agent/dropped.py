@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import logging
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from peer.store import ContentStore
@@ -23,7 +23,9 @@ from tracker_raft.protocol.reasons import Pressure, Reason, standing
 LOOK_S: Final = 4.0
 """The pause for each request of a look, while the store changes."""
 IDLE_S: Final = 30.0
-"""The same while the store does not change, because a policy may."""
+"""The same while the store does not change, unless the trackers' mark shows that nothing has."""
+UNMARKED_S: Final = 600.0
+"""The same while the mark stays. It misses a dropped version that a failed push has staged."""
 _NAMED: Final = frozenset({Reason.PINNED, Reason.PLACED, Reason.RETAINED})
 """A job can still find a dropped version by its name while it has one of these reasons."""
 
@@ -44,9 +46,20 @@ def tags_of(client: TrackerClient, name: str) -> set[str]:
 
 class DroppedVersions:
     """Looks for dropped versions in each :meth:`step` of a loop. Nothing goes during the first
-    ``grace_s``, so that the downloads which a restart has interrupted can return."""
+    ``grace_s``, so that the downloads which a restart has interrupted can return. ``drops``
+    returns the trackers' last mark of their drops, or None if they send none."""
 
-    def __init__(self, store: ContentStore, client: TrackerClient, grace_s: float = 0.0) -> None:
+    def __init__(
+        self,
+        store: ContentStore,
+        client: TrackerClient,
+        grace_s: float = 0.0,
+        drops: Callable[[], bytes | None] = lambda: None,
+    ) -> None:
+        self._drops = drops
+        self._settled: bytes | None = None
+        """The mark before the last look, if that look left no dropped version in the store."""
+        self._looked_s = 0.0
         self._store, self._client, self._grace_s = store, client, grace_s
         self._revisions, self._due_s = (-1, -1), 0.0
         self._awaited: set[bytes] = set()
@@ -64,16 +77,22 @@ class DroppedVersions:
             # A drop comes a moment after the next version arrives, so each change gets two looks.
             earlier, last = self._revisions
             self._revisions = last, self._store.revision()
-            if self._revisions[1] != earlier or now_s >= self._due_s or has_ended:
-                self._due_s = now_s + IDLE_S
+            if self._revisions[1] != earlier or self._is_due(now_s) or has_ended:
+                self._due_s, self._looked_s, self._settled = now_s + IDLE_S, now_s, None
                 requests = max(self._free(), 1)
                 self._due_s = now_s + IDLE_S * requests
         except P2PError as error:
             _log.debug("dropped versions stay for now: %s", error)
         return LOOK_S * requests
 
+    def _is_due(self, now_s: float) -> bool:
+        if self._settled is None:
+            return now_s >= self._due_s
+        return self._settled != self._drops() or now_s >= self._looked_s + UNMARKED_S
+
     def _free(self) -> int:
         """Remove the dropped versions, and return the number of requests that this took."""
+        mark = self._drops()
         store, stored = self._store, self._store.snapshot().stored
         contents = [*stored]
         firsts = range(0, len(contents), DROPPED_ASKED_MAX)
@@ -91,6 +110,7 @@ class DroppedVersions:
             Bindings(store.directory, store.disk).forget(names, set(gone))
         unnamed = {one for one, why in reasons.items() if _NAMED.isdisjoint(why)}
         store.loans.note_unnamed(store.snapshot().stored, unnamed)
+        self._settled = mark if dropped.isdisjoint(store.snapshot().stored) else None
         return len(firsts)
 
     def _untagged(self, references: Iterable[str]) -> set[str]:

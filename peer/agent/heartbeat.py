@@ -17,6 +17,7 @@ from typing import Final
 from peer.agent.reports import codes_of, failures_of, in_turn
 from peer.tasks import Scope, interrupted_by
 from peer.trackers import Trackers
+from tracker_raft.client.agent_replies import AgentLease
 from tracker_raft.client.features import if_supported, is_too_old
 from tracker_raft.client.transport.outages import NO_ANSWER, Trouble, reporting_outages
 from tracker_raft.errors import (
@@ -33,7 +34,7 @@ from tracker_raft.support.system.this_machine import host_name
 LEASE_S: Final = 60.0
 REPORTS_PER_LEASE: Final = 3
 NEWS_S: Final = 2.0
-"""The interval between two reports of progress."""
+"""The interval between two reports of progress, unless the trackers ask for a longer one."""
 NEWS_CALLS: Final = 20
 """The interval is at least this many times as long as the last report took, so that busy trackers
 get fewer."""
@@ -79,6 +80,12 @@ class Heartbeat:
         self.store_bytes = 0
         self.said: Sequence[AgentReport] = ()
         """The reports that were last passed to :meth:`say`."""
+        self.drops: bytes | None = None
+        """A mark that changes when retention drops a version, or None if the trackers sent none."""
+        self.on_renewed: Callable[[float, float], object] = lambda left_s, asked_s: None
+        """The callback for a heartbeat that has renewed the peer's lease in the swarms too. It gets
+        the time that this lease had left, and the time of the request."""
+        self._progress_s = 0.0
         self._overruling: Sequence[AgentReport] = ()
         self._scope, self._peer, self._trackers = scope, peer, trackers
         self._labels, self._limit_bytes = dict(labels), limit_bytes
@@ -145,7 +152,8 @@ class Heartbeat:
             before, self._reports = self._reports, reports
         if reports != before:
             is_progress = failures_of(reports) == failures_of(before)
-            self._loop.wake(max(NEWS_S, NEWS_CALLS * self._took_s) if is_progress else FAILURE_S)
+            pause_s = max(NEWS_S, NEWS_CALLS * self._took_s, self._progress_s)
+            self._loop.wake(pause_s if is_progress else FAILURE_S)
 
     def relabel(self, labels: Mapping[str, str]) -> None:
         self._labels = dict(labels)
@@ -262,7 +270,8 @@ class Heartbeat:
     def _send(
         self, lease_s: float, reports: Sequence[AgentReport], run: int, deadline_s: float
     ) -> None:
-        self._trackers.report_agent(
+        asked_s = self._scope.now_s()
+        lease = self._trackers.report_agent(
             self._peer,
             host=self._host,
             labels=self._labels,
@@ -274,3 +283,7 @@ class Heartbeat:
             run=run,
             deadline_s=deadline_s,
         )
+        if isinstance(lease, AgentLease):  # a caller's own client may return a plain number
+            self._progress_s, self.drops = lease.progress_s, lease.drops
+            if lease.swarm_lease_s is not None:
+                self.on_renewed(lease.swarm_lease_s, asked_s)

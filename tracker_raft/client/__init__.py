@@ -25,6 +25,8 @@ The other modules judge replies and arguments for those methods and for commands
   failures predate that wait. :mod:`.undo` decides to which version a rollout can go back.
   :mod:`.staying` says why versions stay on a host.
 * :mod:`.verdict` gives the state of a rollout, and its cure.
+* :mod:`.rollout_pages` reads a large rollout a page at a time.
+* :mod:`.agent_replies` has what only an agent reads in a reply.
 * :mod:`.features` says whether the trackers are new enough for a call.
 * :mod:`.stragglers` names the hosts that hold up a wait, and :mod:`.absences` absent servers.
 * :mod:`.crash_loops` finds agents that keep restarting, and :mod:`.drain_loops` does so in a drain.

@@ -112,6 +112,16 @@ class Wait:
         not."""
         self.verdict = judge(self._old.excused(found, now_s))
 
+    def goes_on_with(self, found: Rollout, now_s: float) -> bool:
+        """Take a report whose hosts may be stale, unless it would end the wait. Return whether it
+        was taken."""
+        before = self.found, self.verdict, self.moved
+        self.update(found, now_s)
+        if self.is_complete or self.obstacle:
+            self.found, self.verdict, self.moved = before
+            return False
+        return True
+
     def _how_it_moved(self) -> str:
         began, now, release = self.file, self.found.file, self.found.release
         if began is None:

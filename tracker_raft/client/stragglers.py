@@ -11,6 +11,7 @@ from typing import Final
 
 from tracker_raft.client.absences import awaited_server
 from tracker_raft.client.results import Rollout, RolloutHost
+from tracker_raft.client.rollout_pages import FEW_HOSTS
 from tracker_raft.protocol.placed_repos import repo_url
 from tracker_raft.protocol.placements import RolloutState
 from tracker_raft.protocol.presence import Presence
@@ -21,6 +22,8 @@ from tracker_raft.support.output.hints import quoted_command
 NAMED_MAX: Final = 3
 STILL_S: Final = PATIENCE_S + 2 * BEAT_S
 """The hosts of a placement report more seldom than those of a push."""
+LARGE_FLEET_S: Final = 20.0
+"""In a large fleet, a host may report its progress only with its heartbeat."""
 SOAK_S: Final = 5.0
 """The longest default soak of Python workers."""
 
@@ -67,6 +70,8 @@ class Stragglers:
         still_s = now_s - self._since_s[_progress(host)]
         if host.switch is SwitchState.SWITCHING:
             still_s -= SOAK_S * bool(host.presence) if found.soak_s is None else found.soak_s
+        if len(found.hosts) > FEW_HOSTS:
+            still_s -= LARGE_FLEET_S
         return still_s >= STILL_S and (host.switch is None or is_slow(still_s, self._longest_s))
 
 

@@ -23,6 +23,7 @@ both releases run side by side during an upgrade.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from heapq import merge
 from itertools import accumulate, groupby
 from typing import Any, Final
 
@@ -412,6 +413,17 @@ class TrackerMachine:
         if expires_ms is None or expires_ms <= self.time_ms:
             return None
         return expires_ms - self.time_ms
+
+    def leases_ending(self, after_ms: int, until_ms: int) -> Iterator[tuple[str, int]]:
+        """Yield the peer and the time of the last renewal of each lease that ends in this period.
+        An agent comes twice if it is in a swarm."""
+        both = self._tables.swarm, self.placements.progress
+        for _, peer, renewed_ms in merge(*(one.ending(after_ms, until_ms) for one in both)):
+            yield peer, renewed_ms
+
+    def drops_mark(self) -> bytes:
+        """Return a mark that changes when retention drops a version, or a backup lets one go."""
+        return self._registry.drops_mark()
 
     def is_due(self, now_ms: int) -> bool:
         """Return whether anything expires or is due by ``now_ms``. This is cheaper than

@@ -35,6 +35,7 @@ The other operations are grouped by subject. Read them when you need them:
 * Hosts: :mod:`.swarm` says which peer serves what, :mod:`.agents` which hosts exist,
   :mod:`.placements` what they should have, and :mod:`.copies` what they hold. :mod:`.turns` and
   :mod:`.rollouts` let them switch to a new version a few at a time.
+  :mod:`.assignment_changes` shortens what an agent is sent.
 * Rights: :mod:`.access` admits keys, and :mod:`.namespaces`, :mod:`.role_requests` and
   :mod:`.quotas` say what each may do. :mod:`.audit` reads what they did, and :mod:`.rollover`
   replaces the certificate authorities.

@@ -15,6 +15,7 @@ from tracker_raft.protocol.fields import (
     INTEGER_MAX,
     LABEL_BYTES_MAX,
     NAME_BYTES_MAX,
+    brief,
     check_bool,
     check_int,
     check_peer,
@@ -37,6 +38,7 @@ COPIES_MAX: Final = 10_000
 SOAK_MAX_MS: Final = 24 * 3_600_000
 TTL_MIN_MS: Final = 1_000
 TTL_MAX_MS: Final = 366 * 86_400_000
+KNOWN_BYTES_MAX: Final = 16_384
 REVISION_CHARS_MAX: Final = 64
 
 
@@ -186,9 +188,13 @@ class ReadRollout(Operation):
     after: str = ""
     """The peer id after which the page begins."""
     limit: int = 100
+    unless: str = ""
+    """The ``page`` of an earlier reply. If the hosts are as they were, the reply has none. Trackers
+    before 0.9.0 ignore it."""
 
     def __post_init__(self) -> None:
         split_reference(self.name)
+        check_text("unless", self.unless, REVISION_CHARS_MAX)
         check_text("after", self.after, LABEL_BYTES_MAX)
         check_int("limit", self.limit, 1, 1_000)
 
@@ -208,8 +214,15 @@ class AwaitAssignments(Operation):
     """The revision of the assignments in the last reply. If it is empty, the tracker replies at
     once."""
     wait_ms: int = 30_000
+    known: bytes = b""
+    """The hashes of the rows that the agent has. The reply has numbers in their place
+    (:mod:`tracker_raft.protocol.assignment_changes`). Trackers before 0.9.0 ignore them."""
 
     def __post_init__(self) -> None:
         check_peer(self.peer)
+        if type(self.known) is not bytes or len(self.known) > KNOWN_BYTES_MAX:
+            raise BadRequest(
+                f"known is {brief(self.known)}, expected {KNOWN_BYTES_MAX} bytes or fewer"
+            )
         check_text("revision", self.revision, REVISION_CHARS_MAX)
         check_int("wait_ms", self.wait_ms, 0, INTEGER_MAX)

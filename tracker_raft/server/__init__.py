@@ -21,7 +21,8 @@ Modules, in reading order
 2. :mod:`.time_slices` shares the time of the loop, and :mod:`.buffers` limits the bytes that are
    held for clients.
 3. :mod:`.owners` checks that a client may use a request session, and :mod:`.own_signatures` that it
-   signs with its own key. :mod:`.renewals` logs the renewals of leases in batches.
+   signs with its own key. :mod:`.leases` answers heartbeats, and logs :mod:`.renewals` and
+   :mod:`.progress` in batches. :mod:`.outage` extends leases after an outage.
 4. :mod:`.long_polls` ends waiting requests a few at a time, and :mod:`.watches` holds the watches.
    :mod:`.peer_polls` holds the long polls of peers: for what an agent should have
    (:mod:`.assignments`), and for calls to a peer behind a router (:mod:`.invitations`).

@@ -9,12 +9,15 @@ among that: such an agent learns of it with its next request.
 from __future__ import annotations
 
 from collections.abc import Hashable
+from functools import partial
 from typing import Any, Protocol
 
 from tracker_raft.errors import NoLeader, P2PError
 from tracker_raft.machine import TrackerMachine
+from tracker_raft.protocol.assignment_changes import without_known
 from tracker_raft.protocol.commands import AwaitAssignments
 from tracker_raft.raft.interfaces import Scheduler
+from tracker_raft.raft.proposals.pending import Reply, opened
 from tracker_raft.server.peer_polls import PeerPoll, PeerPolls, PollCallback
 from tracker_raft.support.boundary import Boundary
 
@@ -27,6 +30,11 @@ class AssignmentSource(Protocol):
     def machine(self) -> TrackerMachine: ...
     @property
     def leader(self) -> str | None: ...
+
+
+def _answer_changes(answer: PollCallback, known: bytes, reply: Reply) -> None:
+    found = opened(reply)
+    answer({"ok": without_known(found["ok"], known)} if "ok" in found else reply)
 
 
 class AssignmentBoard:
@@ -64,6 +72,8 @@ class AssignmentBoard:
         then does not call ``answer``.
         """
         self.polls.require_open()
+        if wanted.known:
+            answer = partial(_answer_changes, answer, wanted.known)
         now_s = self._loop.time()
         until_s = min(now_s + wanted.wait_ms / 1000, deadline_s)
         if not self._source.machine.placements.is_settled:

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from hashlib import blake2b
 from typing import Any, Final
+
+import msgpack
 
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol import commands
@@ -20,12 +23,19 @@ EXTENDED: Final = (*_ROWS, commands.ReadSwitches)
 
 def with_extras(read: Operation, body: dict[str, Any], machine: TrackerMachine) -> dict[str, Any]:
     """Return the reply to one of the :data:`EXTENDED` reads. ``soaks`` says that the cluster keeps
-    a placement's soak. An agent's ``start_id`` changes when it restarts."""
+    a placement's soak. An agent's ``start_id`` changes when it restarts. ``page`` is a hash of the
+    hosts of a rollout, which are left out if the client has them."""
     if isinstance(read, commands.ReadSwitches):
         return {**body, "soaks": True} if machine.features.soaks else body
-    if not machine.features.server_presence:
+    if machine.features.server_presence:
+        body = _with_starts(read, body, machine)
+    if not isinstance(read, commands.ReadRollout):
         return body
+    page = blake2b(msgpack.packb(body["hosts"]), digest_size=8).hexdigest()
+    return {**body, "page": page, **({"hosts": []} if page == read.unless else {})}
 
+
+def _with_starts(read: Operation, body: dict[str, Any], machine: TrackerMachine) -> dict[str, Any]:
     def extended(row: dict[str, Any]) -> dict[str, Any]:
         holder = machine.placements.copies.holders.get(row["peer"])
         return row if holder is None else {**row, "start_id": holder.run % STARTS + 1}

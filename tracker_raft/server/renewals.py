@@ -5,8 +5,8 @@ from __future__ import annotations
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.entries import pack_operation
 
-RENEW_BYTES_MAX = 64 * 1024
-"""Size of the renewals in one log operation; further ones go into the next operation."""
+RENEWED_MAX = 100
+"""The most peers in one log operation, which takes about 10 ms. Further ones go into the next."""
 
 
 class Renewals:
@@ -20,17 +20,9 @@ class Renewals:
 
     def operations(self) -> list[bytes]:
         """Remove and return the collected renewals as packed log operations."""
-        packed, group, size = [], [], 0
-        for peer in self._peers:
-            group.append(peer)
-            size += len(peer.encode()) + 3
-            if size >= RENEW_BYTES_MAX:
-                packed.append(_pack_renewals(group))
-                group, size = [], 0
-        if group:
-            packed.append(_pack_renewals(group))
-        self._peers.clear()
-        return packed
+        peers, self._peers = [*self._peers], {}
+        starts = range(0, len(peers), RENEWED_MAX)
+        return [_pack_renewals(peers[at : at + RENEWED_MAX]) for at in starts]
 
 
 def _pack_renewals(peers: list[str]) -> bytes:

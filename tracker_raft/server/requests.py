@@ -9,7 +9,6 @@ Limits under overload: :mod:`tracker_raft.server.connection` (requests per round
 
 from __future__ import annotations
 
-import logging
 from asyncio import AbstractEventLoop
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -21,9 +20,8 @@ from tracker_raft.client.features import soaks_too_early
 from tracker_raft.config import Address, MachineLimits, WireLimits
 from tracker_raft.errors import (
     BadRequest,
-    Busy,
+    Forbidden,
     LimitReached,
-    NoLeader,
     NotFound,
     P2PError,
     ShuttingDown,
@@ -60,13 +58,13 @@ from tracker_raft.raft.replica import Replica
 from tracker_raft.server.assignments import AssignmentBoard
 from tracker_raft.server.connection import OPENING_MAX, ClientConnection
 from tracker_raft.server.invitations import InvitationBoard
+from tracker_raft.server.leases import Leases
 from tracker_raft.server.mirror_use import MirrorUse
 from tracker_raft.server.own_signatures import check_signer
 from tracker_raft.server.owners import User, admit, check_secret
 from tracker_raft.server.peer_polls import PollCallback
 from tracker_raft.server.reach import Reach
 from tracker_raft.server.read_extras import EXTENDED, with_extras
-from tracker_raft.server.renewals import Renewals
 from tracker_raft.server.time_slices import RoundBudget
 from tracker_raft.server.watches import Watches
 from tracker_raft.server.write_queues import JOB_HOLD_S, WriteQueues
@@ -84,10 +82,11 @@ from tracker_raft.versions import (
     Features,
 )
 
-log = logging.getLogger(__name__)
-
 _BEYOND_ROW = (*META_FIELDS, *UNDO_FIELDS)
 """The fields of a publish that its short form in the log lacks."""
+
+_CHECKED_HERE = frozenset({"renew", "join", "join_many", "queue_write", "queue_job"})
+"""The operations that a tracker may refuse by its own state, which may lag behind the log."""
 
 DEADLINE_DEFAULT_S = 10.0
 DEADLINE_DEFAULT_MS = round(DEADLINE_DEFAULT_S * 1000)
@@ -173,8 +172,8 @@ class Requests:
         self._sessions = SessionShares(MachineLimits().sessions_max)
         self._swarms = SwarmShares()
         self._rates = RequestRates()
-        self._renewals = Renewals()
         self._reach = Reach(lambda: replica.machine, bind)
+        self.leases = Leases(replica, self._reach, loop.time)
         self._watches = Watches(loop, replica, limits, boundary, ClientConnection.do)
         self._invitations = InvitationBoard(loop, self._has_lease, limits.watches_max, boundary)
         self._assignments = AssignmentBoard(loop, replica, limits.watches_max, boundary)
@@ -222,7 +221,41 @@ class Requests:
                 check_signer(principal.key, request.message)
             if principal is not None and op in rights.AS_PEER:
                 rights.check_peer(principal, request.message.get("peer"))
-        handler(request)
+        if op in _CHECKED_HERE:
+            self._run_or_confirm(handler, request)
+        else:
+            handler(request)
+
+    def _run_or_confirm(
+        self, handler: Callable[[ClientRequest], None], request: ClientRequest
+    ) -> None:
+        """Run ``handler``. If it refuses for good, catch up with the log and run it again. A
+        tracker that has just started knows nothing of recent leases and roles."""
+        try:
+            handler(request)
+        except (NotFound, Forbidden):
+            again = partial(self._run_confirmed, handler, request)
+            connection, deadline_s = request.connection, self._deadline_s(request)
+            again = partial(self._query_in_slice, again, connection)
+            level, owner = Level.LINEARIZABLE, connection.owner
+            self._replica.read(level, 0, deadline_s, again, owner=owner, holder=connection)
+
+    def _run_confirmed(
+        self,
+        handler: Callable[[ClientRequest], None],
+        request: ClientRequest,
+        error: P2PError | None,
+    ) -> None:
+        if request.connection.is_closed:
+            return
+        try:
+            if error is not None:
+                raise error
+            handler(request)
+        except P2PError as refusal:
+            request.answer({**refusal.to_wire(), "request": request_of(request.message)}, NOWHERE)
+        except Exception as failure:  # noqa: BLE001 the boundary: the replica's step calls this
+            request.answer(self._boundary.met("request", failure).to_wire(), NOWHERE)
 
     def _check_rate(self, actor: Actor | None, op: str) -> None:
         """Raise :class:`Busy` if ``actor`` exceeds its quota of requests per second. Pings are
@@ -253,15 +286,6 @@ class Requests:
         self._assignments.polls.forget(connection)
         self._write_queues.forget(connection)
         self._job_queues.forget(connection)
-
-    def log_renewals(self) -> None:
-        """Log the lease renewals since the last call."""
-        deadline_s = self._loop.time() + DEADLINE_DEFAULT_S
-        for packed in self._renewals.operations():
-            try:
-                self._replica.submit(packed, deadline_s, lambda reply, at: None, own=True)
-            except (Busy, ShuttingDown) as error:
-                log.info("lease renewals were dropped; peers will renew again: %s", error)
 
     def _deadline_s(self, request: ClientRequest) -> float:
         left_ms: object = request.message.get("deadline_ms", DEADLINE_DEFAULT_MS)
@@ -452,7 +476,7 @@ class Requests:
             self._count_join(wanted, connection)
             return wanted
         if wanted.continues:
-            self._require_counted(wanted.peer, connection)
+            self.leases.require_counted(wanted.peer, connection)
         for count, one in enumerate(wanted.joins()):
             try:
                 self._count_join(one, connection)
@@ -461,10 +485,6 @@ class Requests:
                     raise
                 return replace(wanted, contents=wanted.contents[:count])
         return wanted
-
-    def _require_counted(self, peer: str, connection: ClientConnection) -> None:
-        if self._reach.applies and self._reach.must_join_again(peer, connection.is_near):
-            raise NotFound(f"the copies of peer {peer!r} can count again; join again")
 
     def _count_join(self, wanted: commands.Join, connection: ClientConnection) -> None:
         """Count a new swarm membership against the client's share. Raises :class:`LimitReached`."""
@@ -587,21 +607,8 @@ class Requests:
     def _renew_lease(self, request: ClientRequest) -> None:
         peer = commands.Renew.from_wire(request.message).peer
         self._deadline_s(request)  # raises if it is invalid
-        self._require_leader()
-        left_ms = self._replica.machine.lease_left_ms(peer)
-        if left_ms is None:
-            raise NotFound(f"peer {peer!r} has no lease here; join again")
-        self._require_counted(peer, request.connection)
-        if not self._must_lapse(peer, request.connection):
-            self._renewals.add(peer)
+        left_ms = self.leases.renew(peer, request.connection)
         request.answer({"ok": {"lease_ms": left_ms, **self._for_tickets()}}, NOWHERE)
-
-    def _must_lapse(self, peer: str, connection: ClientConnection) -> bool:
-        return self._reach.applies and self._reach.must_lapse(peer, connection.is_near)
-
-    def _require_leader(self) -> None:
-        if self._replica.leader is None:
-            raise NoLeader("this tracker can reach no leader, so a renewal would not be logged")
 
     def _has_lease(self, peer: str) -> bool:
         return self._replica.machine.lease_left_ms(peer) is not None
@@ -695,19 +702,17 @@ class Requests:
             raise
 
     def _report_agent(self, request: ClientRequest) -> None:
-        """Log an agent's report. A report with nothing new is only a heartbeat, and is logged in a
-        batch with other renewals."""
+        """Log an agent's report, unless :mod:`~tracker_raft.server.leases` answers it."""
         message, connection = request.message, request.connection
-        said = commands.ReportAgent.from_wire(message)
-        session, *_ = numbered(message)
-        known = session in connection.proven and "secret" not in message
-        machine = self._replica.machine
-        if self._reach.applies:
-            said = self._reach.report(said, connection.is_near)
-        is_heartbeat = known and machine.placements.says_nothing_new(said, connection.actor)
-        if not is_heartbeat or self._must_lapse(said.peer, connection):  # it renews both leases
-            self._write(request)
-            return
-        self._require_leader()
-        self._renewals.add(said.peer)
-        request.answer({"ok": {"lease_ms": said.lease_ms}}, NOWHERE)
+        said, numbers = commands.ReportAgent.from_wire(message), numbered(message)
+        is_known = numbers[0] in connection.proven and "secret" not in message
+        if is_known and (ok := self.leases.heartbeat(said, numbers, connection)):
+            drops = self._replica.machine.drops_mark()
+            request.answer({"ok": {**ok, "drops": drops, **self._for_tickets()}}, NOWHERE)
+        else:
+            self._write(request._replace(answer=partial(self._reported, request.answer)))
+
+    def _reported(self, answer: ReplyCallback, reply: Reply, at: Position) -> None:
+        if "ok" in (found := opened(reply)):
+            reply = {"ok": {**found["ok"], "drops": self._replica.machine.drops_mark()}}
+        answer(reply, at)

@@ -32,6 +32,8 @@ RENEWALS_PER_LEASE: Final = 3
 RENEWAL_S_MAX: Final = 60.0
 """The longest time between renewals, even of a long lease, because the reply says which tickets are
 valid."""
+COVERED: Final = 0.6
+"""The part of its lease for which a peer waits for the next heartbeat of its agent."""
 RETRY_S: Final = 1.0
 CALL_DEADLINE_S: Final = 5.0
 LEAVE_DEADLINE_S: Final = 1.0
@@ -73,6 +75,8 @@ class PeerLease:
         self._lease_s = lease_s
         self._granted_s = lease_s
         self._renewed_s = self._tried_s = self._scope.now_s()
+        self._covered_until_s = -math.inf
+        """The time until which the loop sends no renewal, because an agent's heartbeat did."""
         self._lock = threading.Lock()
         self._contents: dict[bytes, bool] = {}
         self._unlisted: dict[bytes, None] = {}
@@ -165,8 +169,16 @@ class PeerLease:
     def renew_soon(self) -> None:
         """Renew the lease within :data:`RETRY_S`, to learn which tickets are valid. Any thread may
         call it."""
+        self._covered_until_s = -math.inf
         if self._loop is not None:  # not at once: anybody can show invalid tickets
             self._loop.wake(max(0.0, self._tried_s + RETRY_S - self._scope.now_s()))
+
+    def renewed(self, left_s: float, asked_s: float) -> None:
+        """Record that another request, sent at ``asked_s``, has renewed the lease when it had
+        ``left_s`` left. Any thread may call it."""
+        with self._lock:
+            self._granted(left_s, asked_s)
+            self._covered_until_s = asked_s + min(COVERED * self._granted_s, RENEWAL_S_MAX)
 
     def invite(self, peers: Sequence[str], token: bytes) -> None:
         """Ask peers that cannot be reached to connect to this one and to present ``token``.
@@ -280,7 +292,8 @@ class PeerLease:
     def _step(self, now_s: float) -> float:
         self._tried_s = now_s
         try:
-            if self._problem or not self._unlisted:  # else the join renews the lease
+            is_due = not self._unlisted and now_s >= self._covered_until_s  # a join renews it too
+            if self._problem or is_due:
                 self._renew()
             self._join_again()
             self._announce_move()
@@ -293,7 +306,10 @@ class PeerLease:
             return min(RETRY_S, self._pause_s)
         self._problem = ""
         self._trouble.ended("the lease is renewed again")
-        return 0.0 if self._unlisted or self._stale else self._pause_s
+        if self._unlisted or self._stale:
+            return 0.0
+        covered_s = self._covered_until_s - self._scope.now_s()
+        return covered_s if covered_s > 0 else self._pause_s
 
     def _announce_move(self) -> None:
         """Send this peer's address and zone to the trackers if they have changed. A lease has one

@@ -8,7 +8,8 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from tracker_raft.client.calls.decode import count_of, lease_of, milliseconds, read_reply
+from tracker_raft.client.agent_replies import AgentLease
+from tracker_raft.client.calls.decode import count_of, learn_tickets, milliseconds, read_reply
 from tracker_raft.client.calls.omitted import OMITTED, narrowing
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.calls.turns import failure_of, release_of, turn_of
@@ -32,8 +33,10 @@ from tracker_raft.errors import (
     NotFound,
     Unsupported,
 )
+from tracker_raft.identity.tickets import Tickets
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.agents import check_labels, join_labels, parse_labels
+from tracker_raft.protocol.assignment_changes import KnownRows
 from tracker_raft.protocol.commands import AgentReport, AgentState, FileRecord, RolloutState
 from tracker_raft.protocol.placed_repos import (
     BOUND_TO,
@@ -43,6 +46,7 @@ from tracker_raft.protocol.placed_repos import (
     repo_url,
     round_url,
 )
+from tracker_raft.protocol.placements import KNOWN_BYTES_MAX
 from tracker_raft.protocol.turns import SwitchState, parse_at_once, turns_too_early
 from tracker_raft.protocol.wide_tags import explaining_older_trackers
 from tracker_raft.support import deprecated
@@ -75,6 +79,9 @@ class PlacementCalls:
     call: Callable[..., Reply]
     _requester: Requester
     _deadline: Callable[[Duration | None], Deadline]
+    tickets: Tickets | None = None
+    _assigned = KnownRows()
+    """The rows of the last reply to ``assignments``, which the trackers need not send again."""
 
     def place(
         self,
@@ -338,7 +345,13 @@ class PlacementCalls:
             tuple(reports),
             codes=tuple((codes or {}).items()),
         )
-        return read_reply(operation, self.call(operation, deadline_s=deadline_s), lease_of)
+
+        def read(body: dict[str, Any]) -> AgentLease:
+            if self.tickets is not None:
+                learn_tickets(self.tickets, body)
+            return AgentLease.of(body)
+
+        return read_reply(operation, self.call(operation, deadline_s=deadline_s), read)
 
     def assignments(
         self, peer: str, seen: str | None = None, wait_s: Duration = 30.0
@@ -351,7 +364,10 @@ class PlacementCalls:
         """
         wait_s = in_seconds(wait_s)
         wait_ms = milliseconds("wait_s", wait_s)
-        operation = commands.AwaitAssignments(peer, seen or "", wait_ms)
+        known = self._assigned
+        operation = commands.AwaitAssignments(
+            peer, seen or "", wait_ms, known.hashes[:KNOWN_BYTES_MAX]
+        )
         reply = self._requester.wait(
             operation,
             Deadline(wait_s + self.config.deadline_s),
@@ -360,9 +376,13 @@ class PlacementCalls:
         )
 
         def read(body: dict[str, Any]) -> Assignments:
-            for row in (*body["assignments"], *body.get("kept", ())):
-                if "short" in row:
-                    row["file"] = self._described(row["file"])
+            body = known.completed(body)
+            self._assigned = KnownRows(body)
+            for key in body.keys() & {"assignments", "kept"}:
+                body[key] = [
+                    row | {"file": self._described(row["file"])} if "short" in row else row
+                    for row in body[key]
+                ]
             return _assignments(body)
 
         return read_reply(operation, reply, read)

@@ -6,6 +6,7 @@ import logging
 import math
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final
 
 from tracker_raft.client.calls.decode import read_reply
@@ -13,6 +14,7 @@ from tracker_raft.client.calls.placements import PlacementCalls
 from tracker_raft.client.calls.turns import release_of
 from tracker_raft.client.references import Reference, placed_reference
 from tracker_raft.client.results import Release, Rollout
+from tracker_raft.client.rollout_pages import FEW_HOSTS, RolloutPages
 from tracker_raft.client.rollout_wait import RolloutFailed, Wait, WaitFailure
 from tracker_raft.client.transport.deadline import Clock, Deadline
 from tracker_raft.client.transport.outages import Trouble, are_reported
@@ -146,6 +148,7 @@ class Waiter:
         self._version, self._is_strict = version, is_strict
         self._has_answered, self._has_released = has_answered, has_released
         self._answered_s = self._clock()
+        self._pages: dict[str, RolloutPages | None] = {}
         self.waits: dict[str, Wait] = {}
         """The state of the wait for each name for which the trackers have answered."""
 
@@ -207,9 +210,12 @@ class Waiter:
 
     def _look(self, name: str) -> None:
         wait = self.waits.get(name)
+        if wait is not None and self._looks_at_a_page(name, wait):
+            return
         # The first answer gets its usual time, so that even a short wait has a state to report.
         found = self._client.rollout(name, deadline_s=self._ask_s() if wait else None)
         self._has_answered, self._answered_s = True, self._clock()
+        self._pages[name] = RolloutPages(found) if len(found.hosts) > FEW_HOSTS else None
         if wait is None:
             wait = Wait(found, self._answered_s, is_strict=self._is_strict, version=self._version)
             self.waits[name] = wait
@@ -217,6 +223,21 @@ class Waiter:
             wait.update(found, self._answered_s)
         if wait.moved and found.file and found.release and (wait.file or self._has_released):
             self._look_back(name, wait)
+
+    def _looks_at_a_page(self, name: str, wait: Wait) -> bool:
+        """Update the wait for a large rollout from one page. Return False if that is not enough,
+        because only a whole read may end a wait."""
+        pages = self._pages.get(name)
+        if pages is None or self._left_s() <= 0 or wait.moved:
+            return False
+        try:
+            found = pages.refresh(partial(self._client.call, deadline_s=self._ask_s()))
+        except NotFound:  # the whole read words that
+            return False
+        if found is None:
+            return False
+        self._answered_s = self._clock()
+        return wait.goes_on_with(found, self._answered_s)
 
     def _look_back(self, name: str, wait: Wait) -> None:
         """Let the wait succeed if its release completed before the reference moved."""

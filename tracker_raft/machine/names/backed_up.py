@@ -42,6 +42,13 @@ class BackedUp(TimedPart):
         self._settings.put(_INDEX, max(index, self._settings.get(_INDEX)))
         self._settings.put(_UNTIL, 0)
 
+    @property
+    def state(self) -> tuple[int, int]:
+        """The index of the latest backup, and the end of one that is being taken. A content ceases
+        to be needed only when these change."""
+        until_ms = self._settings.get(_UNTIL)
+        return self._settings.get(_INDEX), until_ms if self._now_ms < until_ms else 0
+
     def needs(self, content: bytes) -> bool:
         """Whether a reference that has moved since the latest backup names ``content`` there."""
         settings = self._settings

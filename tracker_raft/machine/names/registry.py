@@ -26,6 +26,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
+from hashlib import blake2b
 from itertools import islice, repeat
 from operator import itemgetter
 from typing import Any, Final
@@ -306,6 +307,11 @@ class Registry(StatePart):
         if is_changed := keep != history.keep:
             self._pack_again(name, history._replace(keep=keep))
         return {"changed": is_changed, "dropped": self.trim(name, self._changes.place)}
+
+    def drops_mark(self) -> bytes:
+        """Return a mark that changes when :meth:`is_dropped` may have become true of a content."""
+        state = self._dropped.newest, self.backed_up.state
+        return blake2b(repr(state).encode(), digest_size=8).digest()
 
     def is_dropped(self, content: bytes) -> bool:
         """Whether retention has dropped a content, and it is not published or pushed again. What

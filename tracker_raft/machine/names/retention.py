@@ -36,6 +36,12 @@ class DroppedContents:
     def __contains__(self, content: bytes) -> bool:
         return content in self._numbers
 
+    @property
+    def newest(self) -> tuple[int, bytes]:
+        """The number and the content of the last drop."""
+        found: tuple[int, bytes] = self._contents.peekitem() if self._contents else (0, b"")
+        return found
+
     def add(self, content: bytes) -> None:
         self.forget(content)
         self._load([(self._contents.peekitem()[0] + 1 if self._contents else 1, content)])

@@ -406,6 +406,11 @@ class SwarmTable(TimedPart):
         lease = self._leases.get(peer)
         return None if lease is None else lease.expires_ms
 
+    def ending(self, after_ms: int, until_ms: int) -> Iterator[tuple[int, str, int]]:
+        """Yield the end, the peer and the last renewal of each lease that ends in this period."""
+        for expires_ms, peer in self._expiries.irange((after_ms + 1,), (until_ms + 1,)):
+            yield expires_ms, peer, expires_ms - self._leases[peer].ttl_ms
+
     def next_expiry_ms(self, time_ms: int) -> int | None:
         return self._expiries[0][0] if self._expiries else None
 

@@ -120,3 +120,28 @@ def test_a_push_gives_a_new_name_its_retention_and_warns_if_that_cannot_fit(
         (room,) = host.client.call(RetentionOf("m", agents)).body["rooms"]
         large = replace(pushed.record, size=int(room / 6.5))
         assert "Push with --keep 3" in misfit(host.client, large, agents, 1)
+
+
+def test_an_idle_agent_asks_for_drops_only_when_the_mark_changes(tmp_path, monkeypatch):
+    store = ContentStore(tmp_path / "s", reserve=0)
+    old, held, newest = (add(store, f"m@v{n}") for n in (1, 2, 3))
+    dropped, asked, marks = set(), [], [b"0"]
+    monkeypatch.setattr("peer.agent.dropped.dropped_among", lambda *_: asked.append(1) or dropped)
+    looks = DroppedVersions(store, None, drops=lambda: marks[-1])
+
+    def requests(*times_s):
+        asked.clear()
+        for now_s in times_s:
+            looks.step(now_s)
+        return len(asked)
+
+    requests(0, 4, 8)
+    assert requests(40, 80, 300) == 0
+    dropped |= {old, held}
+    marks.append(b"1")
+    with store.hold(held):
+        assert requests(304) == 1
+        assert {*store.snapshot().stored} == {held, newest}
+        requests(308, 312, 316)
+    requests(350)
+    assert {*store.snapshot().stored} == {newest}, "a version goes when its last reason ends"

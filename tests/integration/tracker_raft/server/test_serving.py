@@ -155,6 +155,8 @@ GOOD: Final[dict[str, Any]] = {
     "request": b"request",
     "requests_s": 0,
     "revision": "",
+    "known": b"",
+    "unless": "",
     "role": "reader",
     "room_bytes": 0,
     "run": 1,

@@ -43,3 +43,22 @@ def test_a_batch_that_continues_a_lease_opens_no_new_one():
     with pytest.raises(NotFound):
         trackers.join_many("p", ADDRESS, CONTENTS[:1], continues=True)
     assert not trackers.peers(CONTENTS[0]).peers
+
+
+def test_a_peer_renews_its_lease_itself_only_when_heartbeats_stop():
+    runner, trackers, renewed_s = VirtualRunner(), MachineClient(), []
+    trackers.stop_clock()
+    scope = Scope(runner)
+    trackers.renew = lambda *_, **__: renewed_s.append(scope.now_s()) or 40.0
+    lease = PeerLease(trackers, "p", ADDRESS, scope=scope)
+    lease.join(CONTENTS[0], complete=True)
+    for _ in range(10):
+        lease.renewed(41.0, last_s := scope.now_s())
+        runner.advance(20)
+    assert (renewed_s, lease.problem()) == ([], "")
+    runner.advance(10)
+    assert [round(one - last_s) for one in renewed_s] == [25]
+    lease.renewed(41.0, scope.now_s())
+    lease.renew_soon()
+    runner.advance(1)
+    assert len(renewed_s) == 2, "an unknown signer is looked up at once"

@@ -324,6 +324,12 @@ class AgentTable:
         for found in self._agents.irange(peer, inclusive=(False, True)):
             yield self._agents[found]
 
+    def ending(self, after_ms: int, until_ms: int) -> Iterator[tuple[int, str, int]]:
+        """Yield the end, the peer and the last renewal of each lease that ends in this period."""
+        for expires_ms, peer in self._ends.irange((after_ms + 1,), (until_ms + 1,)):
+            if not (agent := self._agents[peer]).gone:
+                yield expires_ms, peer, agent.heard_ms
+
     def next_expiry_ms(self) -> int | None:
         return self._ends[0][0] if self._ends else None
 

@@ -76,6 +76,12 @@ class AgentProgress:
         self._holders = holders
         self._agents = agents
         self._swarm = swarm
+        self.live, self.ending = agents.live, agents.ending
+
+    @property
+    def agents(self) -> int:
+        """The number of agents, with those that have gone."""
+        return len(self._agents)
 
     def has_left(self, peer: str, host: str) -> bool:
         """Whether an agent is gone for good: it was drained before, or its key is revoked."""
