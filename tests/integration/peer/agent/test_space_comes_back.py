@@ -139,7 +139,7 @@ def test_an_idle_agent_asks_for_drops_only_when_the_mark_changes(tmp_path, monke
     assert requests(40, 80, 300) == 0
     dropped |= {old, held}
     marks.append(b"1")
-    with store.hold(held):
+    with store.hold(held, use=False):
         assert requests(304) == 1
         assert {*store.snapshot().stored} == {held, newest}
         requests(308, 312, 316)
