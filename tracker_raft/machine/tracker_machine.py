@@ -402,6 +402,11 @@ class TrackerMachine:
         """Whether the key with this id was revoked."""
         return self._tables.access.is_revoked(key)
 
+    @property
+    def revocations(self) -> int:
+        """A count that rises when this object revokes a key, or loads a revoked one."""
+        return self._tables.access.revocations
+
     def capacity_for(self, wanted: Join) -> SwarmCapacity | None:
         """Return the use and limit of each table to which this join adds a row, or None if it only
         renews."""

@@ -267,6 +267,7 @@ class Tracker:
             boundary=self.boundary,
             protection=protection,
             is_revoked=self._is_revoked,
+            revocations=lambda: (replica.machine, replica.machine.revocations),
         )
         return own, control, server
 

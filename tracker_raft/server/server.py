@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import ssl
 from collections.abc import Callable
 from functools import partial
@@ -55,7 +56,8 @@ class Server:
     """Serves the clients of one tracker.
 
     ``admin`` answers administrative requests. ``protection`` says who may connect; the rights of
-    each connection with TLS are checked. ``is_revoked`` takes the key of a principal.
+    each connection with TLS are checked. ``is_revoked`` takes the key of a principal, and
+    ``revocations`` returns another value whenever it may give another answer.
     """
 
     def __init__(
@@ -68,11 +70,12 @@ class Server:
         boundary: Boundary,
         protection: Protection | None = None,
         is_revoked: Callable[[str], bool] = lambda key: False,
+        revocations: Callable[[], object] = object,
     ) -> None:
         self._protection = protection or Protection()
         self._ticket_signer: TicketSigner | None = None
         self._tls()  # raises now what would keep clients from connecting
-        self._is_revoked = is_revoked
+        self._is_revoked, self._revocations = is_revoked, revocations
         self.config = config
         self.boundary = boundary
         self.limits = config.limits
@@ -110,6 +113,11 @@ class Server:
             tls=self._tls,
             clear=lambda: self._protection.accepts_clear,
         )
+        self._checked: object = None
+        """The :meth:`_grounds` on which all connections were last found valid."""
+        self._valid_until_s = math.inf
+        """The Unix time at which the first certificate of a connection ends."""
+        self._contexts: dict[ssl.SSLContext, None] = {}
         self._tasks: list[asyncio.Task[None]] = []
         self._notified_members = 0
         """Log index of the configuration that all clients were notified of."""
@@ -213,6 +221,9 @@ class Server:
         hello, and takes no place from others.
         """
         self.require_valid(connection)
+        self._valid_until_s = min(self._valid_until_s, connection.certificate_ends_s)
+        if connection.tls_context is not None:
+            self._contexts[connection.tls_context] = None
         if connection.place is not None and not self.is_stranger(connection):
             self._acceptor.greet(connection.place)
 
@@ -285,15 +296,30 @@ class Server:
             if number % NOTIFIED_PER_ITERATION == 0:
                 await asyncio.sleep(0)
 
+    def _grounds(self) -> object:
+        """Return what decides, besides the date, whether the open connections are valid."""
+        own = self._protection.credentials
+        current = [own is not None and own.is_current(one) for one in self._contexts]
+        return self._revocations(), self._protection.accepts_clear, current
+
     async def _close_invalid(self) -> None:
         """Close connections whose certificate does not count any more, once their requests are
-        answered. The refusal would tell the client that none of them was run."""
+        answered. The refusal would tell the client that none of them was run.
+
+        All connections are checked only after a change that can make one invalid.
+        """
         if self._protection.credentials is None:
             return
+        if self._grounds() == self._checked and time.time() < self._valid_until_s:
+            return
+        self._contexts = {one.tls_context: None for one in self.connections if one.tls_context}
+        self._checked, self._valid_until_s = self._grounds(), math.inf
         for number, connection in enumerate(list(self.connections), 1):
             try:
                 self.require_valid(connection)
+                self._valid_until_s = min(self._valid_until_s, connection.certificate_ends_s)
             except P2PError as error:
+                self._checked = None  # until it is closed
                 if isinstance(error, Forbidden):  # else a watch would go on for minutes
                     self.requests.end_watches(connection, error)
                 if connection.idle_since_s() is not None:

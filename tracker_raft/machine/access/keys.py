@@ -124,6 +124,8 @@ class AccessTable(StatePart):
         """Keys by name."""
         self._trackers: dict[str, None] = {}
         """Keys of trackers that are not revoked."""
+        self.revocations = 0
+        """A count that rises when a key is revoked. It is neither stored nor in the digest."""
         self._ends: SortedList[tuple[int, str]] = SortedList()
         """A pair (ends_ms, key) for each key, in order of expiry."""
         self._features = features
@@ -443,6 +445,7 @@ class AccessTable(StatePart):
         if key.key in self._keys:
             self._drop_key(key.key)
         self._keys[key.key] = key
+        self.revocations += key.revoked
         self._named.setdefault(key.name, {})[key.key] = None
         if key.role == AccessRole.TRACKER and not key.revoked:
             self._trackers[key.key] = None

@@ -345,3 +345,20 @@ def test_a_certificate_that_cannot_be_renewed_is_reported(
 
     asyncio.run(asyncio.wait_for(whole(), WAIT_S))
     assert "was not renewed" in caplog.text and "trackers-key.pem" in caplog.text
+
+
+def test_certificates_are_checked_again_only_after_a_change(tmp_path):
+    async def story(tracker, authorities, revoked):
+        own, asked = authorities.credentials(AccessRole.READER, "a"), []
+        client = await tracker.client(tls=own.client(Trust.TRACKERS))
+        tracker.server._revocations = revoked.__len__
+        tracker.server._is_revoked = lambda key: asked.append(key) or key in revoked
+        for _ in range(3):
+            await check_certificates(tracker)
+        assert len(asked) == 1
+        revoked.add(own.principal.key)
+        await check_certificates(tracker)
+        assert (await client.reply())["error"] == "forbidden"
+
+    with patch.object(server, "RENEW_PERIOD_S", 3600):
+        run(tmp_path, story)
