@@ -136,6 +136,7 @@ class Line:
     def __init__(self, tracker: FakeTracker, sock: socket.socket) -> None:
         self.tracker = tracker
         self.sock = sock
+        self._writing = threading.Lock()
         self.mute = False
         """Not even pings are answered any more."""
         self.pings = 0
@@ -156,7 +157,11 @@ class Line:
         self.awaits_ping = self.held is not None
 
     def send(self, message: wire.Message) -> None:
-        self.sock.sendall(wire.encode(message, FRAME_BYTES_MAX))
+        self.write(wire.encode(message, FRAME_BYTES_MAX))
+
+    def write(self, data: bytes) -> None:
+        with self._writing:  # a test may answer from its own thread, and TLS takes one writer
+            self.sock.sendall(data)
 
     def answer(self, request: wire.Message, reply: wire.Message) -> None:
         self.send({"id": request["id"], **reply})

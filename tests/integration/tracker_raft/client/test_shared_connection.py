@@ -160,7 +160,7 @@ def test_a_lease_leaves_a_clogged_connection(start, monkeypatch, cause):
 
         def clog(own, asked):
             if own is line:
-                line.sock.sendall(frame[:cut])
+                line.write(frame[:cut])
             else:
                 serve(own, asked)
 
@@ -168,7 +168,7 @@ def test_a_lease_leaves_a_clogged_connection(start, monkeypatch, cause):
         assert tracker.renew("a") == 1
         assert one.connections == 2 and not poll.done()
         wait_until(lambda: open_at(one) == 1, "the side connection is closed")
-        line.sock.sendall(frame[cut:])
+        line.write(frame[cut:])
         assert poll.result(LIMIT_S) == ()
         if not cut:
             fake.serve(*read)
