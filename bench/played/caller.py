@@ -8,13 +8,19 @@ import ssl
 from hashlib import sha256
 from typing import Any
 
+from tracker_raft.client.transport.connections import Lane
+from tracker_raft.client.transport.pacing import Pacing
+from tracker_raft.client.transport.traffic import Traffic
+
 from bench.played import tally
-from bench.played.link import Link
+from bench.played.link import Link, Outcome
+from bench.played.links import Links
 from bench.played.tally import World
 from tracker_raft.client.transport.breaker import JitteredBackoff
 from tracker_raft.client.transport.call import Call
+from tracker_raft.client.transport.connection import Clogged, Recalled
 from tracker_raft.client.transport.deadline import Deadline
-from tracker_raft.client.transport.dial import HANDSHAKE_SILENCES, ConnectionLost
+from tracker_raft.client.transport.dial import ConnectionLost
 from tracker_raft.client.transport.patience import Limits, Patience
 from tracker_raft.client.transport.request_session import RequestSession
 from tracker_raft.client.transport.requester import LAST_ATTEMPT_S, REST_JITTER, SECRET_BYTES
@@ -34,25 +40,28 @@ class Caller:
     what the real client's calls raise."""
 
     def __init__(self, world: World, source: str, context: ssl.SSLContext) -> None:
-        self._world, self._source, self._context = world, source, context
-        self._now_s, self._config = world.loop.now_s, world.config
-        self._rotation = Rotation(world.trackers, world.config, world.draws)
-        self._patience = Patience(world.config)
-        self._links: dict[Address, Link] = {}
+        self._world, self._now_s, self._config = world, world.loop.now_s, world.config
+        self._rotation = rotation = Rotation(world.trackers, world.config, world.draws)
+        self._patience, self._pacing = Patience(world.config), Pacing(world.draws)
+        self._links = Links(world, source, context, lambda: rotation.in_use)
         self._session: RequestSession | None = None
-        self._seen, self._is_connected = 0, False
+        self._seen = 0
 
     async def call(
-        self, operation: Operation, deadline_s: float = 0.0, level: Level = Level.LINEARIZABLE
+        self,
+        operation: Operation,
+        deadline_s: float = 0.0,
+        level: Level = Level.LINEARIZABLE,
+        *,
+        is_background: bool = False,
     ) -> Body:
         deadline = Deadline(deadline_s or self._config.deadline_s, self._now_s)
-        kind = operation.declared.kind
+        call, kind = Call(operation, deadline, is_background=is_background), operation.declared.kind
         if kind is not Kind.WRITE:
-            return await self._carry(
-                Call(operation, deadline, level if kind is Kind.READ else None)
-            )
-        session = self._session or await self._open_session(deadline)
-        call = Call(operation, deadline, session=session, seq=session.take(deadline))
+            call.level = level if kind is Kind.READ else None
+            return await self._carry(call)
+        session = call.session = self._session or await self._open_session(call)
+        call.seq = session.take(deadline)
         try:
             return await self._carry(call)
         except SessionExpired:
@@ -65,110 +74,151 @@ class Caller:
         self, operation: Operation, wait_s: float, deadline_s: float, silence_s: float
     ) -> Body:
         """Run a long poll of ``wait_s``."""
-        deadline = Deadline(deadline_s, self._now_s)
-        attempt_s = wait_s + self._config.attempt_timeout_s
-        return await self._carry(
-            Call(operation, deadline, attempt_s=attempt_s, silence_s=silence_s)
-        )
+        call = Call(operation, Deadline(deadline_s, self._now_s), silence_s=silence_s)
+        call.attempt_s = wait_s + self._config.attempt_timeout_s
+        return await self._carry(call)
 
     def close(self) -> None:
-        for link in [*self._links.values()]:
-            link.close()
+        self._links.close()
 
-    async def _open_session(self, deadline: Deadline) -> RequestSession:
+    async def _open_session(self, write: Call) -> RequestSession:
         secret = secrets.token_bytes(SECRET_BYTES)
-        body = await self._carry(Call(commands.OpenSession(sha256(secret).digest()), deadline))
+        opening = commands.OpenSession(sha256(secret).digest())
+        body = await self._carry(Call(opening, write.deadline, is_background=write.is_background))
         self._session = RequestSession(body["session"], WINDOW_MAX, secret)
         return self._session
 
     async def _carry(self, call: Call) -> Body:
-        config, rotation, backoff = self._config, self._rotation, None
-        while True:
-            tried: list[Address] = []
-            while not call.is_over(LAST_ATTEMPT_S):
-                if (choice := rotation.choose(tried, self._now_s())) is None:
-                    break
-                tried.append(choice.address)
-                if (body := await self._attempt(choice, call)) is not None:
-                    return body
-                self._world.counts[tally.REPEATS] += 1
+        config, backoff = self._config, None
+        while (body := await self._round(call)) is None:
+            self._pacing.round_failed(now_s := self._now_s())
             backoff = backoff or JitteredBackoff(
                 config.backoff_min_s, config.backoff_max_s, self._world.draws
             )
-            pause_s = max(backoff.next_s(), rotation.wake_in_s(self._now_s()))
+            pause_s = max(backoff.next_s(), self._rotation.wake_in_s(now_s))
+            if call.is_background:
+                pause_s = max(pause_s, self._pacing.pause_s(now_s))
             await self._world.loop.sleep(min(pause_s, call.deadline.left_s()))
             if call.is_over(LAST_ATTEMPT_S):
                 self._world.counts[tally.GIVEN_UP] += 1
-                raise call.failure(rotation.addresses)
+                raise call.failure(self._rotation.addresses)
+        return body
 
-    async def _attempt(self, choice: Choice, call: Call) -> Body | None:
-        address, is_only = choice.address, len(self._world.trackers) == 1
+    async def _round(self, call: Call) -> Body | None:
+        rotation, tried = self._rotation, list[Address]()
+        while not call.is_over(LAST_ATTEMPT_S):
+            if (choice := rotation.choose(tried, self._now_s())) is None:
+                break
+            tried.append(address := choice.address)
+            is_held = call.is_background and self._pacing.held(address, self._now_s())
+            if is_held and self._links.find(Lane(address)) is None:
+                rotation.abandoned(choice)
+                continue
+            answer = await self._exchange(address, call)
+            if isinstance(answer, Recalled):
+                rotation.abandoned(choice)
+                tried.clear()
+            elif isinstance(answer, ConnectionLost):
+                call.note_lost(address, str(answer), sent=answer.sent)
+                rotation.failed(choice, self._now_s())
+            else:
+                try:
+                    if (body := self._judge(choice, call, answer)) is not None:
+                        return body
+                finally:
+                    self._links.settle()
+            self._world.counts[tally.REPEATS] += 1
+        return None
+
+    async def _exchange(self, address: Address, call: Call) -> Outcome:
         call.attempts += 1
+        is_only, traffic, lane = len(self._world.trackers) == 1, call.traffic, Lane(address)
         limits = self._patience.limits(call, address, self._now_s(), is_only=is_only)
-        link = self._links.get(address) or self._dial(address, call, limits)
-        if not link.is_open and (lost := await link.opened()):
-            call.silences += lost.silent
-            call.slow_dials += (
-                lost.silent and limits.dial_s <= HANDSHAKE_SILENCES * limits.silence_s
-            )
-            return self._failed(choice, call, lost)
-        waiting = call.deadline.within(limits.reply_s)
+        main = self._links.find(lane)
+        avoids_main = main is not None and traffic.is_small and main.is_clogged()
+        if not avoids_main:
+            if main is None or main.is_doubted:
+                if isinstance(opened := await self._open(lane, call, limits), ConnectionLost):
+                    return opened
+                main = opened
+            answer = await self._request(main, address, call, limits, traffic)
+            avoids_main = isinstance(answer, Clogged)
+            if not (isinstance(answer, ConnectionLost) and (answer.stale or avoids_main)):
+                return answer
+        link = await self._open(Lane(address, is_side=avoids_main), call, limits)
+        if avoids_main and isinstance(link, ConnectionLost):
+            link = await self._open(lane, call, limits)
+        if isinstance(link, ConnectionLost):
+            return link
+        traffic = Traffic.SMALL if traffic is Traffic.LEASE else traffic
+        return await self._request(link, address, call, limits, traffic)
+
+    async def _open(self, lane: Lane, call: Call, limits: Limits) -> Link | ConnectionLost:
+        """Return the connection of ``lane``. Dial if there is none, or if it is doubted and its
+        tracker is not known to be overloaded."""
+        waiting = call.deadline.within(min(limits.dial_s, limits.handshake_s))
+        while (link := self._links.find(lane)) is not None:
+            if not link.is_doubted:
+                return link
+            if not self._patience.is_overloaded(lane.address, self._now_s()):
+                break
+            if waiting.over:
+                call.silences += 1
+                return ConnectionLost("was silent, and still owes a reply", silent=True)
+            await self._world.loop.sleep(min(limits.silence_s / 4, waiting.left_s()))
+        opened = await self._links.connect(lane, waiting)
+        if isinstance(opened, ConnectionLost):
+            self._pacing.dial_failed(lane.address, str(opened), self._now_s())
+            if opened.silent:
+                self._patience.note_missed_handshake(lane.address, self._now_s())
+                call.silences += 1
+                call.slow_dials += limits.dial_s <= limits.handshake_s
+        return opened
+
+    async def _request(
+        self, link: Link, address: Address, call: Call, limits: Limits, traffic: Traffic
+    ) -> Outcome:
+        waiting, is_poll = call.deadline.within(limits.reply_s), traffic.is_poll
+        if is_poll:
+            self._rotation.waits_at(address)
         message = call.envelope(self._seen, waiting.within(limits.attempt_s))
         if (session := call.session) is not None and link.shown is not session:
             message["secret"] = session.secret
-        answer = await link.ask(message, waiting.left_s(), limits.silence_s)
-        if link.lag_s:
-            self._patience.note_lag(link.lag_s, self._now_s())
-            link.lag_s = 0.0
+        is_patient = call.is_background or is_poll
+        answer = await link.ask(message, waiting.left_s(), limits.silence_s, traffic, is_patient)
         if isinstance(answer, ConnectionLost):
             call.silences += answer.silent
             call.overruns[address] += waiting.over
-            return self._failed(choice, call, answer)
+            return answer
+        if link.lag_s:
+            self._patience.note_lag(link.lag_s, self._now_s())
+            link.lag_s = 0.0
         if "at" in answer:
             self._seen = max(self._seen, answer["at"][0])
             link.shown = session or link.shown
-        return self._judge(choice, call, answer)
-
-    def _dial(self, address: Address, call: Call, limits: Limits) -> Link:
-        dial_s = min(call.deadline.left_s(), limits.dial_s, HANDSHAKE_SILENCES * limits.silence_s)
-        until_s = self._now_s() + dial_s
-        link = Link(self._world, address, self._source, self._context, until_s, self._changed)
-        self._links[address] = link
-        return link
-
-    def _changed(self) -> None:
-        self._links = {address: one for address, one in self._links.items() if not one.is_closed}
-        is_connected = any(one.has_answered for one in self._links.values())
-        self._world.connected += is_connected - self._is_connected
-        if is_connected and not self._is_connected:
-            self._world.connected_at_s = self._now_s()
-        self._is_connected = is_connected
-
-    def _failed(self, choice: Choice, call: Call, lost: ConnectionLost) -> Body | None:
-        call.note_lost(choice.address, str(lost), sent=lost.sent)
-        self._rotation.failed(choice, self._now_s())
-        return None
+        return answer
 
     def _judge(self, choice: Choice, call: Call, answer: wire.Message) -> Body | None:
+        """Return the reply, or None if another tracker should be tried."""
         if "ok" in answer:
-            self._rotation.answered(choice)
-            if len(self._links) > 1:
-                self._close_spares(choice.address)
+            self._served(choice)
             body: Body = answer["ok"]
             return body
         error = from_wire(answer)
         self._world.counts[f"({error.code})"] += 1
-        if isinstance(error, Unavailable | OutcomeUnknown) or answer["id"] == 0:
-            call.overruns[choice.address] += isinstance(error, OutcomeUnknown)
-            call.note_declined(choice.address, error)
-            rest_s = min(error.retry_after_s or 0.0, self._config.breaker_open_max_s)
-            rest_s *= 1 + self._world.draws.random() * REST_JITTER
-            self._rotation.declined(choice, self._now_s() + rest_s)
-            return None
-        self._rotation.answered(choice)
-        raise error
+        if answer["id"] == 0:
+            self._pacing.dial_failed(choice.address, error.code, self._now_s())
+        elif not isinstance(error, Unavailable | OutcomeUnknown):
+            self._served(choice)
+            raise error
+        call.overruns[choice.address] += isinstance(error, OutcomeUnknown)
+        call.note_declined(choice.address, error)
+        rest_s = min(error.retry_after_s or 0.0, self._config.breaker_open_max_s)
+        rest_s *= 1 + self._world.draws.random() * REST_JITTER
+        self._rotation.declined(choice, self._now_s() + rest_s)
+        return None
 
-    def _close_spares(self, current: Address) -> None:
-        for address, link in [*self._links.items()]:
-            if address != current and link.is_idle:
-                link.close()
+    def _served(self, choice: Choice) -> None:
+        self._rotation.answered(choice)
+        self._pacing.served()
+        self._patience.note_served()

@@ -107,7 +107,9 @@ class Host:
         wait_s = invitations.WAIT_S
         poll = Invitations(self.peer, round(1000 * wait_s))
         try:
-            await self.caller.wait(poll, wait_s, 2 * wait_s, invitations.SILENCE_S)
+            await self.caller.wait(
+                poll, wait_s, wait_s + invitations.OUTAGE_S, invitations.SILENCE_S
+            )
         except P2PError:
             self._retries += 1
             return backoff_s(self._retries - 1, invited.RETRY_MIN_S, invited.RETRY_MAX_S)
@@ -117,7 +119,7 @@ class Host:
     async def _ask_dropped(self, _now_s: float) -> float:
         self._looks -= 1
         try:
-            await self.caller.call(ReadDropped(tuple(self.stored)))
+            await self.caller.call(ReadDropped(tuple(self.stored)), is_background=True)
         except P2PError:
             return dropped.IDLE_S
         return dropped.LOOK_S if self._looks > 0 else dropped.IDLE_S

@@ -1,4 +1,5 @@
-"""One TLS connection of a played host, which all its requests share. It never blocks."""
+"""One TLS connection of a played host, which all its requests share. It follows the rules of
+:mod:`tracker_raft.client.transport.connection`, and never blocks."""
 
 from __future__ import annotations
 
@@ -10,11 +11,14 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 import msgpack
+from tracker_raft.client.transport.liveness import Vigil
+from tracker_raft.client.transport.stream import RECEIVE_BYTES
+from tracker_raft.client.transport.traffic import CLOGGED_S, Traffic
 
 from bench.played import tally
 from bench.played.loop import Alarm, Wait
 from bench.played.tally import World
-from tracker_raft.client.transport.connection import HELLO, RECEIVE_BYTES
+from tracker_raft.client.transport.connection import HELLO, Clogged, Recalled
 from tracker_raft.client.transport.dial import ConnectionLost
 from tracker_raft.config import Address
 from tracker_raft.protocol import wire
@@ -25,14 +29,15 @@ RECORD_BYTES = 16 * 1024
 
 class _Asked(NamedTuple):
     wait: Wait[Outcome]
-    sent_s: float
+    vigil: Vigil
     until_s: float
-    silence_s: float
+    traffic: Traffic
+    is_patient: bool
 
 
 class Link:
     """Dials ``address`` from ``source``, and gives up at ``until_s``. ``on_change`` is called after
-    the first reply, and when the connection ends."""
+    the handshake, after the first reply, and when the connection ends."""
 
     def __init__(
         self,
@@ -44,14 +49,19 @@ class Link:
         on_change: Callable[[], None],
     ) -> None:
         self.is_open = self.is_closed = self.has_answered = False
+        self.is_doubted = self._is_retired = False
+        self.used_s = world.loop.now_s()
         self.shown: object = None
         """The session whose secret was sent on this connection."""
         self.lag_s = 0.0
         """How long the tracker took to answer the last ping. Whoever reads it may reset it."""
         self._world, self._loop, self._on_change = world, world.loop, on_change
-        self._dial_until_s, self._openings = until_s, list[Wait[ConnectionLost | None]]()
+        self._until_s = until_s
+        self._openings: list[Wait[ConnectionLost | None]] = []
         self._asked: dict[int, _Asked] = {}
-        self._last_id, self._heard_s, self._pinged_s, self._pings = 0, 0.0, 0.0, 0
+        self._left_bulky: set[int] = set()
+        self._last_id, self._pinged_s = 0, 0.0
+        self._heard_s: float | None = None
         self._unread, self._unsent, self._hello = b"", b"", _frame(HELLO)
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing)
@@ -66,26 +76,54 @@ class Link:
 
     @property
     def is_idle(self) -> bool:
-        return not (self._asked or self._openings)
+        return not self._asked
 
-    def opened(self) -> Wait[ConnectionLost | None]:
+    def opened(self, until_s: float) -> Wait[ConnectionLost | None]:
         """Wait for the end of the handshake. The result says why it has failed."""
-        self._openings.append(wait := Wait(self._loop))
+        wait: Wait[ConnectionLost | None] = Wait(self._loop)
+        self._openings.append(wait)
+        if until_s < self._until_s:
+            late = ConnectionLost("was still being connected to", silent=True)
+            self._loop.at(until_s, lambda: wait.end(late))
         return wait
 
-    def ask(self, message: wire.Message, reply_s: float, silence_s: float) -> Wait[Outcome]:
-        """Send a request. The tracker is pinged if the whole connection is silent for
-        ``silence_s``, and must answer that within the same time."""
+    def ask(
+        self,
+        message: wire.Message,
+        reply_s: float,
+        silence_s: float,
+        traffic: Traffic,
+        is_patient: bool,
+    ) -> Wait[Outcome]:
+        """Send a request. With ``is_patient`` it also fails when another finds the tracker dead."""
         wait: Wait[Outcome] = Wait(self._loop)
         if self.is_closed:
-            wait.end(ConnectionLost("closed the connection"))
+            wait.end(ConnectionLost("closed the connection", stale=True))
             return wait
-        now_s = self._loop.now_s()
-        self._asked[self._send(message)] = _Asked(wait, now_s, now_s + reply_s, silence_s)
-        self._pings = 0
-        self._alarm.set(now_s + min(reply_s, silence_s))
+        now_s = self.used_s = self._loop.now_s()
+        vigil = Vigil(now_s, silence_s, is_steady=traffic is Traffic.STEADY)
+        asked = _Asked(wait, vigil, now_s + reply_s, traffic, is_patient)
+        self._asked[self._send(message)] = asked
+        self._alarm.set(self._due_s(asked, now_s))
         self._flush()
         return wait
+
+    def is_clogged(self) -> bool:
+        before_s = self._loop.now_s() - CLOGGED_S
+        bulky = (one for one in self._asked.values() if one.traffic is Traffic.BULKY)
+        return bool(self._left_bulky) or any(one.vigil.sent_s <= before_s for one in bulky)
+
+    def recall(self) -> None:
+        """End the long polls, because the host has moved to another tracker."""
+        self._fail(self._polls(), Recalled("was left for another tracker", sent=True))
+
+    def retire(self) -> None:
+        """Send the long polls to the next connection, and close after the other requests."""
+        self._is_retired = True
+        self._fail(self._polls(), ConnectionLost("was replaced", sent=True, stale=True))
+
+    def _polls(self) -> list[int]:
+        return [number for number, one in self._asked.items() if one.traffic.is_poll]
 
     def close(self, why: str = "closed the connection", *, silent: bool = False) -> None:
         if self.is_closed:
@@ -104,7 +142,12 @@ class Link:
 
     def _fail(self, numbers: list[int], failure: ConnectionLost) -> None:
         for number in numbers:
-            self._asked.pop(number).wait.end(failure)
+            asked = self._asked.pop(number)
+            asked.wait.end(failure)
+            if asked.traffic is Traffic.BULKY:
+                self._left_bulky.add(number)
+        if self._is_retired and not self._asked:
+            self.close()
 
     def _send(self, message: wire.Message) -> int:
         self._last_id += 1
@@ -150,6 +193,7 @@ class Link:
             self._world.counts[tally.HANDSHAKES] += 1
             self._flush()
             self._end_openings(None)
+            self._on_change()
 
     def _readable(self) -> None:
         if self.is_closed:
@@ -168,7 +212,7 @@ class Link:
             self._shake()
 
     def _decrypt(self) -> None:
-        self._heard_s = self._loop.now_s()
+        self._heard_s, self.is_doubted = self._loop.now_s(), False
         if self._pinged_s:
             self.lag_s, self._pinged_s = self._heard_s - self._pinged_s, 0.0
         data, start, has_ended = self._unread, 0, False
@@ -185,7 +229,7 @@ class Link:
             self._take(msgpack.unpackb(data[body:end], use_list=False))
             start = end
         self._unread = data[start:]
-        if has_ended:
+        if has_ended or (self._is_retired and not self._asked):
             self.close()
 
     def _take(self, message: wire.Message) -> None:
@@ -199,6 +243,8 @@ class Link:
         elif number == 0:
             self.has_answered = True
             self._on_change()
+        else:
+            self._left_bulky.discard(number)
 
     def _check(self) -> None:
         """End the requests whose time is over, and ping a silent tracker."""
@@ -208,23 +254,38 @@ class Link:
         if not self.is_open:
             self.close("did not answer the TLS handshake in time", silent=True)
             return
-        due_s = math.inf
         for number, asked in [*self._asked.items()]:
-            quiet_until_s = max(asked.sent_s, self._heard_s) + asked.silence_s * 2**self._pings
-            if self._pinged_s:
-                quiet_until_s = max(asked.sent_s, self._pinged_s) + asked.silence_s
-            if asked.until_s <= now_s:
-                self._fail([number], ConnectionLost("was silent", sent=True))
-            elif quiet_until_s > now_s:
-                due_s = min(due_s, asked.until_s, quiet_until_s)
-            elif self._pinged_s:
-                self._fail([number], ConnectionLost("answered no ping", sent=True, silent=True))
-            else:
-                self._pinged_s, self._pings = now_s, self._pings + 1
-                self._send({"op": "ping"})
-                due_s = min(due_s, asked.until_s, now_s + asked.silence_s)
-        self._alarm.set(due_s)
+            if number in self._asked:
+                self._look_after(number, asked, now_s)
+        due_s = (self._due_s(one, now_s) for one in self._asked.values())
+        self._alarm.set(min(due_s, default=math.inf))
         self._flush()
+
+    def _look_after(self, number: int, asked: _Asked, now_s: float) -> None:
+        if asked.until_s <= now_s:
+            self.is_doubted |= self._heard_s is None or self._heard_s <= asked.vigil.sent_s
+            self._fail([number], ConnectionLost("was silent", sent=True))
+        elif asked.traffic is Traffic.LEASE and self.is_clogged():
+            self._fail([number], Clogged("was busy with other replies", sent=True))
+        elif self._silent_until_s(asked) > now_s:
+            return
+        elif self._pinged_s:
+            self.is_doubted = True
+            ended = [n for n, one in self._asked.items() if one.is_patient or n == number]
+            self._fail(ended, ConnectionLost("answered no ping", sent=True, silent=True))
+        else:
+            self._pinged_s = now_s
+            asked.vigil.pinged(now_s)
+            self._send({"op": "ping"})
+
+    def _silent_until_s(self, asked: _Asked) -> float:
+        if self._pinged_s:
+            return asked.vigil.dead_at_s(self._heard_s, self._pinged_s)
+        return asked.vigil.ping_at_s(self._heard_s)
+
+    def _due_s(self, asked: _Asked, now_s: float) -> float:
+        due_s = min(asked.until_s, self._silent_until_s(asked))
+        return min(due_s, now_s + CLOGGED_S) if asked.traffic is Traffic.LEASE else due_s
 
 
 def _frame(message: wire.Message) -> bytes:

@@ -61,7 +61,7 @@ class Heartbeat:
         is_sure = now_s + 2 * heartbeat.CALL_S < self._until_s
         operation = ReportAgent(*fields) if is_sure else RegisterAgent(*fields, run=self.run)
         try:
-            await self._caller.call(operation, heartbeat.CALL_S)
+            await self._caller.call(operation, heartbeat.CALL_S, is_background=True)
         except P2PError:
             return heartbeat.RETRY_S
         world.registered += not self._sent_s
@@ -92,19 +92,19 @@ class SwarmLease:
         """Join a swarm now, or later if the trackers do not answer."""
         self._contents[content], self._unlisted[content] = complete, None
         try:
-            await self._join([content], complete)
+            await self._join([content], complete, is_background=False)
         except P2PError:
             self._loop.wake(lease.RETRY_S)
         self._loop.wake(lease.LEASE_S / lease.RENEWALS_PER_LEASE)
 
-    async def _join(self, contents: list[bytes], complete: bool) -> None:
+    async def _join(self, contents: list[bytes], complete: bool, *, is_background: bool) -> None:
         continues = len(self._contents) > len(self._unlisted) or bool(self.listed)
         lease_ms = round(1000 * lease.LEASE_S)
         join = JoinMany(
             self._peer, self._address, tuple(contents), complete, "", lease_ms, continues
         )
         try:
-            await self._caller.call(join)
+            await self._caller.call(join, is_background=is_background)
         except NotFound:
             self._lose_all()
             raise
@@ -125,7 +125,7 @@ class SwarmLease:
             if self._unlisted:
                 complete = self._contents[next(iter(self._unlisted))]
                 due = [one for one in self._unlisted if self._contents[one] is complete]
-                await self._join(due[: lease.JOINS_MAX], complete)
+                await self._join(due[: lease.JOINS_MAX], complete, is_background=True)
             else:
                 await self._renew()
         except P2PError:
@@ -134,7 +134,7 @@ class SwarmLease:
 
     async def _renew(self) -> None:
         try:
-            await self._caller.call(Renew(self._peer), lease.CALL_DEADLINE_S)
+            await self._caller.call(Renew(self._peer), lease.CALL_DEADLINE_S, is_background=True)
         except NotFound:
             self._lose_all()
             raise

@@ -26,7 +26,7 @@ TICK_S = 0.25
 
 def described(call: Call) -> dict[str, object]:
     """The request of a call, and its time-outs."""
-    limits = call.deadline.seconds, call.attempt_s, call.silence_s
+    limits = call.deadline.seconds, call.attempt_s, call.silence_s, call.is_background
     plain = json.dumps(call.operation.to_wire(), default=bytes.hex)
     return {**json.loads(plain), "level": call.level, "limits": list(limits)}
 
