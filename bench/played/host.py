@@ -6,6 +6,9 @@ import itertools
 import ssl
 from ipaddress import IPv4Address
 
+from tracker_raft.client.agent_replies import AgentLease
+from tracker_raft.protocol.assignment_changes import KnownRows
+
 from bench.played import tally
 from bench.played.caller import Caller
 from bench.played.copies import CopyReports, Offer
@@ -40,11 +43,15 @@ class Host:
         self.copies = CopyReports(world, caller, peer, self._offer)
         self.lease = SwarmLease(world, caller, peer, f"{source}:{PEER_PORT}", self.copies.wake)
         self._watch = Repeat(world.loop, self._await_assignments)
-        self.heartbeat = Heartbeat(world, caller, peer, name, self._progress, self._watch.wake)
+        self.heartbeat = Heartbeat(
+            world, caller, peer, name, self._progress, self._watch.wake, self._granted
+        )
         self._invited = Repeat(world.loop, self._await_invitations)
         self._dropped = Repeat(world.loop, self._ask_dropped)
         self._servers: dict[str, Server] = {}
         self._seen, self._is_paced, self._retries, self._looks = "", False, 0, 0
+        self._known = KnownRows()
+        self._drops: bytes | None = None
 
     def start(self) -> None:
         self.heartbeat.loop.wake()
@@ -56,6 +63,13 @@ class Host:
         self.copies.wake()
         self._looks = 2
         self._dropped.wake(self.world.draws.uniform(0, dropped.LOOK_S))
+
+    def _granted(self, granted: AgentLease, asked_s: float) -> None:
+        if granted.swarm_lease_s is not None:
+            self.lease.renewed(granted.swarm_lease_s, asked_s)
+        before, self._drops = self._drops, granted.drops
+        if before != granted.drops and self.stored:
+            self._dropped.wake(self.world.draws.uniform(0, dropped.LOOK_S))
 
     def _progress(self) -> tuple[AgentReport, ...]:
         return tuple(report for one in self._servers.values() for report in one.progress())
@@ -69,7 +83,7 @@ class Host:
         if not self.heartbeat.is_heard:
             return None
         wait_s, before = assignments.POLL_S, self._seen
-        poll = AwaitAssignments(self.peer, before, round(1000 * wait_s))
+        poll = AwaitAssignments(self.peer, before, round(1000 * wait_s), self._known.hashes)
         deadline_s = wait_s + self.world.config.deadline_s
         try:
             body = await self.caller.wait(poll, wait_s, deadline_s, placements.SILENCE_S)
@@ -81,7 +95,8 @@ class Host:
             return None
         except P2PError:
             return RETRY_S
-        found = placements._assignments(body)
+        body = self._known.completed(body)
+        self._known, found = KnownRows(body), placements._assignments(body)
         self._assigned(found)
         if found.revision == before:
             return max(0.0, now_s + assignments.GAP_S - self.world.loop.now_s())
@@ -122,4 +137,6 @@ class Host:
             await self.caller.call(ReadDropped(tuple(self.stored)), is_background=True)
         except P2PError:
             return dropped.IDLE_S
-        return dropped.LOOK_S if self._looks > 0 else dropped.IDLE_S
+        if self._looks > 0:
+            return dropped.LOOK_S
+        return dropped.IDLE_S if self._drops is None else dropped.UNMARKED_S

@@ -5,6 +5,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from tracker_raft.client.agent_replies import AgentLease
+
 from bench.played import tally
 from bench.played.caller import Caller
 from bench.played.loop import Repeat
@@ -26,7 +28,7 @@ LABELS = f"{SIGNERS_LABEL}=first"
 
 class Heartbeat:
     """``progress`` returns the reports for the next heartbeat. ``on_heard`` is called each time
-    that the host becomes registered."""
+    that the host becomes registered, and ``on_reply`` with each reply and its request's time."""
 
     def __init__(
         self,
@@ -36,12 +38,13 @@ class Heartbeat:
         host: str,
         progress: Callable[[], tuple[AgentReport, ...]],
         on_heard: Callable[[], None],
+        on_reply: Callable[[AgentLease, float], None],
     ) -> None:
         self.run, self.is_heard, self.store_bytes = heartbeat.new_run(), False, 0
         self.loop = Repeat(world.loop, self._step)
         self._world, self._caller, self._peer, self._host = world, caller, peer, host
-        self._progress, self._on_heard = progress, on_heard
-        self._until_s = self._took_s = self._sent_s = 0.0
+        self._progress, self._on_heard, self._on_reply = progress, on_heard, on_reply
+        self._until_s = self._took_s = self._sent_s = self._progress_s = 0.0
 
     def show_progress(self) -> None:
         self.loop.wake(self._news_s)
@@ -52,7 +55,7 @@ class Heartbeat:
 
     @property
     def _news_s(self) -> float:
-        return max(heartbeat.NEWS_S, heartbeat.NEWS_CALLS * self._took_s)
+        return max(heartbeat.NEWS_S, heartbeat.NEWS_CALLS * self._took_s, self._progress_s)
 
     async def _step(self, now_s: float) -> float:
         world, reports = self._world, self._progress()
@@ -61,13 +64,15 @@ class Heartbeat:
         is_sure = now_s + 2 * heartbeat.CALL_S < self._until_s
         operation = ReportAgent(*fields) if is_sure else RegisterAgent(*fields, run=self.run)
         try:
-            await self._caller.call(operation, heartbeat.CALL_S, is_background=True)
+            body = await self._caller.call(operation, heartbeat.CALL_S, is_background=True)
         except P2PError:
             return heartbeat.RETRY_S
         world.registered += not self._sent_s
         world.confirmed += self._sent_s < world.fault_at_s <= now_s
         self._sent_s, self._until_s = now_s, now_s + heartbeat.LEASE_S
         self._took_s = world.loop.now_s() - now_s
+        self._on_reply(granted := AgentLease.of(body), now_s)
+        self._progress_s = granted.progress_s
         if not self.is_heard:
             self.is_heard = True
             self._on_heard()
@@ -87,6 +92,12 @@ class SwarmLease:
         self._on_change, self._loop = on_change, Repeat(world.loop, self._step)
         self._contents: dict[bytes, bool] = {}
         self._unlisted: dict[bytes, None] = {}
+        self._covered_until_s = 0.0
+
+    def renewed(self, left_s: float, asked_s: float) -> None:
+        """Record that a heartbeat has renewed this lease."""
+        granted_s = max(left_s, lease.GRANTED_S_MIN)
+        self._covered_until_s = asked_s + min(lease.COVERED * granted_s, lease.RENEWAL_S_MAX)
 
     async def join(self, content: bytes, *, complete: bool) -> None:
         """Join a swarm now, or later if the trackers do not answer."""
@@ -117,10 +128,13 @@ class SwarmLease:
 
     def _lose_all(self) -> None:
         self._world.counts[tally.LEASES_LOST] += 1
+        self._covered_until_s = 0.0
         self._unlisted, self.listed = dict.fromkeys(self._contents), set()
         self._on_change()
 
-    async def _step(self, _now_s: float) -> float:
+    async def _step(self, now_s: float) -> float:
+        if not self._unlisted and now_s < self._covered_until_s:
+            return self._covered_until_s - now_s
         try:
             if self._unlisted:
                 complete = self._contents[next(iter(self._unlisted))]
