@@ -34,6 +34,7 @@ from peer.gateways.hub.listing import (
 from peer.gateways.pull_through.answers import Answers
 from peer.gateways.pull_through.blob import Blob
 from peer.gateways.pull_through.questions import Questions, Recent
+from peer.store.room import NoRoom
 from peer.tasks import Scope
 from peer.transfer.origin.address import KeptAddress
 from peer.transfer.origin.files import OriginError, OriginRefused
@@ -320,7 +321,7 @@ class _Caller:
         return self.hub.questions.is_silent()
 
     def refusal(self, error: P2PError) -> P2PError:
-        return refusal_of(error)
+        return error if isinstance(error, NoRoom) else refusal_of(error)
 
 
 def is_small(revision: Revision) -> bool:

@@ -171,8 +171,12 @@ class BlobFiles:
         return []
 
     def sent_wrong(self, blob: Blob) -> bool:
-        """Whether a caller may have wrong bytes of a file that is stored by now."""
+        """Whether a caller may have wrong bytes of a file, from an earlier response."""
         return self._sent_of(blob).is_recorded()
+
+    def note_sent_wrong(self, blob: Blob) -> None:
+        """Record that a caller has got wrong bytes of a file that passed through."""
+        self._sent_of(blob).spoil()
 
     def obtain(self, blob: Blob, ends: ExitStack) -> Scanned | FileFetch:
         """Return the stored blob, or else start or join its fetch and return that. Either is held

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import re
 import threading
 from collections.abc import Generator, Iterator
@@ -19,6 +18,7 @@ from peer.gateways.pull_through.files import LARGE_BYTES, BlobFiles
 from peer.gateways.pull_through.unstored import OrUnstored
 from peer.store.room import NoRoom
 from peer.tasks import Cancel, Scope, interrupted_by, wait_for
+from peer.transfer.origin.checking import new_hashes
 from tracker_raft.config import MIB
 from tracker_raft.errors import BadRequest, P2PError, Unavailable
 from tracker_raft.support.http.messages import Request, part_of
@@ -71,8 +71,10 @@ class Opener:
             found, kept = stored or files.obtain(blob, ends), ExitStack()
             if isinstance(found, FileFetch):
                 is_whole = False
-                # podman does not fall back for a layer, and only a whole one can be checked.
-                may_pass = is_of_registry(blob.repository) and end - start == blob.size
+                # Without room it passes through, because podman and the Hub's clients do not fall
+                # back. Only a whole blob can be checked, or replace bytes that may be wrong.
+                is_doubted = resumes and blob.passes_ranges and files.sent_wrong(blob)
+                may_pass = end - start == blob.size or (blob.passes_ranges and not is_doubted)
                 try:
                     body: OpenedFile = ArrivingBody(
                         found,
@@ -85,11 +87,13 @@ class Opener:
                         is_crowded=partial(files.wants_other_layers, blob),
                     )
                 except NoRoom:
+                    if is_doubted:
+                        return self._unstored(blob, 0, blob.size), True
                     if not may_pass:
                         raise
-                    return self._unstored(blob), False
+                    return self._unstored(blob, start, end), False
                 if may_pass:
-                    body = OrUnstored(body, partial(self._unstored, blob))
+                    body = OrUnstored(body, start, partial(self._unstored, blob, start, end))
             else:
                 files.meter.counters.mirrored.add("store", end - start)
                 is_whole = resumes and files.sent_wrong(blob)
@@ -97,29 +101,37 @@ class Opener:
             kept.push(ends.pop_all())
         return body, is_whole
 
-    def _unstored(self, blob: Blob) -> OpenedFile:
-        """Return the body for a blob that does not fit into the store."""
+    def _unstored(self, blob: Blob, start: int, end: int) -> OpenedFile:
+        """Return the body for a range of a blob that does not fit into the store."""
         try:
-            return PassedBody(blob.size, self._read_checked(blob))
+            if end - start == blob.size:
+                return PassedBody(blob.size, self._read_checked(blob))
+            return PassedBody(blob.size, self._read_soon(blob, start, end))
         except P2PError as error:
             raise blob.upstream.refusal(error) from None
 
     def _read_checked(self, blob: Blob) -> Iterator[bytes]:
         """Yield the blob from upstream. Verify the hash of the
         whole blob before the last chunk."""
-        whole, left, last = hashlib.sha256(), blob.size, b""
+        wholes = new_hashes(len(blob.digest), blob.size)[: 2 if blob.may_be_git_id else 1]
+        left, last = blob.size, b""
         with closing(self._read_soon(blob, 0, blob.size)) as chunks:
             for chunk in chunks:
-                whole.update(chunk)
+                for whole in wholes:
+                    whole.update(chunk)
                 if (left := left - len(chunk)) > 0:
                     yield chunk
                 else:
                     last += chunk
-        if whole.digest() != blob.digest:
+        if all(whole.digest() != blob.digest for whole in wholes):
             why = (
-                f"{blob.upstream.name} sent bytes with the hash {whole.hexdigest()} for "
-                f"{blob.title}. Try again, and push the image again if that fails"
+                f"{blob.upstream.name} sent bytes with the hash {wholes[0].hexdigest()} for "
+                f"{blob.title}. Try again"
             )
+            if is_of_registry(blob.repository):
+                why += ", and push the image again if that fails"
+            else:
+                self._files.note_sent_wrong(blob)
             self._wrong.keep(blob.title, "", why, blob.failed_s)
             raise WrongBytes(why)
         yield last

@@ -55,6 +55,11 @@ class SentParts:
                 self._parts.add(part)
         return part
 
+    def spoil(self) -> None:
+        """Record that unknown parts were wrong, as a part that matches no file."""
+        with self._lock, explained(f"write {self._place}"):
+            self._disk.append(self._place, _ROW.pack(0, 1, bytes(32)))
+
     def settle(self, checked: Scanned) -> None:
         """Compare all sent parts with the verified file, including those of earlier fetches. Delete
         the record if all match."""

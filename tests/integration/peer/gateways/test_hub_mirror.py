@@ -216,6 +216,46 @@ def test_wrong_bytes_of_the_hub_never_end_as_a_complete_response(world, path, wa
     assert host.read(path) == FILES[path]
 
 
+@pytest.mark.parametrize(
+    ("path", "wanted", "part"),
+    [
+        ("weights", {}, slice(None)),
+        ("config.json", {}, slice(None)),
+        ("weights", {"Range": "bytes=1000-"}, slice(1000, None)),
+        ("weights", {"Range": "bytes=5-2000"}, slice(5, 2001)),
+    ],
+)
+def test_a_file_that_does_not_fit_passes_through(world, path, wanted, part):
+    host = world.host()
+    host.store.limit_bytes = 1
+    assert host.read(path, **wanted) == FILES[path][part]
+    assert not host.store.contents()
+
+
+def test_a_waiting_response_goes_on_when_its_file_finds_no_room(world, monkeypatch):
+    host, begun = world.host(), threading.Event()
+    host.store.limit_bytes, room_for = 1, host.store.room_for
+    monkeypatch.setattr(bodies, "FIRST_S", 0)
+    monkeypatch.setattr(bodies, "DRIP_S", 0)
+    monkeypatch.setattr(host.store, "room_for", lambda *of: begun.wait(60) and room_for(*of))
+    reply = host.ask(FILE, stream=True)
+    first = reply.read(3)
+    begun.set()
+    assert first + reply.read() == WEIGHTS
+
+
+@pytest.mark.parametrize("limit_bytes", [1, 10 * len(WEIGHTS)], ids=["no room", "room by then"])
+def test_who_resumes_after_wrong_bytes_that_passed_through_gets_the_whole_file(world, limit_bytes):
+    host = world.host()
+    host.store.limit_bytes = 1
+    world.hub.alter = lambda at, chunk: chunk if at else bytes(len(chunk))
+    assert len(broken_off(host.ask(FILE, stream=True))) < len(WEIGHTS)
+    world.hub.alter, host.store.limit_bytes = lambda at, chunk: chunk, limit_bytes
+    assert host.read("weights") == WEIGHTS
+    resumed = host.ask(FILE, Range="bytes=1000-")
+    assert (resumed.status, resumed.data == WEIGHTS) == (200, True)
+
+
 @pytest.mark.full
 def test_a_lying_reader_poisons_nobody_not_even_who_resumes(world, tmp_path, monkeypatch):
     world.read_lost_parts_soon()
