@@ -330,8 +330,12 @@ def crowd_log(chance: random.Random, length: int) -> list[bytes]:
 
 
 @pytest.mark.parametrize("seed", range(30))
-def test_clients_that_move_between_trackers_see_every_change_once(seed: int) -> None:
+def test_clients_that_move_between_trackers_see_every_change_once(
+    seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Broken: a watch across failovers, lagging trackers and snapshots has a gap or a repeat."""
+    if seed % 2:  # the examination pauses wherever it can
+        monkeypatch.setattr("tracker_raft.server.watches.ITERATION_S", 0)
     chance = random.Random(seed)
     limits = replace(LIMITS, files_max=100, changes_kept_max=chance.choice([5, 40, 10**6]))
     log = crowd_log(chance, 80)

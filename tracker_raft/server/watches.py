@@ -31,7 +31,7 @@ What to re-check when you change it: every watch in a group must have examined a
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Iterator
 from dataclasses import field
 from functools import partial
 from itertools import chain
@@ -63,6 +63,8 @@ PACKED_MAX: Final = 16
 
 InSlice = Callable[[Any, Callable[[], None]], None]
 """Runs a job in a time slice of a connection."""
+Work = Iterator[None]
+"""Work that can pause at each item. Watches may come and go meanwhile."""
 
 
 class ChangeSource(Protocol):
@@ -132,6 +134,8 @@ class Watches:
         self._packed: dict[tuple[str, str, Place, int], bytes] = {}
         self._packed_at: Place = (0, 0)
         """The position that the packed replies reflect."""
+        self._work: Work = iter(())
+        """The rest of the work that the last iteration had no time for."""
         self._scheduled = self._behind = self._closed = self._checks_leader = False
         # Called while an entry is applied, which must not fail: guarded.
         source.machine.on_changes(self._changed)
@@ -174,7 +178,7 @@ class Watches:
         waiting = _Waiting(wanted, place, owner, actor, answer)
         waiting.claim = self.places.take(source, owner, lambda error: self._settle(waiting))
         if len(self) == 1:  # no watch was waiting before
-            self.seen = self._applied[0] + 1, 0
+            self.seen, self._work = (self._applied[0] + 1, 0), iter(())
         self._polls.begin(waiting, wait_until_s)
         self._check_leader_later(had_leader=True)
         self._owned.setdefault(owner, {})[waiting] = None
@@ -223,35 +227,57 @@ class Watches:
         """Find the watches that match new changes, as far as an iteration allows."""
         changes = self._source.machine.changes
         until_s = self._loop.time() + ITERATION_S
-        if self.seen < changes.horizon:  # a snapshot was installed, and older changes are missing
-            self._reach(changes.horizon)
-            for prefix, groups in list(self._groups.items()):
-                for group in list(groups.values()):
-                    self._match(prefix, group, self.seen)
+        if not self._finishes(self._work, until_s):
+            return
+        is_missing = self.seen < changes.horizon  # a snapshot was installed
+        if is_missing and not self._finishes(self._match_all(changes.horizon), until_s):
+            return
         for index, position, name, _ in changes.since(self.seen):
-            self._examine((index, position), name)
-            if self._loop.time() >= until_s:
-                self.seen, self._behind = (index, position + 1), True
+            if not self._finishes(self._examine((index, position), name), until_s):
                 return
         self.seen = max(self.seen, (self._applied[0] + 1, 0))
-        self._reach(self.seen)
+        self._finishes(self._reach(self.seen), until_s)
 
-    def _reach(self, place: Place) -> None:
+    def _finishes(self, work: Work, until_s: float) -> bool:
+        """Do ``work`` until ``until_s``, and leave its rest for the next iteration."""
+        for _ in work:
+            if self._loop.time() >= until_s:
+                self._work, self._behind = work, True
+                return False
+        return True
+
+    def _reach(self, place: Place) -> Work:
         """Activate the watches that start at or before ``place``, from which changes are examined
         next."""
         while self._ahead and self._ahead.peekitem(0)[0] <= place:
-            for waiting in self._ahead.popitem(0)[1]:
-                self._join_group(waiting)
+            for waiting in list(self._ahead.peekitem(0)[1]):
+                if waiting.tick is not None:
+                    self._leave_ahead(waiting)
+                    self._join_group(waiting)
+                yield
 
-    def _examine(self, place: Place, name: str) -> None:
+    def _examine(self, place: Place, name: str) -> Work:
         """Find the watches that match one change."""
-        self._reach(place)
-        sees = self._source.machine.namespaces.sees
+        self.seen = place
+        yield from self._reach(place)
         for length in list(self._lengths):
             groups = self._groups.get(name[:length]) if length <= len(name) else None
             for group in list(groups.values()) if groups else ():
-                if sees(group.actor, name):
+                if group.waiting and self._source.machine.namespaces.sees(group.actor, name):
                     self._match(name[:length], group, place)
+                yield
+        self.seen = place[0], place[1] + 1
+        yield
+
+    def _match_all(self, horizon: Place) -> Work:
+        """Answer all watches that may have missed changes before ``horizon``."""
+        yield from self._reach(horizon)
+        for prefix, groups in list(self._groups.items()):
+            for group in list(groups.values()):
+                if group.waiting:
+                    self._match(prefix, group, self.seen)
+                yield
+        self.seen = horizon
 
     def _match(self, prefix: str, group: _Group, place: Place) -> None:
         """Answer the watches of ``group`` with changes from ``place`` on."""
@@ -345,15 +371,18 @@ class Watches:
             if not self._lengths[len(prefix)]:
                 del self._lengths[len(prefix)]
 
+    def _leave_ahead(self, waiting: _Waiting) -> None:
+        ahead = self._ahead[waiting.place]
+        del ahead[waiting]
+        if not ahead:
+            del self._ahead[waiting.place]
+
     def _drop(self, waiting: _Waiting) -> None:
         """Forget a watch that is answered or whose connection is closed."""
         self._polls.ended(waiting)
         group = waiting.group
         if group is None:
-            ahead = self._ahead[waiting.place]
-            del ahead[waiting]
-            if not ahead:
-                del self._ahead[waiting.place]
+            self._leave_ahead(waiting)
         else:
             del group.waiting[waiting]
             if not group.waiting and group.found is None:

@@ -297,6 +297,37 @@ def test_many_changes_are_examined_in_several_iterations(world: World) -> None:
     assert len(world.answers) == 8 and len(world.watches) == 2
 
 
+@pytest.mark.parametrize("ahead", [0, 1])
+def test_one_change_for_many_keys_is_examined_in_several_iterations(
+    world: World, ahead: int
+) -> None:
+    """Broken: each host has its own key, so one publish visits the whole fleet in one step; or a
+    watch that comes or goes meanwhile is told the wrong thing."""
+    actors = [Actor("reader", "r", content(str(number)).hex(), "h") for number in range(20)]
+    for number, actor in enumerate(actors):
+        world.watch("a", owner=number, actor=actor, index=world.here + ahead)
+    now = world.loop.time
+
+    def passing() -> float:
+        world.loop.now_s += ITERATION_S / 4
+        return now()
+
+    world.loop.time = passing  # type: ignore[method-assign]
+    world.publish(*["b"] * ahead, "a")
+    world.loop.iterate()
+    assert world.watches.seen < (world.here - 1, 1)
+    world.watches.forget(19)
+    world.watch("a", owner="later", actor=actors[18])
+    while world.loop.soon:
+        world.loop.iterate()
+    assert sorted(str(owner) for owner, _, _ in world.answers) == sorted(map(str, range(19)))
+    assert world.names() == [["a"]] * 19
+    world.publish("a2")
+    while world.loop.soon:
+        world.loop.iterate()
+    assert world.names() == [["a2"]]
+
+
 def test_there_are_only_so_many() -> None:
     """Broken: one client takes the memory of a tracker, or all places of the others."""
     world = World(watches_max=5, watches_per_connection_max=3)
