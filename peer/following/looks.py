@@ -46,8 +46,10 @@ class Looks:
         self._resolver, self._host, self._client = fetcher.resolver, fetcher.sources.host, client
         self._options, self._stop, self._on_heard = options, stop, on_heard
         self._deadline_s = options.deadline_s or client.config.deadline_s
-        answered = partial(on_heard, True)
-        self.changes = Changes(client, options.name, self._deadline_s, stop, answered)
+        answered, is_strict = partial(on_heard, True), options.deadline_s is not None
+        self.changes = Changes(
+            client, options.name, self._deadline_s, stop, answered, is_strict=is_strict
+        )
         self._signers = signers_of(options.signed_by)
         self._linked: FileRecord | None = None
         self._woken = threading.Event()

@@ -14,7 +14,7 @@ from dataclasses import replace
 from peer.tasks import Cancel
 from peer.tasks.foreign import cancelled_by
 from tracker_raft.client import TrackerClient, Watch
-from tracker_raft.client.calls.watch import QUIET_WAIT_S
+from tracker_raft.client.calls.watch import QUIET_WAIT_S, relax_deadline
 from tracker_raft.errors import BadRequest, Compacted, NotFound
 from tracker_raft.protocol.changes import Place
 from tracker_raft.protocol.commands import FileRecord, split_reference
@@ -38,7 +38,7 @@ def check_followed(text: object) -> str:
 
 class Changes:
     """Waits until a name may have changed. ``on_answer`` is called when a watch has begun, so the
-    trackers answer."""
+    trackers answer. Without ``is_strict``, the deadline serves only to notice an outage."""
 
     def __init__(
         self,
@@ -47,9 +47,11 @@ class Changes:
         deadline_s: float | None,
         cancel: Cancel,
         on_answer: Callable[[], object],
+        *,
+        is_strict: bool = True,
     ) -> None:
         self._client, self._bare = client, split_reference(name)[0]
-        self._deadline_s = deadline_s
+        self._deadline_s, self._is_strict = deadline_s, is_strict
         self._cancel, self._on_answer = cancel, on_answer
         self._watch: Watch | None = None
         self._ends, self._ends_at_s = ExitStack(), 0.0
@@ -62,6 +64,8 @@ class Changes:
             self.close()
             watch = self._client.watch(self._bare, deadline_s=self._deadline_s)
             self._ends.enter_context(watch)
+            if not self._is_strict:
+                relax_deadline(watch)
             self._ends.enter_context(self._cancel.waking(watch.close))
             self._watch, self._ends_at_s = watch, time.monotonic() + LOOK_S
             self._on_answer()

@@ -26,7 +26,7 @@ from tracker_raft.client.transport.outages import NO_ANSWER, RETRY_S, Outage, re
 from tracker_raft.client.transport.requester import Requester
 from tracker_raft.client.transport.rotation import Choice
 from tracker_raft.client.trust.renewing import CertificateRenewal
-from tracker_raft.config import Address, ClientConfig, DefaultSeconds
+from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.changes import (
@@ -131,9 +131,8 @@ class Watch(AsyncClosing):
         self.idle_s = math.inf if idle_s is None else idle_s
         """The time without a change after which the iteration ends."""
         self._deadline_s = deadline_s
-        self._is_strict = not lasts and not isinstance(deadline_s, DefaultSeconds)
-        """Whether the deadline is the caller's, so that it counts from the last reply. Otherwise it
-        counts from the first failure."""
+        self._is_strict = not lasts
+        """Whether the deadline counts from the last reply, and not from the first failure."""
         self._clock = clock
         self._active_s = clock()
         """The time of the last change or failure."""
@@ -302,6 +301,12 @@ class Watch(AsyncClosing):
     def __repr__(self) -> str:
         index, position = self.place
         return f"<Watch {self.prefix!r} from {index}.{position} closed={self._closed.is_set()}>"
+
+
+def relax_deadline(watch: Watch) -> None:
+    """Let the deadline of ``watch`` count from the first failure, so that it shortens no poll. This
+    is for a caller that only reports an outage, and goes on."""
+    watch._is_strict = False
 
 
 class Subject:

@@ -13,7 +13,7 @@ from waiting import wait_until
 
 import peer
 from tracker_raft import AsyncTrackerClient, TrackerClient, Unavailable
-from tracker_raft.client.calls.watch import LONG_POLLS_MAX
+from tracker_raft.client.calls.watch import LONG_POLLS_MAX, Watch
 from tracker_raft.support.awaiting import LANE_CALLS_MAX
 from tracker_raft.testing import kill
 
@@ -153,6 +153,36 @@ def test_calls_take_paths_and_references_as_people_type_them(publisher, tmp_path
     assert "hashes" not in repr(manifest)
     with peer.open("m") as listing:
         assert listing.read() == b'[{"path": "weights", "size": 3}]'
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(("deadline_s", "longest_s"), [(None, 30), (20, 10)])
+def test_a_quiet_follower_polls_as_long_as_its_callers_deadline_allows(
+    publisher, tmp_path, monkeypatch, deadline_s, longest_s
+):
+    def wait_at(watch, tracker, wait_s):
+        waits.append(wait_s)
+        return genuine(watch, tracker, wait_s)
+
+    def quiet_for_long(watch, most_s):
+        watch._active_s -= 3600
+        poll(watch, most_s)
+
+    waits, genuine, poll = [], Watch._wait_at, Watch._poll
+    monkeypatch.setattr(Watch, "_wait_at", wait_at)
+    monkeypatch.setattr(Watch, "_poll", quiet_for_long)
+    publisher.share("one")
+    with (
+        ThreadPoolExecutor() as pool,
+        peer.follow("m", tmp_path / "d", deadline_s=deadline_s) as versions,
+    ):
+        next(versions)
+        for text in ("two", "three"):  # the first poll finds the tracker
+            following = pool.submit(next, versions)
+            wait_until(lambda text=text: text == "two" or waits, "a quiet poll")
+            publisher.share(text)
+            assert (following.result().path / "weights").read_text() == text
+    assert longest_s / 2 < max(waits) <= longest_s
 
 
 def test_a_program_can_build_the_iterator_from_its_own_generator():
