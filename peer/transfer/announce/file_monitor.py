@@ -35,7 +35,7 @@ SUSPECTS_MAX = 16
 FILES_MAX = 10_000
 """The most unwatched files that one pass checks, and the most reported ones. The next pass
 continues with the following files."""
-IDLE_FILES_PER_S = 250
+IDLE_FILES_PER_S = 100
 """Contents count as small while checking all of them stays below this rate. Watched files are
 checked in turn at the same rate."""
 
