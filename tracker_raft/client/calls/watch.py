@@ -27,7 +27,7 @@ from tracker_raft.client.transport.requester import Requester
 from tracker_raft.client.transport.rotation import Choice
 from tracker_raft.client.trust.renewing import CertificateRenewal
 from tracker_raft.config import Address, ClientConfig
-from tracker_raft.errors import LocalError, P2PError
+from tracker_raft.errors import LocalError, NoTracker, P2PError
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.changes import (
     REMOVED,
@@ -58,7 +58,7 @@ EARLY_S: Final = 0.01
 """A tracker may end a poll this much too early, because it rounds the time."""
 
 LONG_POLLS_MAX: Final = 32
-"""The most watches of one client that wait on a connection of their own."""
+"""The most watches of one client that wait in a long poll."""
 POLL_S, POLLS_PER_S = 0.25, 100
 """The shortest pause between two requests of any further watch, and the rate of all of them."""
 
@@ -266,8 +266,10 @@ class Watch(AsyncClosing):
         except P2PError as error:
             self._requester.pause(0.0)  # raises if the wait was closed or interrupted
             self._active_s = self._clock()
-            if isinstance(error, NO_ANSWER):
+            if isinstance(error, NoTracker):
                 self._requester.rotation.failed(Choice(tracker), self._active_s)
+            elif isinstance(error, NO_ANSWER):
+                self._requester.rotation.declined(Choice(tracker), self._active_s)
             return None
 
     def _take(self, reply: Reply) -> None:
