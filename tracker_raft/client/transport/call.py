@@ -15,7 +15,7 @@ from typing import Any
 
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.request_session import RequestSession
-from tracker_raft.client.transport.traffic import Traffic, traffic_of
+from tracker_raft.client.transport.traffic import Traffic, is_routine, traffic_of
 from tracker_raft.config import Address
 from tracker_raft.errors import (
     Forbidden,
@@ -100,7 +100,7 @@ class Call:
     def __post_init__(self) -> None:
         self.had_s = self.deadline.left_s()
         self.traffic = traffic_of(self.operation, may_wait=self.silence_s is not None)
-        self.is_background = self.is_background or self.traffic is Traffic.STEADY
+        self.is_background = self.is_background or is_routine(self.operation)
 
     @property
     def request(self) -> str:

@@ -225,7 +225,10 @@ class TrackerConnection:
                     break
                 if one.traffic is Traffic.BULKY:
                     return True
-            return any(one.traffic is Traffic.BULKY for one in self._left.values())
+            return bool(self._left) and any(
+                one.traffic is Traffic.BULKY and one.vigil.sent_s <= before_s
+                for one in self._left.values()
+            )
 
     def nudge(self) -> None:
         """Let the reader look at :attr:`tend` again."""

@@ -278,7 +278,8 @@ class Requester:
             session.answered(call.seq)
 
     def _carry(self, call: Call) -> Reply:
-        places, call.is_background = self._places, are_reported()
+        call.is_background |= are_reported()
+        places = self._places
         if not interruption.acquire(places, call.deadline):
             interruption.require_uninterrupted()
             raise Busy(

@@ -20,6 +20,10 @@ BULKY_BYTES: Final = 16 * 1024
 
 _LEASES: Final = frozenset({"report_agent", "renew", "renew_stage"})
 _STEADY: Final = frozenset({"assignments", "invitations"})
+_OF_AGENTS: Final = _STEADY | {
+    *("register_agent", "held_copies", "report_copies", "report_failures"),
+    *("turn", "report_switch", "report_running"),
+}
 _SMALL_READS: Final = frozenset({"lookup", "peers", "next_versions", "check_push", "quota"})
 _BULKY: Final = frozenset(
     {"watch", "assignments", "log", "stats", "snapshot_part"}
@@ -48,6 +52,11 @@ class Traffic(Enum):
     @property
     def is_small(self) -> bool:
         return self is Traffic.SMALL or self is Traffic.LEASE
+
+
+def is_routine(operation: Operation) -> bool:
+    """Return whether only the background loops of hosts send ``operation``."""
+    return operation.op in _OF_AGENTS
 
 
 def traffic_of(operation: Operation, *, may_wait: bool) -> Traffic:

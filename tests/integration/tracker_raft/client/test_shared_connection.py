@@ -12,7 +12,7 @@ from fake_tracker import FakeTracker
 from quick_client import CONTENT, PATIENT, client, publish
 from waiting import LIMIT_S, wait_until
 
-from tracker_raft.client.transport import connection, connections, stream
+from tracker_raft.client.transport import connection, connections, interruption, stream
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import LocalError
 from tracker_raft.protocol import commands, wire
@@ -113,6 +113,20 @@ def test_a_keyboard_interrupt_in_the_reader_ends_only_its_call(start, monkeypatc
             line, request = one.next()
         line.answer(request, NONE)
         assert poll.result(LIMIT_S) == () and one.connections == dials
+
+
+def test_calls_that_need_a_connection_share_one_dial(start, monkeypatch):
+    def dial(*arguments):
+        dials.append(arguments)
+        wait_until(lambda: len(sleepers) == 3, "the other calls wait for this dial")
+        return genuine(*arguments)
+
+    genuine, sleep, dials, sleepers = connections.dial, interruption.sleep, [], []
+    monkeypatch.setattr(connections, "dial", dial)
+    monkeypatch.setattr(interruption, "sleep", lambda *given: (sleepers.append(1), sleep(*given)))
+    with FakeTracker() as one, client(one) as tracker:
+        calls = [start(tracker.peers, CONTENT) for _ in range(4)]
+        assert all(call.result(LIMIT_S).total for call in calls) and len(dials) == 1
 
 
 def test_abandoned_polls_do_not_fill_the_limit_of_a_connection(start, monkeypatch):

@@ -40,6 +40,11 @@ def test_the_ping_of_another_request_does_not_shorten_the_wait():
     assert Vigil(10.0, 1.0).dead_at_s(heard_s=2.0, pinged_s=9.0) == 12
 
 
+def test_an_agent_s_own_operations_are_background_calls_wherever_it_makes_them():
+    assert Call(commands.BY_NAME["held_copies"]("a"), Deadline(5)).is_background
+    assert not Call(commands.Lookup("a"), Deadline(5)).is_background
+
+
 def test_the_pause_grows_with_the_outage_and_ends_with_it():
     pacing, pauses = Pacing(random.Random(1)), []
     for now_s in range(100):
