@@ -38,6 +38,7 @@ from tracker_raft.machine.placement.agents.rendezvous import (
 )
 from tracker_raft.machine.placement.agents.table import AgentTable
 from tracker_raft.machine.placement.copies.demands import Demand
+from tracker_raft.machine.placement.copies.replies import PEERS_SHOWN
 from tracker_raft.machine.placement.copies.table import CopyTable
 from tracker_raft.machine.placement.rollouts.cluster import Rollouts
 from tracker_raft.machine.placement.rollouts.limits import Limit
@@ -113,11 +114,12 @@ class PlacementTable(TimedPart):
         self._show = show
         self._agents = AgentTable(limits, digest)
         self._agents.is_revoked = is_revoked
-        sources = registry, swarm, namespaces, self._agents
+        self._chosen = ChosenAgents(self._who_may_have)
+        sources = registry, swarm, namespaces, self._agents, self._chosen
         self.copies = CopyTable(
             digest, features, *sources, self._placed, self._placed_on, self._reassign
         )
-        self._chosen = ChosenAgents(self._who_may_have)
+        self.copies.demands.on_placed = self._choice_changed
         members = Members(
             digest, self._agents, self._chosen, self.copies.demands, namespaces, self._ons
         )
@@ -192,9 +194,9 @@ class PlacementTable(TimedPart):
 
     def drain(self, wanted: Drain, now_ms: int) -> dict[str, Any]:
         """Start or undo the drain of a host. Raises :class:`NotFound` or :class:`LimitReached`."""
-        reply = self.copies.drain(wanted, now_ms)
-        self.rollouts.current.hosts_retired()
-        return reply
+        peers = self.copies.drain(wanted, now_ms)
+        self.rollouts.current.host_drained(wanted.host, peers)
+        return {"agents": peers[:PEERS_SHOWN]}
 
     def _forgotten(self, peer: str) -> None:
         self.copies.spares.forget(peer)
@@ -259,6 +261,7 @@ class PlacementTable(TimedPart):
             self.copies.rights_changed(now_ms)
         self.copies.end_entry(now_ms)
         self.rollouts.table.settle()
+        self.rollouts.current.end_entry()
 
     def _placed(self, name: str) -> list[str]:
         return [reference for reference, _ in self._by_name.get(name, ())]
@@ -268,15 +271,26 @@ class PlacementTable(TimedPart):
         placed = [*self._chosen.placed_on(peer), *self.copies.demands.placed_on(peer)]
         return sorted({name for name, _ in placed})
 
-    def _wake(self, peer: str) -> None:
-        self._chosen.affected[peer] = None
+    def _wake(self, peers: Iterable[str]) -> None:
+        self._chosen.affected.update(dict.fromkeys(peers))
 
     def _wake_placed(self, reference: str) -> None:
         self._moved.update(((reference, on), None) for on in self._ons(reference))
 
     def _reassign(self, peer: str) -> None:
-        self._wake(peer)
-        self.rollouts.table.agent_changed(peer)
+        self._chosen.affected[peer] = None
+        if not self._features.bounded_entries:
+            self.rollouts.table.agent_changed(peer)
+
+    def _choice_changed(
+        self, reference: str, changed: Collection[str], staying: Collection[str]
+    ) -> None:
+        if self._features.bounded_entries:
+            self._wake([*changed, *staying])
+            self.rollouts.current.choice_changed(reference, changed)
+        else:
+            for peer in (*changed, *staying):
+                self._reassign(peer)
 
     def _ons(self, reference: str) -> list[str]:
         """The selectors of the placements of a reference, in no order."""
@@ -309,18 +323,17 @@ class PlacementTable(TimedPart):
         owner = "" if actor is None else actor.key
         row = PlacementRow(*key, wanted.copies, ends_ms, owner)
         before = self.copies.demands.all.get(key)
-        peers, marks = ([], {}) if before is None else ([*before.chosen], {**before.marks})
+        marks = {} if before is None else {**before.marks}
         if present is not None and isinstance(wanted, Preheat):
-            self._end(key)
+            self._end(key, keeps_demand=bool(wanted.copies))
         elif present is not None:
-            self._drop(key)
+            self._drop(key, keeps_demand=bool(wanted.copies))
         self.rollouts.members.set_preheat(key, is_preheat=isinstance(wanted, Preheat))
         self._put(row)
         self.rollouts.soaks.put(key, wanted.soak_ms)
         if wanted.is_paced:
             self.rollouts.limits.put(Limit(*key, wanted.at_once, wanted.at_once_percent))
         if (demand := self.copies.demands.all.get(key)) is not None:
-            self.copies.demands.choose(demand, peers)
             if before is not None and before.content == demand.content:
                 for peer, mark in marks.items():
                     self.copies.demands.mark(demand, peer, mark)
@@ -391,6 +404,7 @@ class PlacementTable(TimedPart):
         key = row.name, row.on
         self._rows[key] = row
         self._by_name.setdefault(split_reference(row.name)[0], {})[key] = None
+        self.rollouts.members.placements_changed(row.name)
         if row.ends_ms:
             self._note_ends()
         if row.copies and self._features.counted_copies:
@@ -400,23 +414,26 @@ class PlacementTable(TimedPart):
         self._digest.add("placement", *row)
         self.rollouts.table.placements_changed(row.name)
 
-    def _end(self, key: PlacementKey) -> None:
+    def _end(self, key: PlacementKey, *, keeps_demand: bool = False) -> None:
         """Drop a placement whose hosts leave the rollout."""
         limit, soak_ms = self.rollouts.limits.get(key), self.rollouts.soaks.of(key[0])
-        self._drop(key)
+        self._drop(key, keeps_demand=keeps_demand)
         self.rollouts.placement_ended(limit)
         self.rollouts.soaks.pass_on(key[0], soak_ms)
 
-    def _drop(self, key: PlacementKey) -> None:
+    def _drop(self, key: PlacementKey, *, keeps_demand: bool) -> None:
+        """Remove a placement. Its demand stays if the one that replaces it takes its agents."""
         row = self._rows.pop(key)
         name = split_reference(row.name)[0]
         del self._by_name[name][key]
         if not self._by_name[name]:
             del self._by_name[name]
+        self.rollouts.members.placements_changed(row.name)
         if row.ends_ms:
             self._note_ends()
         self._chosen.unplace(key)
-        self.copies.demands.drop(key)
+        if not keeps_demand:
+            self.copies.demands.drop(key)
         self.rollouts.limits.drop(key)
         self.rollouts.soaks.put(key, None)
         self.rollouts.members.set_preheat(key, is_preheat=False)

@@ -103,6 +103,12 @@ class Digest:
         if len(self._waiting) >= WAITING_MAX:
             self._settle()
 
+    def remove_each(self, items: Sequence[Item]) -> None:
+        """Remove many items of one kind, hashed at once."""
+        if self.watchers:  # they are notified in order
+            self._settle()
+        self.remove_many(self._hashes(items), items)
+
     def _settle(self) -> None:
         waiting, self._waiting = self._waiting, []
         hashes = self._hashes([item for _, item in waiting])

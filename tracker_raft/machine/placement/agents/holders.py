@@ -9,7 +9,9 @@ Rules
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections import Counter
+from collections.abc import Iterable, Iterator, Set
+from itertools import filterfalse
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
@@ -28,6 +30,7 @@ HELD_PER_AGENT_MAX: Final = 20_000
 agent was chosen for count."""
 _LAST: Final = b"\xff" * 33
 """A value that sorts after every content id."""
+_NOBODY: Final[dict[str, None]] = {}
 
 
 class Holder(NamedTuple):
@@ -56,6 +59,10 @@ class HolderTable:
         self._copies: SortedList[tuple[str, bytes]] = SortedList()
         self._of: dict[bytes, dict[str, None]] = {}
         """The peer ids of the agents that hold each content."""
+        self._counts: Counter[str] = Counter()
+        self._ready: dict[bytes, set[str]] = {}
+        self.mark_changes = 0
+        """Counts the changes of ready marks, for caches."""
 
     def get(self, peer: str) -> Holder | None:
         holder: Holder | None = self._holders.get(peer)
@@ -67,9 +74,22 @@ class HolderTable:
             raise NotFound(f"agent {peer!r} is not registered here")
         return holder
 
-    def of(self, content: bytes) -> Collection[str]:
-        """The holders of a content, in no order."""
-        return self._of.get(content, ())
+    def of(self, content: bytes) -> Set[str]:
+        """The holders of a content."""
+        return self._of.get(content, _NOBODY).keys()
+
+    def unregistered(self, peers: Iterable[str]) -> set[str]:
+        """Return those of ``peers`` that are no holders."""
+        return {*filterfalse(self._holders.__contains__, peers)}
+
+    def rooms(self, peers: Iterable[str]) -> dict[str, int]:
+        """Return the room of those of ``peers`` that have reported it."""
+        found = filter(None, map(self._holders.get, peers))
+        return {one.peer: one.room_bytes for one in found if one.has_reported}
+
+    def ready_for(self, mark: bytes) -> Set[str]:
+        """The holders that report a ready mark."""
+        return self._ready.get(mark, frozenset())
 
     def contents(self, peer: str, after: bytes = b"") -> Iterator[bytes]:
         """Yield the content ids after ``after`` that the agent ``peer`` holds, in order."""
@@ -77,13 +97,26 @@ class HolderTable:
             yield content
 
     def is_full(self, peer: str) -> bool:
-        own = self._copies.bisect_left((peer, _LAST)) - self._copies.bisect_left((peer, b""))
-        return own >= HELD_PER_AGENT_MAX or len(self._copies) >= HELD_MAX
+        return self._counts[peer] >= HELD_PER_AGENT_MAX or len(self._copies) >= HELD_MAX
 
     def put(self, holder: Holder) -> None:
-        self.drop(holder.peer)
+        if (before := self.get(holder.peer)) is not None:
+            self._digest.remove("holder", *before)
         self._holders[holder.peer] = holder
         self._digest.add("holder", *holder)
+        self._mark(holder.peer, b"" if before is None else before.ready, holder.ready)
+
+    def _mark(self, peer: str, before: bytes, after: bytes) -> None:
+        if before == after:
+            return
+        self.mark_changes += 1
+        old, new = marks_in(before), marks_in(after)
+        for mark in old - new:
+            self._ready[mark].remove(peer)
+            if not self._ready[mark]:
+                del self._ready[mark]
+        for mark in new - old:
+            self._ready.setdefault(mark, set()).add(peer)
 
     def revise(self, holder: Holder, now_ms: int) -> int:
         """Store ``holder`` with its next revision, and return that revision."""
@@ -95,11 +128,13 @@ class HolderTable:
         """Remove the registration of the agent ``peer``, but keep the rows of its copies."""
         if (holder := self._holders.pop(peer, None)) is not None:
             self._digest.remove("holder", *holder)
+            self._mark(peer, holder.ready, b"")
 
     def add(self, peer: str, content: bytes) -> None:
         if peer not in self.of(content):
             self._of.setdefault(content, {})[peer] = None
             self._copies.add((peer, content))
+            self._counts[peer] += 1
             self._digest.add("copy", peer, content)
 
     def remove(self, peer: str, content: bytes) -> None:
@@ -108,6 +143,9 @@ class HolderTable:
             if not self._of[content]:
                 del self._of[content]
             self._copies.remove((peer, content))
+            self._counts[peer] -= 1
+            if not self._counts[peer]:
+                del self._counts[peer]
             self._digest.remove("copy", peer, content)
 
     # -- snapshot ---------------------------------------------------------------------------------
@@ -139,6 +177,11 @@ class HolderTable:
             if peer not in self._holders:
                 raise ValueError("a copy without a holder")
             self.add(peer, content)
+
+
+def marks_in(ready: bytes) -> set[bytes]:
+    """Return the ready marks that an agent has reported as one string."""
+    return {ready[at : at + READY_MARK_BYTES] for at in range(0, len(ready), READY_MARK_BYTES)}
 
 
 def _check_holder(

@@ -19,7 +19,7 @@ others are demands (:mod:`~machine.placement.copies`), which use the same weight
 from __future__ import annotations
 
 from bisect import bisect_left, insort
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Set
 from dataclasses import field
 from hashlib import blake2b
 from heapq import nlargest
@@ -48,6 +48,12 @@ def number_of(text: str) -> int:
 
 def weight_of(agent_number: int, name_number: int) -> int:
     return agent_number * name_number & _MASK
+
+
+def by_weight(agents: Mapping[str, int], name_number: int) -> list[str]:
+    """Return the peer ids in ``agents``, which has their hashes, by falling weight."""
+    weights = {peer: one * name_number & _MASK for peer, one in agents.items()}
+    return sorted(weights, key=weights.__getitem__, reverse=True)
 
 
 @dataclass(slots=True, eq=False)
@@ -142,6 +148,8 @@ class ChosenAgents:
         self._groups: dict[str, _Group] = {}
         self._labels: dict[str, Mapping[str, str]] = {}
         """The labels of each live agent, by peer id."""
+        self.numbers: dict[str, int] = {}
+        """The rendezvous hash of each live agent. Other classes only read it."""
         self._stale: dict[PlacementKey, None] = {}
         """Placements that lost an agent and may get another one."""
 
@@ -167,8 +175,10 @@ class ChosenAgents:
         group = self._groups.get(on)
         if group is None:
             group = self._groups[on] = _Group(parse_labels(on))
-            matching = (peer for peer, labels in self._labels.items() if _match(group, labels))
-            group.agents = {peer: number_of(peer) for peer in matching}
+            group.agents = {**self.numbers}
+            for label, value in group.selector.items():
+                agents, labels = group.agents.items(), self._labels
+                group.agents = {peer: n for peer, n in agents if labels[peer].get(label) == value}
         return group
 
     def unplace(self, key: PlacementKey) -> None:
@@ -189,7 +199,7 @@ class ChosenAgents:
         self.leave(peer)
         self._labels[peer] = labels
         self.affected[peer] = None
-        number = number_of(peer)
+        self.numbers[peer] = number = number_of(peer)
         for group in self._groups.values():
             if not _match(group, labels):
                 continue
@@ -207,6 +217,7 @@ class ChosenAgents:
         """Remove an agent that is gone from all placements."""
         if self._labels.pop(peer, None) is None:
             return
+        del self.numbers[peer]
         self.affected[peer] = None
         for group in self._groups.values():
             number = group.agents.pop(peer, None)
@@ -264,16 +275,21 @@ class ChosenAgents:
     def count_possible(self, key: PlacementKey) -> int:
         """Return how many agents match a placement and may have its name, whatever its number of
         copies."""
-        return len(self._eligible(self._groups[key[1]], self._limits(key[0])))
+        return len(self.possible(key))
 
-    def of(self, key: PlacementKey) -> Collection[str]:
-        """The agents of a placement, in no order."""
+    def possible(self, key: PlacementKey) -> Mapping[str, int]:
+        """Return the rendezvous hash of each agent that matches a placement and may have its
+        name."""
+        return self._eligible(self._groups[key[1]], self._limits(key[0]))
+
+    def of(self, key: PlacementKey) -> Set[str]:
+        """The agents of a placement."""
         if key in self._stale:
             self._choose(key)
         group = self._groups[key[1]]
         if key in group.some:
-            return [peer for _, peer in group.some[key].chosen]
-        return self._eligible(group, self._limits(key[0]))
+            return dict.fromkeys(peer for _, peer in group.some[key].chosen).keys()
+        return self.possible(key).keys()
 
     def placed_on(self, peer: str) -> Iterator[PlacementKey]:
         """The placements that an agent has, in no order."""

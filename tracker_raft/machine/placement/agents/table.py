@@ -13,7 +13,7 @@ Rules
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Set
 from functools import cached_property
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
@@ -181,6 +181,13 @@ class AgentTable:
         self._gone: SortedList[tuple[int, str]] = SortedList()
         """(time at which it is forgotten, peer) for each agent whose lease has ended."""
         self._drains: SortedSet[str] = SortedSet()
+        self.live_peers: set[str] = set()
+        """Other classes only read this and the following indexes."""
+        self.gone_peers: set[str] = set()
+        self.zone_of: dict[str, str] = {}
+        self.host_of: dict[str, str] = {}
+        self.reporting: dict[tuple[bytes, str], set[str]] = {}
+        """The agents whose last report has a content in a :class:`FetchState`."""
 
     def __len__(self) -> int:
         return len(self._agents)
@@ -191,8 +198,10 @@ class AgentTable:
         """Store an agent's report, and start its lease anew. Raises :class:`LimitReached`."""
         if said.peer not in self._agents:
             self._make_room(said.peer, actor)
-        packed = About.of(said, actor).packed()
+        packed, before = About.of(said, actor).packed(), self.get(said.peer)
         agent = AgentRow(said.peer, said.lease_ms, now_ms + said.lease_ms, False, packed)
+        if before is not None and before.about[:2] == (said.host, said.labels):
+            agent.__dict__.update(labels=before.labels)
         self._put(agent)
         return agent
 
@@ -235,7 +244,7 @@ class AgentTable:
     def drain(self, host: str, *, undo: bool) -> list[AgentRow]:
         """Start or undo the drain of ``host``, a host name or peer id, and return its agents.
         Raises :class:`NotFound` or :class:`LimitReached`."""
-        meant = [one for one in self.after("") if host in (one.peer, one.about.host)]
+        meant = [self._agents[peer] for peer in sorted(self.named({host}))]
         if undo:
             if host not in self._drains:
                 others = ", ".join(self._drains.islice(0, 3)) or "none"
@@ -280,6 +289,18 @@ class AgentTable:
             _tally(self._per_key, actor.key, change)
         if not agent.gone:
             _tally(self._per_zone, agent.zone, change)
+        peers = self.gone_peers if agent.gone else self.live_peers
+        if change > 0:
+            peers.add(agent.peer)
+            self.zone_of[agent.peer], self.host_of[agent.peer] = agent.zone, agent.about.host
+        else:
+            peers.remove(agent.peer)
+            del self.zone_of[agent.peer], self.host_of[agent.peer]
+        for said in agent.about.reports:
+            peers = self.reporting.setdefault(said[:2], set())
+            (peers.add if change > 0 else peers.discard)(agent.peer)
+            if not peers:
+                del self.reporting[said[:2]]
 
     # -- reads ------------------------------------------------------------------------------------
 
@@ -299,6 +320,13 @@ class AgentTable:
     def rows(self) -> Iterator[AgentRow]:
         """Iterate over all agents, sorted by peer id."""
         return map(self._agents.__getitem__, self._agents)
+
+    def named(self, names: Set[str]) -> set[str]:
+        """Return the agents whose peer id or host name is among ``names``."""
+        return {peer for peer, host in self.host_of.items() if host in names or peer in names}
+
+    def draining(self) -> set[str]:
+        return self.named({*self._drains}) if self._drains else set()
 
     def is_draining(self, agent: AgentRow) -> bool:
         return self.is_drained(agent.peer, agent.about.host)

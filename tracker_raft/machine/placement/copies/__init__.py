@@ -32,6 +32,7 @@ Modules, in reading order
 * :mod:`.rules` decides when demands are repaired.
 * :mod:`.passes` spreads many repairs over several entries.
 * :mod:`.choice` chooses the agents of one demand.
+* :mod:`.many` does that for a placement with many copies.
 * :mod:`.eligibility` tells whether an agent may have a copy, has one, or has room for one.
 * :mod:`.spread` ranks the candidates over zones and hosts.
 * :mod:`.conditions` records which agents are away, and what they fail to fetch.
@@ -40,6 +41,7 @@ Modules, in reading order
 * :mod:`.servers` lists what this package asks the rollouts.
 * :mod:`.eviction` decides whether an agent may evict a copy.
 * :mod:`.checks` has the holders hash their copies again for a push.
+* :mod:`.offers` extends such a check to many other holders, in slices.
 * :mod:`.hosts_for` checks before a push that enough hosts can take the version.
 * :mod:`.replies` and :mod:`.fetching` build the replies that show copies and their progress.
 """

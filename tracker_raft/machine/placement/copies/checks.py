@@ -11,9 +11,11 @@ copies unread. The push does not wait for them, and they repair from the chosen 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from itertools import takewhile
 
+from tracker_raft.machine.placement.agents.table import AgentTable
+from tracker_raft.machine.placement.copies import offers
 from tracker_raft.machine.placement.copies.conditions import check_peer_and_number
 from tracker_raft.machine.placement.copies.demands import KEPT, Demand, DemandTable
 from tracker_raft.machine.snapshot import row_checks
@@ -23,26 +25,59 @@ from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.protocol.copies import ReportCopies
 from tracker_raft.protocol.fields import split_reference
 from tracker_raft.protocol.inherited import inherited_runs
+from tracker_raft.versions import Features
 
 
 class Checks:
-    def __init__(self, digest: Digest, demands: DemandTable, wake: Callable[[str], None]) -> None:
+    """``is_placed_on`` says whether a placement of a name selects an agent."""
+
+    def __init__(
+        self,
+        digest: Digest,
+        features: Features,
+        agents: AgentTable,
+        demands: DemandTable,
+        is_placed_on: Callable[[str, str], bool],
+        wake: Callable[[str], None],
+    ) -> None:
         self._open = KeyedRows[int]("checks", digest)
         self._passed = KeyedRows[int]("checks_passed", digest)
         self._others = KeyedRows[int]("checks_of_others", digest)
         self._able = KeyedRows[int]("checkers", digest)
         self._inherited = KeyedRows[str]("inherited", digest)
+        self._offers = offers.Offers(digest, agents, self._concerns)
+        self._features, self._is_placed_on = features, is_placed_on
         self._demands, self._wake = demands, wake
 
-    def open(self, demand: Demand, number: int, inherited: str, others: Iterable[str]) -> None:
+    def open(self, demand: Demand, number: int, inherited: str, holders: Collection[str]) -> None:
         if self.number(demand.name) and self._inherited.get(demand.name) != inherited:
             inherited = ""  # two pushes share this check, and have supplied different files
         self._close(demand.name)
         self._open.put((demand.name,), number)
         self._inherited.put((demand.name,), inherited or None)
-        for peer in sorted(filter(self.is_able, others)):
+        if self._features.bounded_entries and len(holders) > offers.SLICE_HOLDERS:
+            self._offers.begin(demand.name, number)
+            for peer in holders:
+                self._wake(peer)
+            return
+        for peer in sorted(one for one in holders if self._concerns(demand.name, one)):
             self._others.put((peer, demand.name), number)
             self._wake(peer)
+
+    def _concerns(self, versioned: str, peer: str) -> bool:
+        """Whether an agent can check a version, and would otherwise switch to its copy unread."""
+        demand = self._demands.all.get((versioned, KEPT))
+        if demand is None or not self._demands.counts(peer, demand.content):
+            return False
+        return self.is_able(peer) and self._is_placed_on(versioned.partition("@")[0], peer)
+
+    @property
+    def due_ms(self) -> int | None:
+        return 0 if self._offers else None
+
+    def end_entry(self) -> None:
+        for peer, versioned, number in self._offers.next_slice() if self._offers else ():
+            self._others.put((peer, versioned), number)
 
     def settle(self, versioned: str) -> None:
         """End the check of a version if its chosen agents have passed, or if it is no longer kept.
@@ -60,7 +95,7 @@ class Checks:
             self._inherited.put((versioned,), None)
 
     def open_ones(self) -> list[str]:
-        return [versioned for (versioned,), _ in self._open.after(None)]
+        return [versioned for (versioned,), _ in self._open.after(None)] if self._open else []
 
     def report(self, said: ReportCopies) -> None:
         """Record the checks that an agent has passed."""
@@ -80,11 +115,15 @@ class Checks:
             demand = self._demands.all.get((versioned, KEPT))
             if demand is None or (demand.content, number) in said.checked:
                 self._others.put((said.peer, versioned), None)
+                self._offers.end_for(said.peer, versioned)
                 self._wake(said.peer)
 
     def _asked_of(self, peer: str) -> list[tuple[str, int]]:
+        if not self._others and not self._offers:
+            return []
         rows = takewhile(lambda row: row[0] == peer, (r for _, r in self._others.after((peer,))))
-        return [(versioned, number) for _, versioned, number in rows]
+        stored = {versioned: number for _, versioned, number in rows}
+        return sorted((stored | dict(self._offers.ahead(peer))).items())
 
     def set_able(self, peer: str, *, is_able: bool) -> None:
         self._able.put((peer,), 1 if is_able else None)
@@ -100,7 +139,7 @@ class Checks:
 
     def number_for(self, peer: str, versioned: str) -> int:
         """Return the number under which an agent is to check a version, or 0."""
-        return self.number(versioned) or self._others.get(peer, versioned) or 0
+        return self.number(versioned) or dict(self._asked_of(peer)).get(versioned, 0)
 
     def owes(self, demand: Demand, peer: str) -> bool:
         is_asked = demand.is_kept and bool(self.number(demand.name)) and self.is_able(peer)
@@ -129,14 +168,15 @@ class Checks:
 
     def tables(self) -> tuple[Table, ...]:
         """Describe the snapshot tables ``checks`` (NAME@vN, number), ``checks_passed`` (NAME@vN,
-        peer, 1), ``checks_of_others`` (peer, NAME@vN, number), ``checkers`` (peer, 1) and
-        ``inherited`` (NAME@vN, runs)."""
+        peer, 1), ``checks_of_others`` (peer, NAME@vN, number), ``checkers`` (peer, 1),
+        ``inherited`` (NAME@vN, runs), and those of the offers."""
         return (
             self._open.table(_check_open),
             self._passed.table(_check_passed),
             self._others.table(lambda peer, name, number: _check_passed(name, peer, number)),
             self._able.table(check_peer_and_number),
             self._inherited.table(_check_inherited),
+            *self._offers.tables(),
         )
 
 

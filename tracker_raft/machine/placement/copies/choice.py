@@ -22,11 +22,12 @@ fails, so neither may move it:
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final
 
-from tracker_raft.machine.placement.agents.rendezvous import weight_of
+from tracker_raft.machine.placement.agents.rendezvous import by_weight, weight_of
 from tracker_raft.machine.placement.agents.table import AgentRow
+from tracker_raft.machine.placement.copies import many
 from tracker_raft.machine.placement.copies.demands import Demand, Mark
 from tracker_raft.machine.placement.copies.eligibility import EXTRA_MAX, MayHave
 from tracker_raft.machine.placement.copies.passes import DEMAND_COST
@@ -49,9 +50,12 @@ class Choice:
         self._agents = state.agents
         self._demands = state.demands
         self._pressure = state.pressure
+        self.many = many.ManyCopies(state)
 
     def review(self, demand: Demand) -> int:
         """Repair a demand only if one of its copies has a reason to move."""
+        if self.many.takes(demand):
+            return self.repair(demand)
         zones = {one.zone for one in map(self._agents.live, demand.chosen) if one is not None}
         troubles = (self._pressure.is_over(one) or self.fails(demand, one) for one in demand.chosen)
         if self._is_spread(demand, zones) and not any(troubles):
@@ -60,6 +64,10 @@ class Choice:
 
     def repair(self, demand: Demand) -> int:
         """Choose the agents of a demand again. Return the cost, as a number of agents examined."""
+        if self.many.takes(demand):
+            work, has_dismissed = self.many.repair(demand)
+            self.has_dismissed |= has_dismissed
+            return work
         may_have, away = self._eligibility.of(demand), self._state.away
         work = DEMAND_COST + len(demand.chosen)
         present = self._eligibility.live(demand.chosen, may_have)
@@ -71,13 +79,12 @@ class Choice:
             return work
         pressed = [one.peer for one in present if self._is_pressed_by(demand, one.peer)]
         leaving = {one for one in pressed if demand.content not in self._pressure.placed(one)}
-        holders = (
-            one for one in self._state.holders.of(demand.content) if one not in demand.chosen
-        )
-        known = [*present, *self._eligibility.live(holders, may_have)]
-        candidates = [self._candidate(demand, one, is_leaving=one.peer in leaving) for one in known]
+        candidates = [self._candidate(demand, o, is_leaving=o.peer in leaving) for o in present]
+        holders, searched = self._other_holders(demand, may_have, candidates)
+        known = [*present, *holders]
+        candidates += (self._candidate(demand, one, is_leaving=False) for one in holders)
         best = _best(demand, self._contenders(demand, candidates))
-        work += len(known) + _PRESSED_COST * len(pressed)
+        work += searched + len(known) + _PRESSED_COST * len(pressed)
         if not self._is_enough(demand, best):
             best = _best(demand, [*candidates, *self._newcomers(demand, may_have, known)])
             work += len(self._agents)
@@ -102,6 +109,8 @@ class Choice:
     def remaining(self, demand: Demand, peers: list[str]) -> list[str]:
         """Return the agents that the next repair is expected to keep, when ``peers`` has too
         many."""
+        if self.many.takes(demand):
+            return self.many.remaining(demand, peers)
         holding = {
             peer
             for peer in peers
@@ -123,6 +132,23 @@ class Choice:
             holds = self._eligibility.holds(peer, demand.content)
             return not holds or state.checks.owes(demand, peer)
         return not (peer in demand.chosen and self._state.runs(demand, peer))
+
+    def _other_holders(
+        self, demand: Demand, may_have: MayHave, chosen: list[Candidate]
+    ) -> tuple[list[AgentRow], int]:
+        """Return the holders that compete with the chosen agents, and the cost of a search. Of many
+        holders only the best compete, and only while the chosen ones lack something."""
+        holders = self._state.holders.of(demand.content)
+        if len(holders) <= many.FEW_MAX or not self._state.features.bounded_entries:
+            return self._eligibility.live(holders - demand.chosen.keys(), may_have), 0
+        best = _best(demand, chosen)
+        if self._is_enough(demand, best) and all(one.holds for one in best):
+            return [], 0
+        numbers = self._state.matching.numbers
+        agents = self._by_preference(demand, {one: numbers[one] for one in holders})
+        serving = (one for one in agents if self._eligibility.holds(one.peer, demand.content))
+        found = self._search(demand, may_have, serving, demand.chosen, is_hopeful=False)
+        return self._eligibility.live((one.peer for one in found), may_have), len(holders)
 
     def _reports_failure(self, peer: str, content: bytes) -> bool:
         agent = self._agents.live(peer)
@@ -200,31 +226,48 @@ class Choice:
         is_hopeful = len(demand.chosen) < demand.copies + EXTRA_MAX
         if not is_hopeful and not self._state.swarm.is_seeded(demand.content):
             return []
+        agents = self._by_preference(demand, self._state.matching.numbers)
         seen = {one.peer for one in known}
+        return self._search(demand, may_have, agents, seen, is_hopeful=is_hopeful)
+
+    def _search(
+        self,
+        demand: Demand,
+        may_have: MayHave,
+        agents: Iterable[AgentRow],
+        seen: Collection[str],
+        *,
+        is_hopeful: bool,
+    ) -> list[Candidate]:
         able, others = list[Candidate](), list[Candidate]()
         hosts: dict[str, set[str]] = {}
-        for agent in self._by_preference(demand):
-            if len(hosts.get(agent.zone, ())) >= demand.copies:
+        full, zone_of = set[str](), self._agents.zone_of
+        for agent in agents:
+            if zone_of[agent.peer] in full or agent.peer in seen or not may_have(agent):
                 continue
-            if agent.gone or agent.peer in seen or not may_have(agent):
-                continue
+            has_enough = len(others) >= max(many.FEW_MAX, demand.copies) or not is_hopeful
+            if has_enough and self._state.features.bounded_entries:
+                holds = self._eligibility.holds(agent.peer, demand.content)
+                if agent.peer not in demand.chosen and not self._has_room(demand, agent, holds):
+                    continue
             one = self._candidate(demand, agent, is_leaving=False)
             if one.outlook is Outlook.ABLE and one.peer != demand.apart:
                 able.append(one)
                 hosts.setdefault(one.zone, set()).add(one.host)
-                if len(hosts) >= demand.copies:
+                if len(hosts[one.zone]) >= demand.copies:
+                    full.add(one.zone)
+                if len(hosts) >= demand.copies or len(full) == self._agents.zones:
                     break
             elif is_hopeful:
                 others.append(one)
         return [*able, *others]
 
-    def _by_preference(self, demand: Demand) -> list[AgentRow]:
-        """Return all agents by falling weight, but those that run a limited placement first."""
-        number = demand.number
-        agents = sorted(self._agents.rows(), key=lambda one: -weight_of(one.number, number))
+    def _by_preference(self, demand: Demand, numbers: Mapping[str, int]) -> Iterator[AgentRow]:
+        """Yield agents by falling weight, but those that run a limited placement first."""
+        peers = by_weight(numbers, demand.number)
         if self._state.is_limited(demand):
-            agents.sort(key=lambda one: not self._state.runs(demand, one.peer))
-        return agents
+            peers.sort(key=self._state.servers.running(demand.name).__contains__, reverse=True)
+        return filter(None, map(self._agents.get, peers))
 
     def _candidate(self, demand: Demand, agent: AgentRow, *, is_leaving: bool) -> Candidate:
         peer = agent.peer

@@ -12,7 +12,7 @@ from typing import Final
 from sortedcontainers import SortedList
 
 from tracker_raft.errors import LimitReached
-from tracker_raft.machine.placement.agents.table import ENDED_MAX, AgentRow
+from tracker_raft.machine.placement.agents.table import ENDED_MAX, AgentRow, AgentTable
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.keyed import KeyedRows
@@ -84,6 +84,8 @@ class Failures:
     def __init__(self, digest: Digest) -> None:
         self._rows = KeyedRows[str]("failures", digest)
         self._codes = KeyedRows[str]("failure_codes", digest)
+        self._listing: dict[bytes, set[str]] = {}
+        """The agents that list each content."""
 
     def report_of(self, agent: AgentRow, content: bytes) -> AgentReport | None:
         """Return an agent's status for one content. Its progress report overrides its list of
@@ -108,8 +110,21 @@ class Failures:
         named = {*agent.reports, *self._listed(agent.peer)}
         return sorted(content for content in named if self.has(agent, content))
 
+    def of_content(self, agents: AgentTable, content: bytes) -> set[str]:
+        """Return the live agents that fail to fetch a content."""
+        peers = {*agents.reporting.get((content, FetchState.FAILED), ())}
+        found = filter(None, map(agents.live, peers.union(self._listing.get(content, ()))))
+        return {one.peer for one in found if self.has(one, content)}
+
+    def _put(self, peer: str, content: bytes, message: str | None) -> None:
+        self._rows.put((peer, content), message)
+        peers = self._listing.setdefault(content, set())
+        (peers.discard if message is None else peers.add)(peer)
+        if not peers:
+            del self._listing[content]
+
     def _listed(self, peer: str) -> list[bytes]:
-        keys = (key for key, _ in self._rows.after((peer,)))
+        keys = (key for key, _ in self._rows.after((peer,))) if self._rows else ()
         return [content for _, content in takewhile(lambda key: key[0] == peer, keys)]
 
     def replace(self, peer: str, failures: Iterable[tuple[bytes, str]], codes: Codes = ()) -> None:
@@ -122,13 +137,13 @@ class Failures:
                 f"{peer!r} was not changed"
             )
         for content in {**dict.fromkeys(before), **after}:
-            self._rows.put((peer, content), after.get(content))
+            self._put(peer, content, after.get(content))
             self._codes.put((peer, content), coded.get(content) if content in after else None)
 
     def tables(self) -> tuple[Table, ...]:
         """Describe the snapshot tables ``failures`` (peer, content, message) and ``failure_codes``
         (peer, content, code)."""
-        return self._rows.table(_check_failure), self._codes.table(_check_code)
+        return self._rows.table(_check_failure, self._put), self._codes.table(_check_code)
 
 
 def check_peer_and_number(peer: str, number: int) -> None:

@@ -6,14 +6,15 @@ keeps their indexes exact. :mod:`.choice` decides who is chosen.
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Set
 from dataclasses import field
 from enum import IntEnum
 from operator import itemgetter
 from typing import Any, Final
 
-from sortedcontainers import SortedDict, SortedList, SortedSet
+from sortedcontainers import SortedDict, SortedSet
 
 from tracker_raft.errors import NotFound
 from tracker_raft.machine.names.registry import Registry
@@ -32,6 +33,11 @@ from tracker_raft.versions import Features
 KEPT: Final = "*"
 """The stand-in for a selector in the key of a kept version, (``NAME@vN``, ``KEPT``). It is not a
 valid selector."""
+
+
+OnPlaced = Callable[[str, Collection[str], Collection[str]], None]
+"""Receives a placed reference, the agents that were chosen for it or dismissed, and those that stay
+chosen for a changed demand. All of them have other assignments."""
 
 
 class Mark(IntEnum):
@@ -112,6 +118,7 @@ class DemandTable:
     ) -> None:
         self.on_gained: Callable[[Demand, str], None] = lambda demand, peer: None
         self.on_dismissed: Callable[[Demand, str], None] = lambda demand, peer: None
+        self.on_placed: OnPlaced = lambda reference, changed, staying: None
         self.all: SortedDict[PlacementKey, Demand] = SortedDict()
         self.unmet: SortedSet[PlacementKey] = SortedSet()
         self.missing: SortedSet[str] = SortedSet()
@@ -128,11 +135,12 @@ class DemandTable:
         self._registry = registry
         self._holders = holders
         self._wake = wake
-        self._choices: SortedList[tuple[str, str, str]] = SortedList()
-        """(name, selector, peer) for each agent that is chosen for a demand, sorted."""
+        self._staffed: SortedSet[PlacementKey] = SortedSet()
+        """The demands for which an agent is chosen."""
         self._by_peer: dict[str, dict[PlacementKey, None]] = {}
-        self._placed: dict[str, dict[PlacementKey, None]] = {}
-        """The placements that each agent is chosen for, by peer id."""
+        """The kept versions that each agent is chosen for, by peer id."""
+        self._placements: dict[PlacementKey, Demand] = {}
+        """The demands that are placements. They are few, and each may have thousands of agents."""
         self._lacking: dict[str, dict[PlacementKey, None]] = {}
         """The kept versions that each agent is chosen for but has no valid copy of, by peer id."""
         self._by_content: dict[bytes, dict[PlacementKey, None]] = {}
@@ -140,7 +148,7 @@ class DemandTable:
         """The keys of the demands for each name, without its version or tag."""
 
     def of_peer(self, peer: str) -> list[Demand]:
-        return self._found(self._by_peer.get(peer, ()))
+        return self._found([*self._by_peer.get(peer, ()), *self.placed_on(peer)])
 
     def of_content(self, content: bytes) -> list[Demand]:
         return self._found(self._by_content.get(content, ()))
@@ -153,7 +161,7 @@ class DemandTable:
 
     def placed_on(self, peer: str) -> Iterator[PlacementKey]:
         """The placements that an agent is chosen for, in no order."""
-        return iter(self._placed.get(peer, ()))
+        return (key for key, one in self._placements.items() if peer in one.chosen)
 
     def lacked_by(self, peer: str) -> Iterator[Demand]:
         """The kept versions that an agent is chosen for and does not hold, in no order."""
@@ -171,6 +179,11 @@ class DemandTable:
         """Return the agents whose copy counts, in no order."""
         return (peer for peer in self._holders.of(content) if self.counts(peer, content))
 
+    def counted_among(self, peers: Set[str], content: bytes) -> list[str]:
+        """Return those of ``peers`` whose copy counts, in no order."""
+        held, has_all = self._holders.of(content) & peers, self._swarm.has_all
+        return [o for o in held if has_all(o, content)] if self._features.served_copies else [*held]
+
     def _found(self, keys: Iterable[PlacementKey]) -> list[Demand]:
         return [self.all[key] for key in sorted(keys)]
 
@@ -180,6 +193,10 @@ class DemandTable:
         before = self.all.get(demand.key)
         chosen = [] if before is None else [*before.chosen]
         marks = {} if before is None else {**before.marks}
+        if before is not None and not before.is_kept:  # its agents stay as they are
+            for peer in marks:
+                self.mark(before, peer, None)
+            demand.chosen, before.chosen = before.chosen, {}
         self.drop(demand.key)
         self.all[demand.key] = demand
         self._by_name.setdefault(split_reference(demand.name)[0], {})[demand.key] = None
@@ -189,7 +206,13 @@ class DemandTable:
         demand.content, demand.size = self.resolve(demand.name, staged=demand.is_kept)
         demand.is_staged = demand.is_kept and self._registry.is_staged(demand.name)
         self._by_content.setdefault(demand.content, {})[demand.key] = None
-        self.choose(demand, chosen)
+        if demand.is_kept:
+            self.choose(demand, chosen)
+        else:
+            self._placements[demand.key] = demand
+            demand.holding = dict.fromkeys(self.counted_among(demand.chosen.keys(), demand.content))
+            self._index(demand)
+            self.on_placed(demand.name, (), chosen)
         if before is not None and before.content == demand.content:
             for peer, mark in marks.items():
                 self.mark(demand, peer, Mark.LOST if mark is Mark.MISSED else mark)
@@ -218,6 +241,7 @@ class DemandTable:
         _discard(self._by_name, split_reference(demand.name)[0], key)
         _discard(self._by_content, demand.content, key)
         self.unmet.discard(key)
+        self._placements.pop(key, None)
         if demand.is_kept:
             self.kept -= 1
             self.missing.discard(demand.name)
@@ -226,44 +250,56 @@ class DemandTable:
     def choose(self, demand: Demand, peers: Iterable[str]) -> None:
         """Make ``peers`` the only agents that are chosen for ``demand``."""
         wanted = dict.fromkeys(peers)
-        for peer in [peer for peer in demand.chosen if peer not in wanted]:
-            self.dismiss(demand, peer)
-        for peer in wanted:
-            self._add(demand, peer)
+        going = [peer for peer in demand.chosen if peer not in wanted]
+        self.change(demand, [peer for peer in wanted if peer not in demand.chosen], going)
+
+    def dismiss(self, demand: Demand, peer: str) -> None:
+        self.change(demand, (), (peer,))
+
+    def change(self, demand: Demand, coming: Collection[str], going: Collection[str]) -> None:
+        """Dismiss the agents in ``going``, and choose those in ``coming``, which must be new."""
+        name, on = demand.key
+        if demand.is_kept:
+            for peer in going:
+                self._dismiss_keeper(demand, peer)
+            for peer in coming:
+                self._add_keeper(demand, peer)
+        elif coming or going:
+            for peer in demand.marks.keys() & going:
+                self.mark(demand, peer, None)
+            for peer in going:
+                del demand.chosen[peer]
+                demand.holding.pop(peer, None)
+            demand.chosen |= dict.fromkeys(coming)
+            demand.holding |= dict.fromkeys(self.counted_among({*coming}, demand.content))
+            self.on_placed(name, [*coming, *going], ())
+        if going:
+            self._digest.remove_each([("chosen", name, on, peer) for peer in going])
+        if coming:
+            self._digest.add_many([("chosen", name, on, peer) for peer in coming])
         self._index(demand)
 
-    def _add(self, demand: Demand, peer: str) -> None:
-        if peer in demand.chosen:
-            return
+    def _add_keeper(self, demand: Demand, peer: str) -> None:
         demand.chosen[peer] = None
         if self.counts(peer, demand.content):
             demand.holding[peer] = None
-        elif demand.is_kept:
+        else:
             self._lacking.setdefault(peer, {})[demand.key] = None
-        if not demand.is_kept:
-            self._placed.setdefault(peer, {})[demand.key] = None
-        self._choices.add((*demand.key, peer))
         self._by_peer.setdefault(peer, {})[demand.key] = None
-        self.kept_bytes[peer] += demand.is_kept * demand.size
-        self._digest.add("chosen", *demand.key, peer)
+        self.kept_bytes[peer] += demand.size
         self._wake(peer)
 
-    def dismiss(self, demand: Demand, peer: str) -> None:
+    def _dismiss_keeper(self, demand: Demand, peer: str) -> None:
         self.mark(demand, peer, None)
-        if not demand.is_kept:
-            _discard(self._placed, peer, demand.key)
-        elif peer not in demand.holding:
+        if peer not in demand.holding:
             _discard(self._lacking, peer, demand.key)
         del demand.chosen[peer]
         demand.holding.pop(peer, None)
-        self._choices.remove((*demand.key, peer))
         _discard(self._by_peer, peer, demand.key)
-        self.kept_bytes[peer] -= demand.is_kept * demand.size
+        self.kept_bytes[peer] -= demand.size
         if peer not in self._by_peer:
             del self.kept_bytes[peer]
-        self._digest.remove("chosen", *demand.key, peer)
         self._wake(peer)
-        self._index(demand)
         self.on_dismissed(demand, peer)
 
     def mark(self, demand: Demand, peer: str, mark: Mark | None) -> None:
@@ -318,6 +354,7 @@ class DemandTable:
 
     def _index(self, demand: Demand) -> None:
         (self.unmet.discard if demand.is_met else self.unmet.add)(demand.key)
+        (self._staffed.add if demand.chosen else self._staffed.discard)(demand.key)
         if demand.is_kept:
             lacks = len(demand.holding) < demand.least and not demand.is_staged
             (self.missing.add if lacks else self.missing.discard)(demand.name)
@@ -342,8 +379,11 @@ class DemandTable:
                 yield found, self.all[found].row
 
     def _chosen_after(self, key: tuple[str, str, str] | None) -> Iterator[tuple[Row, Row]]:
-        for found in self._choices.irange(key, inclusive=(False, True)):
-            yield found, found
+        for found in self._staffed.irange(key and key[:2]):
+            peers = sorted(self.all[found].chosen)
+            first = bisect_right(peers, key[2]) if key and found == key[:2] else 0
+            for peer in peers[first:]:
+                yield (row := (*found, peer)), row
 
     def _load_kept(self, rows: Iterable[Any]) -> None:
         for name, *fields in rows:
@@ -353,8 +393,8 @@ class DemandTable:
         for name, on, peer in rows:
             if (demand := self.all.get((name, on))) is None:
                 raise ValueError("an agent is chosen for nothing")
-            self._add(demand, peer)
-            self._index(demand)
+            if peer not in demand.chosen:
+                self.change(demand, (peer,), ())
 
     def _load_mark(self, name: str, on: str, peer: str, mark: int) -> None:
         demand = self.all.get((name, on))

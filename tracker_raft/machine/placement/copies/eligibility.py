@@ -5,7 +5,7 @@ The rules of all cluster versions share these tests, so old logs depend on their
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Set
 from typing import Final
 
 from tracker_raft.machine.access.namespaces import NamespaceTable
@@ -61,6 +61,13 @@ class Eligibility:
         if self._holders.get(peer) is None:
             return bool(self._swarm.has_all(peer, content))
         return self._demands.counts(peer, content)
+
+    def with_room(self, peers: Set[str], size: int) -> set[str]:
+        """Return the agents among ``peers`` that pass :meth:`has_room`."""
+        rooms, kept = self._holders.rooms(peers), self._demands.kept_bytes
+        found = {peer for peer, room in rooms.items() if size + kept.get(peer, 0) <= room}
+        others = filter(None, map(self._agents.get, peers - rooms.keys()))
+        return found.union(one.peer for one in others if self.has_room(one, size))
 
     def has_room(self, agent: AgentRow, size: int) -> bool:
         """Return whether an agent has room for ``size`` more bytes. Until an agent has reported its

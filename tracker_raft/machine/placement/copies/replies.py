@@ -24,7 +24,8 @@ HOSTS_SHOWN: Final = 500
 def chosen(state: CopyState, rules: Rules, demand: Demand) -> list[str]:
     """Return the agents of a demand in order, without those that the next pass dismisses. An agent
     that is gone appears only while the demand waits for it."""
-    peers = sorted(one for one in demand.chosen if _is_shown(state, demand, one))
+    absent = demand.chosen.keys() - state.agents.live_peers
+    peers = sorted(demand.chosen.keys() - {o for o in absent if not _is_shown(state, demand, o)})
     return peers if len(peers) <= demand.copies else rules.remaining(demand, peers)
 
 
@@ -46,6 +47,7 @@ def copies_of(state: CopyState, rules: Rules, name: str) -> dict[str, Any]:
     confirmed = state.checks.confirmed(demand)
     checked = nsmallest(PEERS_SHOWN, filter(state.checks.is_able, confirmed))
     working = ((one, state.next_content(demand, one)) for one in agents[:HOSTS_SHOWN])
+    holders = sorted(state.holders.of(content))
     return {
         "file": record.to_wire(),
         "wanted": demand.least,
@@ -54,7 +56,7 @@ def copies_of(state: CopyState, rules: Rules, name: str) -> dict[str, Any]:
             progress_of(one, fetched, one.peer in confirmed, state.swarm, state.failures)
             for one, fetched in working
         ],
-        "holders": nsmallest(PEERS_SHOWN, state.demands.counted(content)),
+        "holders": [*islice((o for o in holders if state.demands.counts(o, content)), PEERS_SHOWN)],
         "apart": demand.apart,
         **({"checked": checked} if checked else {}),
     }

@@ -71,6 +71,8 @@ class CurrentRules:
         self._choice = Choice(state)
         self._dirty: dict[bytes, None] = {}
         """The contents for which this entry has changed who holds, serves or fails to get them."""
+        self._failed: set[bytes] = set()
+        """Those of them that an agent has begun or ceased to fail on."""
         self._withdrawn: dict[str, None] = {}
         """The agents that have ceased to serve a copy in this entry, as one does when it stops."""
 
@@ -112,7 +114,8 @@ class CurrentRules:
     def failures_reported(self, agent: AgentRow, before: list[bytes], now_ms: int) -> None:
         if (failed := self._state.failures.of(agent)) != before:
             self._measure_pressure(agent.peer, now_ms)
-            self._mark_dirty({*failed} ^ {*before})
+            self._mark_dirty(changed := {*failed} ^ {*before})
+            self._failed |= changed
             self._state.wake(agent.peer)
 
     def copies_reported(self, said: ReportCopies, before: Holder, now_ms: int) -> None:
@@ -175,14 +178,20 @@ class CurrentRules:
         """Repair the demands whose contents this entry has affected.
 
         This happens in the same entry, so that no reader sees all chosen agents failed while
-        another could try. Only the work beyond one slice is left to a pass.
+        another could try. Only the work beyond one slice is left to a pass. So is a placement
+        with many copies, unless an agent fails: a copy that arrives there seldom changes anything.
         """
         dirty, self._dirty, work = sorted(self._dirty), {}, 0
+        failed, self._failed = self._failed, set()
         for content in dirty:
             for demand in self._state.demands.of_content(content):
                 if work >= SLICE_AGENTS:
                     self._state.repairs.begin(now_ms)
                     return
+                if self._choice.many.takes(demand) and content not in failed:
+                    if demand.marks or len(demand.chosen) > demand.copies:
+                        self._state.repairs.begin(now_ms)
+                    continue
                 is_done = demand.is_met and not self._state.checks.number(demand.name)
                 work += 1 if is_done and demand.is_kept else self.repair(demand)
 

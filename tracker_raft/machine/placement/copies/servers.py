@@ -24,6 +24,10 @@ class Servers:
         """
         return False
 
+    def running(self, reference: str) -> set[str]:
+        """Return all agents for which :meth:`runs` is true."""
+        return set()
+
     def handing_over(self, peer: str, content: bytes) -> str:
         """The version, as ``NAME@vN``, for which an agent must keep this content until its
         successor runs. The text is empty if there is no such version."""

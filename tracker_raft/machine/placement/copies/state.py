@@ -9,6 +9,7 @@ from tracker_raft.machine.access.namespaces import NamespaceTable
 from tracker_raft.machine.names.attempts import BASE_NAMES_MAX
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.placement.agents.holders import HolderTable
+from tracker_raft.machine.placement.agents.rendezvous import ChosenAgents
 from tracker_raft.machine.placement.agents.table import AgentRow, AgentTable
 from tracker_raft.machine.placement.copies.checks import Checks
 from tracker_raft.machine.placement.copies.conditions import Absences, Failures
@@ -41,6 +42,7 @@ class CopyState:
         swarm: SwarmTable,
         namespaces: NamespaceTable,
         agents: AgentTable,
+        matching: ChosenAgents,
         placed_on: Callable[[str], Iterable[str]],
         wake: Callable[[str], None],
     ) -> None:
@@ -48,12 +50,13 @@ class CopyState:
         self.registry = registry
         self.swarm = swarm
         self.agents = agents
+        self.matching = matching
         self.wake = wake
         self.servers = Servers()
         self.holders = HolderTable(digest)
         self.demands = DemandTable(digest, features, registry, self.holders, swarm, wake)
         self.eligibility = Eligibility(agents, self.holders, self.demands, swarm, namespaces)
-        self.checks = Checks(digest, self.demands, wake)
+        self.checks = Checks(digest, features, agents, self.demands, self._is_placed_on, wake)
         self._namespaces = namespaces
         self.away = Absences(digest)
         self.failures = Failures(digest)
@@ -78,6 +81,9 @@ class CopyState:
             *self.checks.tables(),
             *self.spares.tables(),
         )
+
+    def _is_placed_on(self, name: str, peer: str) -> bool:
+        return self.servers.is_placed_on(name, peer)
 
     def count_others(self, peer: str, content: bytes, enough: int) -> int:
         """Count the copies on other agents that are not draining, up to ``enough``."""

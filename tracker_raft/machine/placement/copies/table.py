@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
-from functools import partial
 from heapq import nsmallest
 from itertools import islice
 from typing import Any, Final
@@ -21,6 +20,7 @@ from tracker_raft.machine.legacy.eviction9 import Eviction9
 from tracker_raft.machine.names.attempts import Kept
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.placement.agents.holders import Holder
+from tracker_raft.machine.placement.agents.rendezvous import ChosenAgents
 from tracker_raft.machine.placement.agents.table import AgentRow, AgentTable
 from tracker_raft.machine.placement.copies import replies
 from tracker_raft.machine.placement.copies.demands import KEPT, Demand
@@ -65,12 +65,13 @@ class CopyTable:
         swarm: SwarmTable,
         namespaces: NamespaceTable,
         agents: AgentTable,
+        matching: ChosenAgents,
         placed: Callable[[str], Iterable[str]],
         placed_on: Callable[[str], Iterable[str]],
         wake: Callable[[str], None],
     ) -> None:
         self._state = state = CopyState(
-            digest, features, registry, swarm, namespaces, agents, placed_on, wake
+            digest, features, registry, swarm, namespaces, agents, matching, placed_on, wake
         )
         self.holders = state.holders
         self.demands = state.demands
@@ -133,11 +134,13 @@ class CopyTable:
             self._state.reviews.due_ms,
             self._state.away.due_ms,
             self.spares.due_ms,
+            self.checks.due_ms,
         )
         return min((time_ms for time_ms in times if time_ms is not None), default=None)
 
     def end_entry(self, now_ms: int) -> None:
         self._rules.end_entry(now_ms)
+        self.checks.end_entry()
 
     # -- agents -----------------------------------------------------------------------------------
 
@@ -200,14 +203,14 @@ class CopyTable:
             if not self._state.eligibility.of(demand)(agent):
                 self.demands.dismiss(demand, agent.peer)
 
-    def drain(self, wanted: ops.Drain, now_ms: int) -> dict[str, Any]:
+    def drain(self, wanted: ops.Drain, now_ms: int) -> list[str]:
         """Start or undo the drain of a host, and return its agents. Raises :class:`NotFound` or
         :class:`LimitReached`."""
         meant = self._agents.drain(wanted.host, undo=wanted.undo)
         for agent in meant:
             self._dismiss_unfit(agent)
         self.reconsider(now_ms)
-        return {"agents": [agent.peer for agent in meant[: replies.PEERS_SHOWN]]}
+        return [agent.peer for agent in meant]
 
     # -- their copies -----------------------------------------------------------------------------
 
@@ -225,8 +228,8 @@ class CopyTable:
             self.demands.set_held(peer, content, held=False)
         refused = list[bytes]()
         for content in said.held:
-            is_chosen = any(peer in one.chosen for one in self.demands.of_content(content))
-            if is_chosen or peer in self.holders.of(content) or not self.holders.is_full(peer):
+            has_room = not self.holders.is_full(peer) or peer in self.holders.of(content)
+            if has_room or any(peer in one.chosen for one in self.demands.of_content(content)):
                 self.demands.set_held(peer, content, held=True)
             else:
                 refused.append(content)
@@ -349,9 +352,8 @@ class CopyTable:
         on, copies, apart = wanted.on, wanted.copies, wanted.apart
         demand = self.demands.put(Demand(key, on, copies, copies, apart))
         if wanted.check:
-            is_placed = partial(self._state.servers.is_placed_on, wanted.name.partition("@")[0])
-            serving = filter(is_placed, self.demands.counted(demand.content))
-            self.checks.open(demand, self._registry.index, wanted.inherited, serving)
+            holding = self.holders.of(demand.content)
+            self.checks.open(demand, self._registry.index, wanted.inherited, holding)
         if base and not demand.chosen:
             holders = sorted({*self.holders.of(base)}.intersection(able or ()))
             self.demands.choose(

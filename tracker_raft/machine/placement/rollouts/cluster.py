@@ -43,7 +43,7 @@ class Rollouts:
         agents: AgentTable,
         copies: CopyTable,
         members: Members,
-        wake: Callable[[str], None],
+        wake: Callable[[Iterable[str]], None],
         wake_placed: Callable[[str], None],
     ) -> None:
         self.members = members
@@ -53,7 +53,14 @@ class Rollouts:
         self._registry = registry
         self._copies = copies
         self.version5 = TurnTable(
-            digest, registry, namespaces, agents, copies.holders, limits, members, wake
+            digest,
+            registry,
+            namespaces,
+            agents,
+            copies.holders,
+            limits,
+            members,
+            lambda o: wake([o]),
         )
         signals = Signals(wake, wake_placed, self._servers_changed)
         self.current = RolloutTable(

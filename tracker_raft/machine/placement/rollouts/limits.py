@@ -52,6 +52,10 @@ class LimitTable:
     def __bool__(self) -> bool:
         return bool(self._by_name)
 
+    def __contains__(self, name: str) -> bool:
+        """Whether a placement of this reference has a limit."""
+        return name in self._by_name
+
     def get(self, key: PlacementKey) -> Limit | None:
         limit: Limit | None = self._limits.get(key)
         return limit

@@ -29,19 +29,19 @@ class Machines:
         """Return the row of a host without a turn, less the failures that no longer count."""
         agent = self._agents.get(row.peer)
         if agent is not None and agent.heard_ms > row.replaced_ms:
-            row = row._replace(replaced_ms=0)  # it has run beside the other agent
+            row = row.changed(replaced_ms=0)  # it has run beside the other agent
         if agent is not None and not agent.gone:
             row = self.excused_if_drained(rollout, row)
         elif self._has_ended(row):
             runs = 0 if row.is_down else row.runs
-            row = _without_failure(rollout, row)._replace(runs=runs, has_command=False)
+            row = _without_failure(rollout, row).changed(runs=runs, has_command=False)
         elif not row.runs or not rollout.is_limited or row.fell_alone:
             row = _without_failure(rollout, row)
         if agent is None or not self._members.may_select(row.name, agent):
-            row = row._replace(has_command=False)
+            row = row.changed(has_command=False)
             if agent is not None and row.is_down and rollout.features.server_presence:
-                row = _without_failure(rollout, row)._replace(runs=0)
-        return row._replace(key=_key_of(row, agent) if row.is_down else "")
+                row = _without_failure(rollout, row).changed(runs=0)
+        return row.changed(key=_key_of(row, agent) if row.is_down else "")
 
     def excused_if_drained(self, rollout: Rollout, row: HostRow) -> HostRow:
         """Skip a drained host that has failed, unless its failure halts the rollout."""
@@ -53,19 +53,26 @@ class Machines:
     def skipped_if_drained(self, row: HostRow) -> HostRow:
         if not self._agents.is_drained(row.peer, row.host):
             return row
-        return row._replace(is_skipped=True, verdict=0)
+        return row.changed(is_skipped=True, verdict=0)
 
     def running(self, rollout: Rollout) -> set[int]:
         """Return the versions that hosts run or switch to. A host whose agent has gone may still
         serve, unless its machine has ended."""
-        rows = filter(None, (rollout.rows.get(agent.peer) for agent in self._agents.gone()))
+        rows = self._gone(rollout)
         return {*rollout.versions - Counter(row.runs for row in rows if self._has_ended(row))}
 
     def attended(self, rollout: Rollout) -> set[int]:
         """Return the running versions of the hosts that have a live agent or a turn."""
-        peers = rollout.special.union(agent.peer for agent in self._agents.gone())
-        rows = (rollout.rows.get(peer) for peer in peers if self._agents.live(peer) is None)
+        rows = map(rollout.rows.get, self.unattended(rollout))
         return {*rollout.versions - Counter(row.runs for row in rows if row and not row.has_turn)}
+
+    def unattended(self, rollout: Rollout) -> set[str]:
+        """Return the hosts with a row whose agents are gone, or forgotten in a special state."""
+        gone = rollout.rows.keys() & self._agents.gone_peers
+        return gone | (rollout.special - self._agents.live_peers)
+
+    def _gone(self, rollout: Rollout) -> list[HostRow]:
+        return [rollout.rows[peer] for peer in rollout.rows.keys() & self._agents.gone_peers]
 
     def _has_ended(self, row: HostRow) -> bool:
         is_revoked = bool(row.key) and self._agents.is_revoked(row.key)
@@ -89,15 +96,16 @@ class Machines:
 
     def awaited_until_ms(self, rollout: Rollout) -> int:
         """Return the latest time until which a rollout waits for a gone server to restart, or 0."""
-        rows = (rollout.rows.get(agent.peer) for agent in self._agents.gone())
-        return max((self.restarts_until_ms(rollout, row) for row in rows if row), default=0)
+        version = rollout.target and rollout.target.version
+        rows = (row for row in self._gone(rollout) if row.has_command and row.runs != version)
+        return max((self.restarts_until_ms(rollout, row) for row in rows), default=0)
 
 
 def _without_failure(rollout: Rollout, row: HostRow) -> HostRow:
-    row = row._replace(is_down=False, has_successor=False, fell_alone=False)
+    row = row.changed(is_down=False, has_successor=False, fell_alone=False)
     if row.verdict and rollout.is_limited:
         return row
-    return row.in_state(IDLE)._replace(verdict=0)
+    return row.in_state(IDLE).changed(verdict=0)
 
 
 def _key_of(row: HostRow, agent: AgentRow | None) -> str:

@@ -6,7 +6,7 @@ A reference can have several placements. A live agent that one of them selects i
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Set
 from dataclasses import replace
 from functools import lru_cache
 from typing import Final
@@ -43,12 +43,24 @@ class Members:
         self.selectors = selectors
         self._preheats = KeyedRows[int]("preheats", digest)
         self._counts: dict[str, int] = {}
+        self._keys: dict[str, list[PlacementKey]] = {}
         self._rights = namespaces.generation
+        self._changes = 0
 
     def changed(self) -> None:
         """Drop the cached numbers of members. Call it whenever an agent or a placement has
         changed."""
         self._counts.clear()
+        self._changes += 1
+
+    @property
+    def stamp(self) -> tuple[int, int]:
+        """A value that changes whenever the members of a placement may have."""
+        return self._changes, self._namespaces.generation
+
+    def placements_changed(self, name: str) -> None:
+        """Call it as soon as a reference has gained or lost a placement."""
+        self._keys.pop(name, None)
 
     # -- placements -------------------------------------------------------------------------------
 
@@ -61,11 +73,15 @@ class Members:
 
     def set_preheat(self, key: PlacementKey, *, is_preheat: bool) -> None:
         self._preheats.put(key, 1 if is_preheat else None)
+        self.placements_changed(key[0])
 
     def placements(self, name: str) -> list[PlacementKey]:
         """The placements of a reference that are no preheats, in order."""
-        keys = ((name, on) for on in sorted(self.selectors(name)))
-        return [key for key in keys if not self.is_preheat(key)]
+        if (found := self._keys.get(name)) is None:
+            keys = ((name, on) for on in sorted(self.selectors(name)))
+            if found := [key for key in keys if not self.is_preheat(key)]:
+                self._keys[name] = found
+        return found
 
     def copies_of(self, key: PlacementKey) -> int:
         """Return the number of hosts that a placement wants, where 0 means all that match."""
@@ -79,14 +95,13 @@ class Members:
         agent = self._agents.live(peer)
         return (
             agent is not None
-            and self._may_know(key, peer)
-            and selector_of(key[1]).items() <= agent.labels.items()
+            and _selects(key[1], agent)
+            and self._namespaces.sees(agent.about.actor, key[0].partition("@")[0])
         )
 
     def may_select(self, name: str, agent: AgentRow) -> bool:
         """Whether an agent, live or gone, has the labels of a placement that is no preheat."""
-        labels = agent.labels.items()
-        return any(selector_of(on).items() <= labels for _, on in self.placements(name))
+        return any(_selects(on, agent) for _, on in self.placements(name))
 
     def _may_know(self, key: PlacementKey, peer: str) -> bool:
         agent, name = self._agents.live(peer), key[0].partition("@")[0]
@@ -102,7 +117,10 @@ class Members:
         return any(self.is_in((name, on), peer) for on in self.selectors(name))
 
     def is_member(self, name: str, peer: str) -> bool:
-        return any(self.is_in(key, peer) for key in self.placements(name))
+        keys = self.placements(name)
+        if len(keys) == 1:  # as a rule; each report and each reply asks this
+            return self.is_in(keys[0], peer)
+        return any(self.is_in(key, peer) for key in keys)
 
     def only_fetches(self, name: str, peer: str) -> bool:
         """Return whether only preheats select this agent, so that it fetches the reference without
@@ -113,16 +131,18 @@ class Members:
 
     # -- all agents -------------------------------------------------------------------------------
 
-    def of(self, key: PlacementKey) -> Collection[str]:
-        """Return the agents that one placement selects, in no order."""
-        if (demand := self._demands.all.get(key)) is not None:
-            return [peer for peer in demand.chosen if self._may_know(key, peer)]
-        return self._matching.of(key)
+    def of(self, key: PlacementKey) -> Set[str]:
+        """Return the agents that one placement selects."""
+        if (demand := self._demands.all.get(key)) is None:
+            return self._matching.of(key)
+        if self._namespaces.readers(key[0].partition("@")[0]) is None:
+            return self._agents.live_peers.intersection(demand.chosen)
+        return {peer for peer in demand.chosen if self._may_know(key, peer)}
 
-    def all(self, name: str) -> Iterator[str]:
-        """The members of a reference, in no order. Some may come more than once."""
-        for key in self.placements(name):
-            yield from self.of(key)
+    def all(self, name: str) -> Set[str]:
+        """The members of a reference."""
+        found = [*map(self.of, self.placements(name))]
+        return found[0] if len(found) == 1 else set[str]().union(*found)
 
     def count(self, name: str) -> int:
         """The number of members, without the extra ones that are chosen while a copy moves."""
@@ -131,11 +151,11 @@ class Members:
             self.changed()
         if name not in self._counts:
             most = sum(self.copies_of(key) or len(self.of(key)) for key in self.placements(name))
-            self._counts[name] = min(most, len({*self.all(name)}))
+            self._counts[name] = min(most, len(self.all(name)))
         return self._counts[name]
 
-    def count_gone(self, peers: Collection[str]) -> int:
-        return sum(agent.peer in peers for agent in self._agents.gone())
+    def count_gone(self, peers: set[str]) -> int:
+        return len(self._agents.gone_peers & peers)
 
     # -- snapshot ---------------------------------------------------------------------------------
 
@@ -147,6 +167,10 @@ class Members:
         if on not in self.selectors(name):
             raise ValueError("a preheat without a placement")
         self.set_preheat((name, on), is_preheat=True)
+
+
+def _selects(on: str, agent: AgentRow) -> bool:
+    return not on or selector_of(on).items() <= agent.labels.items()
 
 
 def _check_preheat(name: str, on: str, value: int) -> None:

@@ -25,7 +25,13 @@ from tracker_raft.machine.placement.rollouts.releases import (
 )
 from tracker_raft.machine.placement.rollouts.review import Review
 from tracker_raft.machine.placement.rollouts.rollout import Rollout
-from tracker_raft.machine.placement.rollouts.rows import IDLE, SWITCHING, GoodRow, HostRow
+from tracker_raft.machine.placement.rollouts.rows import (
+    IDLE,
+    SWITCHING,
+    GoodRow,
+    HostRow,
+    has_loaded,
+)
 from tracker_raft.machine.placement.rollouts.stored import StoredRows
 from tracker_raft.protocol.meta import meta_text
 from tracker_raft.protocol.releases import RELEASES_KEPT
@@ -87,7 +93,8 @@ class Recorder:
             if release.state == COMPLETE:  # its first server has come
                 release = release._replace(was_complete=True)
             release = _with_failure(rollout, release)
-        release = release._replace(awaits_ms=0, lacks_proof=False)
+        if release.awaits_ms or release.lacks_proof:
+            release = release._replace(awaits_ms=0, lacks_proof=False)
         is_complete = self._review.is_complete(rollout)
         if is_complete and not was_complete:
             release = self._with_servers(rollout, release, now_ms)
@@ -105,7 +112,7 @@ class Recorder:
         release = release._replace(is_proven=release.is_proven or any(map(_proves, rows)))
         until_ms = self._review.machines.awaited_until_ms(rollout)
         if not release.is_proven:  # the last server may only be restarting
-            absent = (row for row in rollout.rows.values() if row.is_absent and row.has_command)
+            absent = (o for o in map(rollout.rows.__getitem__, rollout.absent) if o.has_command)
             until_ms = max([until_ms, *(row.absent_ms + AWAY_MS for row in absent)])
         if until_ms > now_ms:
             return release._replace(awaits_ms=until_ms)
@@ -136,6 +143,9 @@ class Recorder:
     def put(self, rollout: Rollout, history: History) -> None:
         """Store a history, and the last good version that follows from it."""
         self._stored.put_history(rollout, history)
+        facts = rollout.history, self._registry.history(rollout.bare), bool(rollout.servers)
+        if rollout.good_from == (*facts, rollout.good):
+            return
         good = None
         for one in reversed(self._good_ones(rollout)[:2]):
             newer = GoodRow(rollout.name, one.version, one.content, one.pointer)
@@ -144,24 +154,21 @@ class Recorder:
             good = good._replace(awaits_ms=rollout.good.awaits_ms)
         if good != rollout.good:
             self._stored.put_good(rollout, good)
+        rollout.good_from = *facts, good
 
 
 def with_passed(rollout: Rollout, before: HostRow, row: HostRow) -> HostRow:
     """Return the row of a host that runs another version now, with those that it has loaded."""
     versions = {one.version for one in releases.overtaken(rollout.history)}
     steps = (row.runs - one for one in versions if before.has_command and before.has_loaded(one))
-    return row._replace(passed=sum(1 << step for step in steps if 0 < step < PASSED_MAX))
+    return row.changed(passed=sum(1 << step for step in steps if 0 < step < PASSED_MAX))
 
 
 def _with_loaded(rollout: Rollout) -> History:
     """Complete the newest superseded release that every working server has loaded at some time."""
     if rollout.features.passed_releases and rollout.working:
         for one in releases.overtaken(rollout.history):
-            servers = (
-                row for row in rollout.rows.values() if row.has_command and not row.is_absent
-            )
-            working = (row for row in servers if not (row.is_down or row.is_skipped))
-            if one.is_proven and all(row.has_loaded(one.version) for row in working):
+            if one.is_proven and all(has_loaded(*some, one.version) for some in rollout.loaded):
                 return releases.with_state(rollout.history, one, COMPLETE)
     return rollout.history
 
@@ -174,4 +181,5 @@ def _with_failure(rollout: Rollout, release: ReleaseRow) -> ReleaseRow:
     if rollout.verdicts:
         first = rollout.rows[rollout.verdicts[0][1]]
         release = release._replace(host=first.host, message=first.message)
-    return release._replace(state=HALTED if rollout.is_halted else IN_PROGRESS)
+    state = HALTED if rollout.is_halted else IN_PROGRESS
+    return release if release.state == state else release._replace(state=state)

@@ -72,7 +72,7 @@ class RolloutReplies:
         """
         if (rollout := self._table.all.get(name)) is None:
             return {}
-        row = rollout.rows.get(peer)
+        row = self._table.shown(rollout, peer)
         if row is None and not self._members.is_placed(name, peer):
             return {}
         hint: dict[str, Any] = {"paced": True} if rollout.is_limited else {}
@@ -138,7 +138,7 @@ class RolloutReplies:
         """The last good version, if this agent should take it instead of the target."""
         rollout = self._table.all[name]
         good = rollout.good
-        if good is None or not rollout.falls_back(rollout.rows.get(peer)):
+        if good is None or not rollout.falls_back(self._table.shown(rollout, peer)):
             return None
         if not self._members.is_member(name, peer):
             return None
@@ -161,7 +161,7 @@ class RolloutReplies:
     def held(self, peer: str, placed: list[str]) -> list[str]:
         """Return the references whose links an agent keeps although it is assigned no version of
         them. ``placed`` lists the references that are placed on it."""
-        rows = self._table.stored.of_peer(peer)
+        rows = self._table.shown_of(peer)
         names = {row.name for row in rows if row.is_leaving or row.has_turn}
         for name in placed:
             rollout = self._table.all[name]
@@ -178,7 +178,7 @@ class RolloutReplies:
         rollout = self._table.all[name]
 
         def view(peer: str) -> HostView:
-            row = rollout.rows.get(peer)
+            row = self._table.shown(rollout, peer)
             if self._members.only_fetches(name, peer) and not (row and row.has_turn):
                 return HostView(only_fetches=True, is_parked=bool(row and row.state == PARKED))
             if row is None:
@@ -251,7 +251,7 @@ class RolloutReplies:
         target = rollout.target
         if target is None or rollout.is_halted or not rollout.is_stalled or rollout.busy:
             return None
-        if rollout.room():
+        if rollout.room() or rollout.is_held or rollout.outdated:
             return None
         rows = [rollout.rows[peer] for peer in sorted(rollout.down)]
         rows.sort(key=lambda row: row.has_successor)
@@ -289,7 +289,7 @@ class RolloutReplies:
         if (rollout := self._table.all.get(name)) is None or not _is_listed(rollout):
             return None
         states = rollout.states
-        failed = [row for row in map(rollout.rows.__getitem__, rollout.special) if row.has_failed]
+        failed = rollout.failed
         found: dict[str, Any] = {
             "name": name,
             "version": 0 if rollout.target is None else rollout.target.version,
@@ -302,7 +302,7 @@ class RolloutReplies:
         }
         if failed:
             found["failure"] = (
-                _first_failure(rollout) if rollout.verdicts else _failure(min(failed))
+                _first_failure(rollout) if rollout.verdicts else _failure(rollout.rows[min(failed)])
             )
         if (blocked := self._blocked(rollout, now_ms)) is not None:
             found["blocked"] = blocked

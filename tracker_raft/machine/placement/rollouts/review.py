@@ -7,14 +7,16 @@ Applying it to its own result changes nothing.
 
 from __future__ import annotations
 
+from collections.abc import Set
 from itertools import islice
 from typing import Final
 
 from tracker_raft.machine.placement.agents.holders import HolderTable
+from tracker_raft.machine.placement.agents.rendezvous import PlacementKey
 from tracker_raft.machine.placement.agents.table import AgentTable
 from tracker_raft.machine.placement.rollouts.machines import Machines
 from tracker_raft.machine.placement.rollouts.members import Members
-from tracker_raft.machine.placement.rollouts.rollout import Rollout
+from tracker_raft.machine.placement.rollouts.rollout import BY_MARK, Rollout, Successors
 from tracker_raft.machine.placement.rollouts.rows import FAILED, IDLE, PARKED, QUEUED, HostRow
 from tracker_raft.support.backoff import backoff_s
 
@@ -41,7 +43,7 @@ class Review:
         """Return a host's row as the current state implies it, or None if there is nothing to
         record."""
         if row.verdict and rollout.is_limited and _is_excused(rollout, row):
-            row = row._replace(verdict=0)
+            row = row.changed(verdict=0)
         if (
             rollout.features.harmless_drains
             and row.has_turn
@@ -49,9 +51,9 @@ class Review:
         ):
             row = row.in_state(IDLE)
         if row.has_turn:
-            return row._replace(is_leaving=False)
+            return row.changed(is_leaving=False)
         if row.has_successor and not row.is_down:
-            row = row._replace(has_successor=False)
+            row = row.changed(has_successor=False)
         if rollout.features.ended_machines:
             row = self.machines.row(rollout, row)
         is_member = self._members.is_member(row.name, row.peer)
@@ -62,10 +64,10 @@ class Review:
         if row.state == FAILED:
             row = _with_back_off(rollout, row, now_ms)
         if rollout.target is not None and row.runs == rollout.target.version and not row.is_down:
-            row = row._replace(is_skipped=row.is_skipped and row.state != IDLE)
+            row = row.changed(is_skipped=row.is_skipped and row.state != IDLE)
         if row.is_down and self._agents.has_left(row.peer, row.host):
-            row = row._replace(is_down=False)
-        row = row._replace(is_leaving=not is_member and self._awaits_successor(rollout, row))
+            row = row.changed(is_down=False)
+        row = row.changed(is_leaving=not is_member and self._awaits_successor(rollout, row))
         if row.is_plain:
             row = _plain(rollout, row)
         agent = self._agents.get(row.peer)
@@ -82,7 +84,7 @@ class Review:
         if row.is_exact or row.state == QUEUED or not self.has_mark(rollout, row.peer):
             return row
         assert rollout.target is not None  # it has a mark
-        return row._replace(runs=rollout.target.version, is_down=False)
+        return row.changed(runs=rollout.target.version, is_down=False)
 
     def has_mark(self, rollout: Rollout, peer: str) -> bool:
         holder = self._holders.get(peer)
@@ -104,23 +106,40 @@ class Review:
         if not row.runs or row.is_down or not rollout.is_limited:
             return False
         for key in self._members.placements(row.name):
-            if (copies := self._members.copies_of(key)) and self._members.matches(key, row.peer):
-                serving = sum(self.is_in_service(rollout, peer) for peer in self._members.of(key))
-                if serving < copies:
-                    return True
+            copies = self._members.copies_of(key)
+            is_meant = copies and self._members.matches(key, row.peer)
+            if is_meant and self._serving(rollout, key) < copies:
+                return True
         return False
 
-    def is_in_service(self, rollout: Rollout, peer: str) -> bool:
-        """Whether a host runs any version, or has left one only for its turn."""
-        if (row := rollout.rows.get(peer)) is None:
-            return self.has_mark(rollout, peer)
-        return bool(row.runs) and not row.is_down
+    def has_successors(self, rollout: Rollout) -> bool:
+        """Whether any former member that keeps its link is no longer needed."""
+        keys = self._members.placements(rollout.name)
+        if not any(0 < self._members.copies_of(o) <= self._serving(rollout, o) for o in keys):
+            return False
+        return not all(self._awaits_successor(rollout, rollout.rows[o]) for o in rollout.leaving)
+
+    def _serving(self, rollout: Rollout, key: PlacementKey) -> int:
+        """Count the members of a placement that run any version, or have left one only for their
+        turn."""
+        stamp = self._members.stamp, self._holders.mark_changes, rollout.mark
+        if (known := rollout.successors.get(key[1])) is None or known.stamp != stamp:
+            members = self._members.of(key)
+            serving = len(rollout.up & members) + len(self.unrecorded(rollout) & members)
+            known = rollout.successors[key[1]] = Successors(stamp, members, serving)
+        return known.serving
+
+    def unrecorded(self, rollout: Rollout) -> set[str]:
+        """Return the agents without a row that report the target as ready."""
+        return {*self._holders.ready_for(rollout.mark)}.difference(rollout.rows)
 
     # -- the whole rollout ------------------------------------------------------------------------
 
     def is_complete(self, rollout: Rollout) -> bool:
         """Whether all members run the target, or are skipped or absent, and not all are skipped."""
         if rollout.target is None or rollout.is_halted or (rollout.good and rollout.good.awaits_ms):
+            return False
+        if rollout.outdated or rollout.backlog.holds:
             return False
         if rollout.busy > rollout.left_behind:  # also a silent host, which is no member any more
             return False
@@ -129,14 +148,24 @@ class Review:
             if self._members.is_member(rollout.name, peer) and self._is_awaited(rollout, peer):
                 return False
             rollout.lacking.pop()
-        members = self._members.all(rollout.name)
-        rollout.lacking += islice((o for o in members if self._is_awaited(rollout, o)), LACKING_MAX)
+        others = self._in_doubt(rollout, rollout.target.version)
+        rollout.lacking += islice((o for o in others if self._is_awaited(rollout, o)), LACKING_MAX)
         if rollout.lacking:
             return False
         return any(
             self.runs_target(rollout, peer) or _is_absent(rollout.rows.get(peer))
             for peer in self._members.all(rollout.name)
         )
+
+    def _in_doubt(self, rollout: Rollout, version: int) -> Set[str]:
+        """Return the members, without those of which the indexes show that they run the target."""
+        members, ready = self._members.all(rollout.name), self._holders.ready_for(rollout.mark)
+        if len(ready) < len(members) // 2:  # a search finds enough at once
+            return members
+        held_back = (rollout.rows.keys() & ready).difference(
+            rollout.idle_on.get(version, ()), rollout.idle_on.get(BY_MARK, ())
+        )
+        return (members - ready) | (held_back & members)
 
     def _is_awaited(self, rollout: Rollout, peer: str) -> bool:
         """Return whether the rollout still waits for this agent to run the target. Agents before
@@ -187,7 +216,7 @@ def _plain(rollout: Rollout, row: HostRow) -> HostRow:
         and row.runs != row.version
         and rollout.is_target(row.target)
     ):
-        return row.plain()._replace(version=row.version, content=row.content, message=row.message)
+        return row.plain().changed(version=row.version, content=row.content, message=row.message)
     return row.plain()
 
 
@@ -200,6 +229,6 @@ def _with_back_off(rollout: Rollout, row: HostRow, now_ms: int) -> HostRow:
     """Return a failed host's row with the time of its next try. Only a failure that halts nothing
     is retried, and only under a limit."""
     if not rollout.is_limited or (row.verdict and rollout.is_target(row.target)):
-        return row._replace(due_ms=0)
+        return row.changed(due_ms=0)
     pause_ms = round(1000 * backoff_s(row.retries, RETRY_MIN_S, RETRY_MAX_S))
-    return row._replace(due_ms=row.due_ms or now_ms + pause_ms)
+    return row.changed(due_ms=row.due_ms or now_ms + pause_ms)

@@ -11,11 +11,13 @@ reference names a version that has been rolled out before.
 
 from __future__ import annotations
 
-from collections import Counter
-from typing import Final
+from collections import Counter, defaultdict
+from collections.abc import Collection
+from typing import Final, NamedTuple
 
 from sortedcontainers import SortedList
 
+from tracker_raft.machine.placement.rollouts.backlog import Backlog
 from tracker_raft.machine.placement.rollouts.limits import Limit, LimitTable
 from tracker_raft.machine.placement.rollouts.members import Members
 from tracker_raft.machine.placement.rollouts.releases import (
@@ -26,7 +28,15 @@ from tracker_raft.machine.placement.rollouts.releases import (
     may_pass,
     ways_back,
 )
-from tracker_raft.machine.placement.rollouts.rows import QUEUED, GoodRow, HostRow, Version
+from tracker_raft.machine.placement.rollouts.rows import (
+    FAILED,
+    IDLE,
+    PARKED,
+    QUEUED,
+    GoodRow,
+    HostRow,
+    Version,
+)
 from tracker_raft.protocol.copies import ready_mark
 from tracker_raft.protocol.presence import Presence
 from tracker_raft.protocol.records import FileRecord
@@ -35,6 +45,17 @@ from tracker_raft.versions import Features
 Rank = tuple[int, str]
 """A position in a queue, and the peer that has it."""
 _NOBODY: Final[Rank] = (0, "")
+BY_MARK: Final = -1
+"""Stands for the version of a host whose ready mark says what it runs."""
+
+
+class Successors(NamedTuple):
+    """The members of one placement, and how many of them are in service."""
+
+    stamp: object
+    """Changes with the agents, placements and ready marks from which they were counted."""
+    members: Collection[str]
+    serving: int
 
 
 class Rollout:
@@ -77,6 +98,30 @@ class Rollout:
         self.down: set[str] = set()
         """The hosts that are down and not skipped."""
         self.leaving: set[str] = set()
+        self.waiting: set[str] = set()
+        """The hosts that serve a version and are queued (:attr:`HostRow.only_waits`)."""
+        self.lagging: set[str] = set()
+        """The queued hosts that keep their places when the reference moves."""
+        self.turns: set[str] = set()
+        self.failed: set[str] = set()
+        """The hosts with a failure that a retry would clear."""
+        self.absent: set[str] = set()
+        self.up: set[str] = set()
+        """The hosts that run a version and are not down."""
+        self.idle_on: defaultdict[int, set[str]] = defaultdict(set)
+        """The healthy hosts that wait for nothing, by the version that they run."""
+        self.began_in: defaultdict[int, set[str]] = defaultdict(set)
+        """The hosts that may replace a lost one, by the release in which they began to serve."""
+        self.loaded: Counter[tuple[int, int]] = Counter()
+        """How many servers that are neither down, absent nor skipped have each pair of ``runs`` and
+        ``passed``."""
+        self.backlog = Backlog(name)
+        self.outdated: set[str] = set()
+        """The hosts whose rows have yet to follow a move or a retry."""
+        self.successors: dict[str, Successors] = {}
+        """A cache for each selector with a number of copies. It only saves work."""
+        self.good_from: tuple[object, ...] = ()
+        """The facts from which ``good`` was last derived. This only saves work."""
         self.states: Counter[str] = Counter()
         self.versions: Counter[int] = Counter()
         """How many hosts run each version, or switch to it."""
@@ -96,31 +141,107 @@ class Rollout:
         self.mark = b"" if target is None else ready_mark(self.name, target)
 
     def add(self, row: HostRow) -> None:
-        self.rows[row.peer] = row
+        peer, is_queued = row.peer, row.state == QUEUED
+        self.rows[peer] = row
         self._count(row, 1)
-        if not row.is_plain:
-            self.special.add(row.peer)
-        if row.state == QUEUED and not (row.is_down or row.is_absent):
-            self.queue.add((row.order, row.peer))
-        if row.verdict:
-            self.verdicts.add((row.verdict, row.peer))
-        if row.is_down and not row.is_skipped:
-            self.down.add(row.peer)
-        if row.has_command and (not row.is_absent or (row.is_down and not row.has_successor)):
-            self.present.add(row.peer)
-        if row.is_leaving:
-            self.leaving.add(row.peer)
+        if self.backlog.missed_move(row) or self.backlog.missed_retry(row):
+            self.outdated.add(peer)
+        elif row.has_failed:
+            self.failed.add(peer)
+            if row.verdict:
+                self.verdicts.add((row.verdict, peer))
+        if is_queued and not (row.is_down or row.is_absent or self._has_lapsed(row)):
+            self.queue.add((row.order, peer))
+        for peers in self._sets_of(row):
+            peers.add(peer)
 
     def remove(self, row: HostRow) -> None:
-        del self.rows[row.peer]
+        peer = row.peer
+        del self.rows[peer]
         self._count(row, -1)
-        self.queue.discard((row.order, row.peer))
-        self.verdicts.discard((row.verdict, row.peer))
-        for peers in (self.special, self.down, self.leaving, self.present):
-            peers.discard(row.peer)
+        if row.state == QUEUED:
+            self.queue.discard((row.order, peer))
+        if row.verdict:
+            self.verdicts.discard((row.verdict, peer))
+        for peers in (self.outdated, self.failed, *self._sets_of(row)):
+            peers.discard(peer)
+        for index, key in (self.idle_on, row.runs), (self.began_in, row.began_in):
+            if not index.get(key, True):
+                del index[key]
+
+    def _sets_of(self, row: HostRow) -> list[set[str]]:
+        """Return the indexes in which a row belongs, whatever its epoch."""
+        found, is_absent, is_down = list[set[str]](), row.is_absent, row.is_down
+        if not row.is_plain:
+            found.append(self.special)
+            if row.has_turn:
+                found.append(self.turns)
+            if row.only_waits:
+                found.append(self.waiting)
+            if row.state == QUEUED and row.is_lagging:
+                found.append(self.lagging)
+            if is_down and not row.is_skipped:
+                found.append(self.down)
+            if row.is_leaving:
+                found.append(self.leaving)
+        if row.has_command and (not is_absent or (is_down and not row.has_successor)):
+            found.append(self.present)
+        if row.runs and not is_down:
+            found.append(self.up)
+        if is_absent:
+            found.append(self.absent)
+        elif row.state == IDLE and not (is_down or row.verdict):
+            found.append(self.idle_on[row.runs if row.is_exact else BY_MARK])
+        if row.began_in:
+            found.append(self.began_in[row.began_in])
+        return found
+
+    def _has_lapsed(self, row: HostRow) -> bool:
+        """Whether a move has ended the state that a row still shows."""
+        if not self.backlog.missed_move(row):
+            return False
+        return not (row.has_turn or (row.state == QUEUED and row.is_lagging))
+
+    def follow(self, backlog: Backlog) -> None:
+        """Take a changed backlog, and update the indexes for the rows that it outdates."""
+        before, self.backlog = self.backlog, backlog
+        if backlog.moved > before.moved:
+            self.outdated = {*self.special}
+            kept = [rank for rank in self.queue if rank[1] in self.lagging] if self.lagging else []
+            self.queue = SortedList(kept)
+            self.states[QUEUED], self.states[FAILED], self.states[PARKED] = len(self.lagging), 0, 0
+        elif backlog.retried > before.retried:
+            self.outdated |= self.failed | self.absent
+        else:
+            return
+        self.failed.clear()
+        self.verdicts.clear()
+
+    def unsettled(self) -> set[str]:
+        """Return the hosts whose rows depend on the state of the whole rollout. Outdated rows are
+        left out, because they are reviewed anyway."""
+        peers = self.special - self.waiting - self.outdated
+        if not self.features.bounded_entries:
+            return peers
+        version = self.target.version if self.target else 0
+        rows = map(self.rows.__getitem__, peers - (self.turns - self.failed))
+        return {
+            row.peer
+            for row in rows
+            if not (row.state == QUEUED and row.version == version and row.is_untroubled)
+        }
 
     def _count(self, row: HostRow, change: int) -> None:
-        self.states[row.state] += change
+        if row.state != IDLE and not self._has_lapsed(row):
+            self.states[row.state] += change
+        if self.successors:
+            self.successors = {
+                o: s for o, s in self.successors.items() if row.peer not in s.members
+            }
+        if row.has_command and not (row.is_down or row.is_absent or row.is_skipped):
+            self.loaded[key := (row.runs, row.passed)] += change
+            if not self.loaded[key]:
+                self.loaded.pop(key)
         self.servers += change * row.has_command
         self.versions[row.runs] += change
         if row.has_turn:
@@ -137,8 +258,8 @@ class Rollout:
             self.lost += change * (row.is_down and not row.has_successor)
             self.working += change * (row.has_command and not (row.is_down or row.is_absent))
         for version in (row.runs, row.version):
-            if not self.versions[version]:
-                del self.versions[version]
+            if not self.versions.get(version, True):
+                self.versions.pop(version)
 
     # -- the versions -----------------------------------------------------------------------------
 
@@ -248,12 +369,17 @@ class Rollout:
 
     @property
     def is_limited(self) -> bool:
-        return bool(self._limits.of(self.name))
+        return self.name in self._limits
 
     @property
     def is_halted(self) -> bool:
         """Whether a failure on the target has stopped the rollout. That needs a limit."""
         return bool(self.verdicts) and self.is_limited
+
+    @property
+    def is_held(self) -> bool:
+        """Whether turns wait for the next slices (:mod:`.backlog`)."""
+        return self.backlog.holds or bool(self.backlog.retried and self.outdated)
 
     @property
     def is_stalled(self) -> bool:
@@ -298,7 +424,7 @@ class Rollout:
     def room(self) -> int:
         """Return how many more healthy hosts may begin to switch to the target, in a rollout with a
         limit."""
-        if self.is_halted:
+        if self.is_halted or self.is_held:
             return 0
         busy = self.busy - sum(n for version, n in self.starting.items() if self._is_safe(version))
         busy -= self.left_behind

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
 from tracker_raft.machine.snapshot import row_checks
@@ -22,6 +23,7 @@ PARKED: Final = "parked"
 """The state of a release 0.4.0 agent that has asked to run a preheated version. It waits, and never
 gets a turn."""
 _STATES: Final = IDLE, QUEUED, SWITCHING, RETURNING, FAILED, PARKED
+_ABSENT, _SERVING = Presence.ABSENT.value, Presence.SERVING.value
 
 RESTORED_MS: Final = 1
 """The placeholder for a deadline in a row that was restored from a backup. The first entry replaces
@@ -31,6 +33,7 @@ _FIELDS_6: Final = 23
 """The number of fields of a host's row at cluster version 6."""
 _FIELDS_7: Final = 27
 _FIELDS_8: Final = 29
+_WITHOUT_EPOCH: Final = 37
 
 Version = tuple[int, bytes]
 """The number and the content of a version."""
@@ -138,12 +141,16 @@ class HostRow(NamedTuple):
     """Whether the host is down, and no release has caused that."""
     stands_for: str = ""
     """The peer that this host has replaced, unless this host has served through a switch since."""
+    epoch: int = 0
+    """The epoch of the reference in which the row was last stored (:mod:`.backlog`)."""
 
     def stored(self) -> Row:
         """Return the row for snapshots and the digest. Fields added after cluster version 6 are
         left out if all are unset."""
+        if self.epoch:
+            return self
         if any(self[_FIELDS_7:]):
-            return self if any(self[_FIELDS_8:]) else self[:_FIELDS_8]
+            return self[:_WITHOUT_EPOCH] if any(self[_FIELDS_8:]) else self[:_FIELDS_8]
         return self[:_FIELDS_7] if any(self[_FIELDS_6:]) else self[:_FIELDS_6]
 
     @property
@@ -156,7 +163,7 @@ class HostRow(NamedTuple):
 
     @property
     def is_absent(self) -> bool:
-        return self.presence == Presence.ABSENT
+        return self.presence == _ABSENT
 
     @property
     def only_links(self) -> bool:
@@ -166,7 +173,7 @@ class HostRow(NamedTuple):
     @property
     def serves(self) -> bool:
         """Whether a server runs the host's version, or did so when its turn began."""
-        is_there = self.has_command and self.presence in ("", Presence.SERVING)
+        is_there = self.has_command and self.presence in ("", _SERVING)
         return is_there and bool(self.runs) and not self.is_down
 
     @property
@@ -180,21 +187,52 @@ class HostRow(NamedTuple):
         is_special = self.is_down or self.is_skipped or self.is_leaving or self.verdict
         return self.state == IDLE and not is_special
 
+    @property
+    def is_untroubled(self) -> bool:
+        return not (self.is_down or self.is_skipped or self.verdict or self.is_absent)
+
+    @property
+    def only_waits(self) -> bool:
+        """Whether a host serves a version and is queued, like most hosts during a rollout. Only its
+        own agent, its placement or another target can change such a row."""
+        return self.state == QUEUED and bool(self.runs) and self.is_untroubled
+
     def has_loaded(self, version: int) -> bool:
-        return version <= self.runs and bool((self.passed | 1) >> (self.runs - version) & 1)
+        return has_loaded(self.runs, self.passed, version)
+
+    def changed(self, **fields: Any) -> HostRow:
+        """The row with these fields. It is faster than ``_replace``, above all if none differs."""
+        values = None
+        for field, value in fields.items():
+            if self[at := _POSITIONS[field]] != value:
+                values = values or [*self]
+                values[at] = value
+        return self if values is None else tuple.__new__(HostRow, values)
 
     def plain(self) -> HostRow:
         """The row without the remains of earlier turns."""
-        own = HostRow(self.name, self.peer, self.host, self.runs)
-        own = HostRow._make(own[:_FIELDS_8] + self[_FIELDS_8:])
-        own = own._replace(has_command=self.has_command, replaced_ms=self.replaced_ms)
-        return own._replace(
-            is_exact=self.is_exact, asks=self.asks, serial=self.serial, passed=self.passed
-        )
+        return tuple.__new__(HostRow, _PLAIN(self + _BLANK))
 
     def in_state(self, state: str) -> HostRow:
         """The row in another state, without the times and marks of the one that it leaves."""
-        return self._replace(state=state, order=0, run=0, since_ms=0, due_ms=0, is_cleared=False)
+        return self.changed(state=state, order=0, run=0, since_ms=0, due_ms=0, is_cleared=False)
+
+
+_POSITIONS: Final = {field: at for at, field in enumerate(HostRow._fields)}
+_BLANK: Final = HostRow("", "", "")
+_LASTING: Final = {
+    *("name", "peer", "host", "runs", "is_exact", "asks", "serial", "has_command", "replaced_ms"),
+    *("passed", *HostRow._fields[_FIELDS_8:]),
+}
+_PLAIN: Final = itemgetter(
+    *(at if field in _LASTING else len(_BLANK) + at for field, at in _POSITIONS.items())
+)
+"""Takes the lasting fields from a row, and the others from a blank one that is appended to it."""
+
+
+def has_loaded(runs: int, passed: int, version: int) -> bool:
+    """Whether a host whose row has these fields has loaded a version at some time."""
+    return version <= runs and bool((passed | 1) >> (runs - version) & 1)
 
 
 class GoodRow(NamedTuple):
@@ -244,7 +282,7 @@ def carried_good(rows: Iterable[Row]) -> Iterator[Row]:
 
 
 def check_host_row(*fields: Any) -> None:
-    if len(fields) not in (_FIELDS_6, _FIELDS_7, _FIELDS_8, len(HostRow._fields)):
+    if len(fields) not in (_FIELDS_6, _FIELDS_7, _FIELDS_8, _WITHOUT_EPOCH, len(_BLANK)):
         raise ValueError(f"a host of a rollout with {len(fields)} fields")
     row = HostRow(*fields)
     if len(row.stored()) != len(fields):

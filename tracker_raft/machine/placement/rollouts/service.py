@@ -13,6 +13,8 @@ Rules, from cluster version 10 on
 
 from __future__ import annotations
 
+from itertools import islice
+
 from tracker_raft.machine.placement.rollouts.members import Members
 from tracker_raft.machine.placement.rollouts.releases import latest_of
 from tracker_raft.machine.placement.rollouts.rollout import Rollout
@@ -26,22 +28,22 @@ def with_service(
     """Return a changed row with what that change says about its service."""
     number = rollout.history[-1].number if rollout.history else 0
     if row.is_absent != before.is_absent:
-        row = row._replace(absent_ms=now_ms if row.is_absent else 0)
+        row = row.changed(absent_ms=now_ms if row.is_absent else 0)
     if row.is_down and not before.is_down:
         is_good = rollout.good is not None and row.runs == rollout.good.version
         is_sick = row.presence in (Presence.SERVING, Presence.CRASHING) and not before.has_turn
         if before.has_turn and (own := latest_of(rollout.history, before.version)):
             number = own.number  # the loss of a silent host shows late
-        return row._replace(began_in=0, ceased_in=number, fell_alone=is_good and is_sick)
+        return row.changed(began_in=0, ceased_in=number, fell_alone=is_good and is_sick)
     if before.serves and not row.serves:
-        return row._replace(began_in=0, ceased_in=number)
+        return row.changed(began_in=0, ceased_in=number)
     if row.serves and not before.serves and not (before.is_down and before.runs):
         if row.stands_for and _is_back(rollout, members, row.stands_for):
-            row = row._replace(stands_for="")
-        row = row._replace(began_in=0 if row.stands_for else number)
+            row = row.changed(stands_for="")
+        row = row.changed(began_in=0 if row.stands_for else number)
     elif row.serves and before.serves and row.runs != before.runs:
-        row = row._replace(stands_for="")
-    return row._replace(fell_alone=False) if row.fell_alone and not row.is_down else row
+        row = row.changed(stands_for="")
+    return row.changed(fell_alone=False) if row.fell_alone and not row.is_down else row
 
 
 def replacement(
@@ -54,7 +56,10 @@ def replacement(
     if row.began_in > before.began_in:
         pairs = [(rollout.rows[peer], row) for peer in rollout.down]
     elif row.peer in rollout.down and not (before.is_down or row.fell_alone):
-        pairs = [(row, one) for one in rollout.rows.values()]
+        since = (peers for number, peers in rollout.began_in.items() if number >= row.ceased_in)
+        others = map(rollout.rows.__getitem__, sorted(set[str]().union(*since)))
+        fit = (o for o in others if _replaces(o, row) and members.is_member(row.name, o.peer))
+        pairs = [(row, one) for one in islice(fit, 1)]
     else:
         return None
     found = [
@@ -65,13 +70,12 @@ def replacement(
     return min(found)[1:] if found else None
 
 
-def untried(rollout: Rollout) -> list[HostRow]:
-    """Return the hosts that have linked an unproved target while their servers were absent. Only
-    another turn can show that the server of a shell command has come back."""
+def is_untried(rollout: Rollout, row: HostRow) -> bool:
+    """Whether a host has linked an unproved target while its server was absent. Only another turn
+    can show that the server of a shell command has come back."""
     if (release := rollout.release) is None or release.is_proven:
-        return []
-    absent = (row for _, row in sorted(rollout.rows.items()) if row.is_absent)
-    return [row for row in absent if row.is_plain and row.runs == release.version]
+        return False
+    return row.is_absent and row.is_plain and row.runs == release.version
 
 
 def _is_back(rollout: Rollout, members: Members, peer: str) -> bool:

@@ -4,6 +4,7 @@ on. Pure.
 Operations change the row of one host (:mod:`.transitions`). Everything else that matters, such as
 a moved tag or an agent that goes, only marks rows as dirty. :meth:`RolloutTable.settle` reviews
 those (:mod:`.review`), notes a rollout that is complete, and wakes the agents whose turn has come.
+What exceeds the work of one entry is left to later ones (:mod:`.backlog`).
 
 What to re-check when you change it: whatever a review reads must mark rows as dirty when it
 changes, and rows must be changed in an order that does not depend on a set or a dict.
@@ -12,7 +13,8 @@ changes, and rows must be changed in an order that does not depend on a set or a
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Set
+from operator import attrgetter
 from typing import Any, Final, NamedTuple
 
 from tracker_raft.errors import Conflict, LimitReached, NotFound
@@ -22,7 +24,7 @@ from tracker_raft.machine.names.about import meta_in
 from tracker_raft.machine.names.lineage import undo_bases
 from tracker_raft.machine.names.reasons import Uses
 from tracker_raft.machine.names.registry import Registry
-from tracker_raft.machine.placement.agents.holders import HolderTable
+from tracker_raft.machine.placement.agents.holders import HolderTable, marks_in
 from tracker_raft.machine.placement.agents.table import ENDED_MAX, AgentRow, AgentTable
 from tracker_raft.machine.placement.copies.conditions import AWAY_MS
 from tracker_raft.machine.placement.copies.servers import Servers
@@ -46,12 +48,12 @@ from tracker_raft.machine.placement.rollouts.rows import (
     SWITCHING,
     HostRow,
 )
+from tracker_raft.machine.placement.rollouts.slices import CHANGE_WORK, ROWS_PER_WORK, Slices
 from tracker_raft.machine.placement.rollouts.stored import StoredRows
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.agents import FetchState
-from tracker_raft.protocol.copies import READY_MARK_BYTES
 from tracker_raft.protocol.failure_codes import FailureCode, is_caused_by
 from tracker_raft.protocol.meta import meta_text
 from tracker_raft.protocol.reasons import Reason
@@ -65,13 +67,18 @@ from tracker_raft.versions import Features
 SPECIAL_MAX: Final = 100_000
 """The limit on rows that record more than a running version, such as queued or failed hosts. Beyond
 it, each reference can still switch one host and halt."""
+_TOLD: Final = attrgetter(
+    *("runs", "is_down", "is_exact", "is_leaving", "is_lagging", "has_command", "verdict"),
+    *("state", "version", "content", "order", "asks", "presence", "programs", "left"),
+)
+"""The fields of a row on which its agent's assignments depend."""
 
 
 class Signals(NamedTuple):
     """The callbacks by which the rollout table notifies the rest of the state machine."""
 
-    wake: Callable[[str], None]
-    """A callback that receives an agent whose assignments may have changed."""
+    wake: Callable[[Iterable[str]], None]
+    """A callback that receives agents whose assignments may have changed."""
     wake_placed: Callable[[str], None]
     """A callback that receives a reference whose agents may all have other assignments."""
     servers_changed: Callable[[str], None]
@@ -109,6 +116,7 @@ class RolloutTable(Servers):
         self._features = features
         self.review = Review(agents, holders, members)
         self.recorder = Recorder(registry, self.stored, self.review)
+        self._slices = Slices(digest, features, self.all, self.stored, self._review_row)
         self._by: str | None = None
         """The name of the user whose change is being processed, or None if that is not known."""
         self._by_name: dict[str, set[str]] = {}
@@ -126,11 +134,13 @@ class RolloutTable(Servers):
         """The references whose target version may have changed since the last :meth:`settle`."""
         self._dirty_placements: set[str] = set()
         self._dirty_peers: set[str] = set()
+        self._dirty_rows: dict[str, set[str]] = {}
+        """The agents that have been chosen for each reference, or dismissed."""
         self._dirty: set[str] = set()
         """References that may have completed, or have room for other hosts."""
 
     def tables(self) -> tuple[Table, ...]:
-        return self.stored.tables()
+        return *self.stored.tables(), *self._slices.tables()
 
     # -- operations -------------------------------------------------------------------------------
 
@@ -144,10 +154,10 @@ class RolloutTable(Servers):
         self.settle()
         if (rollout := self.all.get(said.name)) is None:
             return False
-        before = self._row(rollout, said.peer)
+        before = self._current(rollout, said.peer)
         if said.serial < before.serial:
             return False
-        row = transitions.with_kind(rollout, before._replace(serial=said.serial), said)
+        row = transitions.with_kind(rollout, before.changed(serial=said.serial), said)
         row, is_granted = self._after(rollout, row, said)
         if self._features.harmless_drains and row.verdict and not before.verdict:
             row = self.review.machines.skipped_if_drained(row)
@@ -157,13 +167,10 @@ class RolloutTable(Servers):
             self._put(rollout, row)
             if self._features.serving_hosts and not self._features.server_presence:
                 lost = successors9.succeeded(rollout, self._agents, before, row)
-                if lost is not None and not self._has_replaced_namesake(row):
+                if lost is not None and not self.stored.is_replaced(row.host):
                     self._put(rollout, lost._replace(has_successor=True))
             self.settle()
         return is_granted
-
-    def _has_replaced_namesake(self, row: HostRow) -> bool:
-        return any(one.replaced_ms for one in self.stored.of_host(row.host))
 
     def _after(
         self, rollout: Rollout, row: HostRow, said: ReportTurn | ReportRunning
@@ -194,14 +201,21 @@ class RolloutTable(Servers):
         ``retry_rollout``."""
         self.settle()
         rollout = self.all[name]
-        failures = [row for row in _special(rollout) if row.has_failed]
-        untried = service.untried(rollout)
-        for row in failures:
-            self._put(rollout, transitions.retried(rollout, row))
-        for row in untried:
-            self._put(rollout, transitions.queued_first(rollout, row))
+        failures = [*_rows(rollout, rollout.failed)]
+        absent = _rows(rollout, rollout.absent - rollout.outdated)
+        untried = [row for row in absent if service.is_untried(rollout, row)]
+        count = len(failures) + len(untried)
+        if self._slices.afford(count * CHANGE_WORK):
+            for row in failures:
+                self._put(rollout, transitions.retried(rollout, row))
+            for row in untried:
+                self._put(rollout, transitions.queued_first(rollout, row))
+        else:
+            self.stored.put_backlog(rollout.backlog.after_retry())
+            self._signals.wake(rollout.outdated)
+            self._dirty.add(name)
         self.settle()
-        return {"cleared": len(failures) + len(untried)}
+        return {"cleared": count}
 
     def skip(self, wanted: SkipHost) -> dict[str, Any]:
         """Let a placed reference's rollout go past a host, and return the reply to ``skip_host``.
@@ -213,7 +227,7 @@ class RolloutTable(Servers):
                 f"{wanted.name!r} is placed without --at-once, so no host holds up another; "
                 f"nothing was done"
             )
-        rows = [self._row(rollout, peer) for peer in self._peers_of(rollout, wanted.host)]
+        rows = [self._current(rollout, peer) for peer in self._peers_of(rollout, wanted.host)]
         lacking = [row for row in rows if not self.review.runs_target(rollout, row.peer)]
         for row in lacking:  # a command that hangs must not keep the turn from the others
             self._put(rollout, row._replace(is_skipped=True, is_down=row.is_down or row.has_turn))
@@ -223,11 +237,16 @@ class RolloutTable(Servers):
     def _peers_of(self, rollout: Rollout, host: str) -> list[str]:
         """Return the agents of a rollout with this host name or peer id. Raises
         :class:`NotFound`."""
-        peers = {*rollout.rows, *self._members.all(rollout.name)}
-        hosts = {peer: self._row(rollout, peer).host for peer in peers}
-        if found := sorted(peer for peer in peers if host in (peer, hosts[peer])):
-            return found
-        troubled = sorted({row.host for row in _special(rollout) if row.has_failed or row.is_down})
+        named = {row.peer for row in self.stored.of_host(host) if row.name == rollout.name}
+        unrecorded = self._members.all(rollout.name) - rollout.rows.keys()
+        agents = filter(None, map(self._agents.get, unrecorded))
+        named.update(one.peer for one in agents if one.about.host == host)
+        if host in rollout.rows or host in unrecorded:
+            named.add(host)
+        if named:
+            return sorted(named)
+        rows = map(rollout.rows.__getitem__, rollout.special - rollout.waiting)
+        troubled = sorted({row.host for row in rows if row.peer in rollout.failed or row.is_down})
         others = f" These have failed: {first_few(troubled)}." if troubled else ""
         raise NotFound(f"no host of {rollout.name!r} is named {host!r}.{others} Nothing was done")
 
@@ -272,6 +291,7 @@ class RolloutTable(Servers):
 
     def begin_entry(self, now_ms: int) -> None:
         self.now_ms = now_ms
+        self._slices.begin_entry()
         if self._is_new:  # loading has marked rows that the other replicas have reviewed long ago
             self._is_new, self._rights = False, self._namespaces.generation
             for dirty in (
@@ -279,15 +299,23 @@ class RolloutTable(Servers):
                 self._dirty_names,
                 self._dirty_placements,
                 self._dirty_peers,
+                self._dirty_rows,
             ):
                 dirty.clear()
             for rollout in self.all.values():
-                self._note(rollout)
+                self._note(rollout, _gates(rollout))
+
+    def end_entry(self) -> None:
+        """Run a slice of the backlogs if one is due. Call it after :meth:`settle`."""
+        self._dirty.update(self._slices.run(self.now_ms))
+        self.settle()
 
     @property
     def due_ms(self) -> int | None:
         row = self.stored.next_due()
         times = *self.stored.awaiting.values(), *self.stored.restarting.values()
+        if (slice_ms := self._slices.due_ms) is not None:
+            times += (slice_ms,)
         return min(times if row is None else (row.due_ms, *times), default=None)
 
     def expire(self) -> None:
@@ -306,7 +334,9 @@ class RolloutTable(Servers):
             if (row := self.stored.next_due()) is None or row.due_ms > self.now_ms:
                 return
             rollout = self.all[row.name]
-            if not row.has_turn:
+            if row.peer in rollout.outdated:
+                self._put(rollout, row)
+            elif not row.has_turn:
                 self._put(rollout, transitions.backed_off(rollout, row))
             elif row.due_ms == RESTORED_MS:
                 self._put(rollout, row._replace(due_ms=self.now_ms + AWAY_MS))
@@ -320,7 +350,7 @@ class RolloutTable(Servers):
         a restart may take."""
         agent = self._agents.get(peer)
         until_ms = self.now_ms if agent is None else agent.alive_until_ms + AWAY_MS
-        for row in self.stored.of_peer(peer):
+        for row in self._current_of(peer):
             rollout = self.all[row.name]
             if row.has_turn and rollout.is_limited:
                 self._put(rollout, row._replace(due_ms=until_ms))
@@ -333,9 +363,9 @@ class RolloutTable(Servers):
         registered."""
         if (holder := self._holders.get(peer)) is not None and holder.run == run:
             return
-        for row in self.stored.of_peer(peer):
-            rollout, had_turn = self.all[row.name], row.has_turn
-            row = transitions.restarted(rollout, row, run)
+        for before in self._current_of(peer):
+            rollout, had_turn = self.all[before.name], before.has_turn
+            row = transitions.restarted(rollout, before, run)
             if row.has_turn:
                 # An agent of release 0.4.0 sees a turn only beside a version that it should have.
                 is_assigned = rollout.target and self._members.is_placed(row.name, peer)
@@ -344,7 +374,8 @@ class RolloutTable(Servers):
             if had_turn:
                 self._put(rollout, row)
             else:  # a review now would read the ready marks of the process before
-                self.stored.put(rollout, peer, row)
+                if row != before:
+                    self.stored.put(rollout, peer, row)
                 self._dirty.add(row.name)
         self.agent_changed(peer)
 
@@ -368,7 +399,7 @@ class RolloutTable(Servers):
         for said in agent.about.reports:
             why = agent.code_of(said.content), said.message
             if said.state == FetchState.FAILED and is_caused_by(FailureCode.DISK_HANGS, *why):
-                for row in self.stored.of_peer(agent.peer):
+                for row in self._current_of(agent.peer):
                     rollout = self.all[row.name]
                     contents = row.content, rollout.target and rollout.target.content
                     if row.has_turn and rollout.is_limited and said.content in contents:
@@ -379,20 +410,38 @@ class RolloutTable(Servers):
         self._members.changed()
         self._dirty_peers.add(peer)
 
+    def choice_changed(self, reference: str, peers: Iterable[str]) -> None:
+        """Mark rows for review, because these agents were chosen for a placement or dismissed."""
+        self._members.changed()
+        self._dirty_rows.setdefault(reference, set()).update(peers)
+
+    def host_drained(self, host: str, peers: Iterable[str]) -> None:
+        """Mark rows for review after the drain of a host name or peer id has begun or ended.
+        ``peers`` are its agents."""
+        if not self._features.bounded_entries:
+            self.hosts_retired()
+            return
+        self._dirty_peers.update([host], peers, (row.peer for row in self.stored.of_host(host)))
+
     def hosts_retired(self) -> None:
         """Mark rows for review after a host was drained or revoked. If that host is down and gone,
         it no longer counts against the limit."""
+        if self._features.bounded_entries:  # a revocation changes nothing while an agent is live
+            for name, rollout in self.all.items():
+                peers = self.review.machines.unattended(rollout)
+                self._dirty_rows.setdefault(name, set()).update(peers)
+            return
         for rollout in self.all.values():
             self._dirty_peers.update(
                 rollout.special if self._features.ended_machines else rollout.down
             )
         if self._features.ended_machines:
-            self._dirty_peers.update(agent.peer for agent in self._agents.gone())
+            self._dirty_peers.update(self._agents.gone_peers)
 
     def marks_changed(self, peer: str, before: bytes, after: bytes) -> None:
         """Update the rollouts whose target version an agent newly reports as ready."""
         self.settle()
-        for mark in sorted(_marks(after) - _marks(before)):
+        for mark in sorted(marks_in(after) - marks_in(before)):
             if (rollout := self._by_mark.get(mark)) is not None:
                 self._put(rollout, self._row(rollout, peer))
                 self._dirty.add(rollout.name)
@@ -406,6 +455,7 @@ class RolloutTable(Servers):
             self.all[reference] = rollout = Rollout(
                 reference, self._features, self._limits, self._members
             )
+            rollout.backlog = self.stored.backlogs.get(reference, rollout.backlog)
             self._by_name.setdefault(reference.partition("@")[0], set()).add(reference)
             self._aim(rollout, self._lookup(reference))
         self._members.changed()
@@ -414,14 +464,23 @@ class RolloutTable(Servers):
     def settle(self) -> None:
         """Bring all rollouts up to date with the pending changes of rights, names, placements and
         agents."""
-        if self._rights != self._namespaces.generation:
-            self._rights = self._namespaces.generation
+        has_other_rights = self._rights != self._namespaces.generation
+        self._rights = self._namespaces.generation
+        if has_other_rights and not self._features.bounded_entries:
             self._dirty_placements.update(self.all)
         for name in _taken(self._dirty_names):
             if name in self.all:
                 self._follow_name(self.all[name])
         for name in _taken(self._dirty_placements):
             self._follow_placements(self.all[name])
+        if has_other_rights and self._features.bounded_entries:
+            for _, rollout in sorted(self.all.items()):
+                self._follow_rights(rollout)
+        if self._dirty_rows:
+            rows, self._dirty_rows = self._dirty_rows, {}
+            for name in sorted(rows.keys() & self.all.keys()):
+                self._dirty.add(name)
+                self._review_rows(self.all[name], self.all[name].rows.keys() & rows[name])
         if self._dirty_peers:
             self._follow_agents(_taken(self._dirty_peers))
         while self._dirty:
@@ -443,26 +502,53 @@ class RolloutTable(Servers):
         if self._features.releases and not is_same:
             self.recorder.moved(rollout, self._by, self._registry.wall_ms)
         self._dirty.add(rollout.name)
-        for row in _special(rollout):
-            if self._features.ended_machines and row.has_failed and not is_same:
-                row = self.review.machines.skipped_if_drained(row)
-            if not _only_waits(row) or row.is_lagging:
-                self._put(rollout, row if is_same else transitions.cleared(row))
-            elif not is_same:  # there may be thousands, and the tag's move wakes them anyway
-                self.stored.put(rollout, row.peer, None if self.stored.is_full else row.plain())
+        if is_same:
+            self._review_rows(rollout, rollout.unsettled() | rollout.lagging)
+        elif rollout.outdated or not self._slices.afford(len(rollout.special) * CHANGE_WORK):
+            self.stored.put_backlog(rollout.backlog.after_move())
+        else:
+            for row in _rows(rollout, rollout.special):
+                if not row.only_waits or row.is_lagging:
+                    self._put(rollout, self._after_move(row))
+                else:  # the tag's move wakes them anyway
+                    self.stored.put(rollout, row.peer, None if self.stored.is_full else row.plain())
+
+    def _after_move(self, row: HostRow) -> HostRow:
+        if self._features.ended_machines and row.has_failed:
+            row = self.review.machines.skipped_if_drained(row)
+        return transitions.cleared(row)
+
+    def _follow_rights(self, rollout: Rollout) -> None:
+        """Review the rows of the hosts that may have gained or lost the right to see a name."""
+        self._dirty.add(rollout.name)
+        if self._namespaces.readers(rollout.bare) is None:  # no member has left
+            self._review_rows(rollout, rollout.unsettled())
+        elif self._slices.afford(len(rollout.rows)):
+            self._review_rows(rollout, self._strangers(rollout) | rollout.unsettled())
+        else:
+            self._begin_lap(rollout, holds=False)
+
+    def _strangers(self, rollout: Rollout) -> set[str]:
+        """Return the hosts with a row that are no members."""
+        return rollout.rows.keys() - self._members.all(rollout.name)
 
     def _follow_placements(self, rollout: Rollout) -> None:
         name = rollout.name
-        if self._members.exists(name):
-            others = rollout.rows.keys() - self._members.all(name)
-            special = (one for one in rollout.special if not _only_waits(rollout.rows[one]))
-            for peer in sorted(others.union(special)):
-                self._put(rollout, rollout.rows[peer])
+        if not self._members.exists(name):
+            self._end(rollout)
+        elif self._slices.afford(len(rollout.rows) // ROWS_PER_WORK):
+            self._review_rows(rollout, self._strangers(rollout) | rollout.unsettled(), holds=True)
             self._dirty.add(name)
-            return
-        for peer in [*rollout.rows]:
-            self.stored.put(rollout, peer, None)
-            self._signals.wake(peer)
+        else:
+            self._begin_lap(rollout, holds=True)
+
+    def _end(self, rollout: Rollout) -> None:
+        name = rollout.name
+        self._signals.wake(rollout.rows)
+        if self._slices.afford(len(rollout.rows) * CHANGE_WORK):
+            for peer in [*rollout.rows]:
+                self.stored.put(rollout, peer, None)
+        self.stored.end(rollout)
         self.stored.put_good(rollout, None)
         self.stored.put_history(rollout, ())
         self._aim(rollout, None)
@@ -479,8 +565,29 @@ class RolloutTable(Servers):
             if rollout.special or rollout.name in self._open:
                 self._dirty.add(rollout.name)
         for peer in peers:
+            if peer not in self._agents.live_peers:  # many leases may end in one entry
+                self._slices.review_gone(peer)
+                continue
             for row in self.stored.of_peer(peer):
                 self._put(self.all[row.name], row)
+
+    def _review_rows(self, rollout: Rollout, peers: Set[str], *, holds: bool = False) -> None:
+        """Review the rows of these hosts, or begin a lap if they are too many for this entry."""
+        if not self._slices.afford(len(peers) * CHANGE_WORK):
+            self._begin_lap(rollout, holds=holds)
+            self._signals.wake(peers & rollout.special)
+            return
+        for row in _rows(rollout, peers):
+            self._put(rollout, row)
+
+    def _begin_lap(self, rollout: Rollout, *, holds: bool) -> None:
+        self.stored.put_backlog(rollout.backlog.with_lap(holds=holds))
+        self._dirty.add(rollout.name)
+
+    def _review_row(self, rollout: Rollout, peer: str) -> bool:
+        before = rollout.rows[peer]
+        self._put(rollout, before)
+        return rollout.rows.get(peer) is not before
 
     def _conclude(self, rollout: Rollout) -> None:
         """Note a rollout that has completed, and wake the hosts that may go on."""
@@ -489,17 +596,22 @@ class RolloutTable(Servers):
             self.events.append(RolloutEvent(self.now_ms, Happened.COMPLETED, name, target.version))
         if rollout.history != history:
             self._registry.overdue.review(rollout.bare)
-        for peer in sorted(rollout.leaving):
-            self._put(rollout, rollout.rows[peer])
-        if self._gates.get(name) != _gates(rollout):
-            for row in _special(rollout):
-                if not _only_waits(row):
-                    self._put(rollout, row)
-                    self._signals.wake(row.peer)
+        if rollout.leaving:
+            self._review_leaving(rollout)
+        if self._gates.get(name) != (gates := _gates(rollout)):
+            self._signals.wake(rollout.special - rollout.waiting)
+            self._review_rows(rollout, rollout.unsettled())
             self._wake_for_gates(rollout)
-        self._note(rollout)
-        for peer in rollout.newly_called():
-            self._signals.wake(peer)
+            gates = _gates(rollout)
+        self._note(rollout, gates)
+        self._signals.wake(rollout.newly_called())
+
+    def _review_leaving(self, rollout: Rollout) -> None:
+        """Let the former members go whose successors run."""
+        if not self._features.bounded_entries or (
+            not rollout.backlog.laps and self.review.has_successors(rollout)
+        ):
+            self._review_rows(rollout, rollout.leaving)
 
     def _completes(self, rollout: Rollout) -> bool:
         """Record the last good version, and return whether the target has just become that."""
@@ -516,13 +628,15 @@ class RolloutTable(Servers):
         if self._gates.get(rollout.name, (False, b"", 0))[:3] != _gates(rollout)[:3]:
             self._signals.wake_placed(rollout.name)
         elif rollout.is_limited:
-            for peer in self._members.all(rollout.name):
-                row = rollout.rows.get(peer)
-                if row is None or not row.runs or (rollout.to_keep and row.only_links):
-                    self._signals.wake(peer)
+            serving = (rollout.up & rollout.present) - rollout.absent
+            to_keep, others = rollout.to_keep, self._members.all(rollout.name) - serving
+            rows = zip(others, map(rollout.rows.get, others), strict=True)
+            self._signals.wake(
+                peer for peer, o in rows if o is None or not o.runs or (to_keep and o.only_links)
+            )
 
-    def _note(self, rollout: Rollout) -> None:
-        self._gates[rollout.name] = _gates(rollout)
+    def _note(self, rollout: Rollout, gates: tuple[object, ...]) -> None:
+        self._gates[rollout.name] = gates
         if rollout.is_open:
             self._open.add(rollout.name)
         else:
@@ -539,23 +653,64 @@ class RolloutTable(Servers):
         assert agent is not None
         return HostRow(rollout.name, peer, agent.about.host)
 
+    def _current(self, rollout: Rollout, peer: str) -> HostRow:
+        """Return the row that a change builds on. An outdated one catches up first."""
+        if peer in rollout.outdated:
+            self._put(rollout, rollout.rows[peer])
+        return self._row(rollout, peer)
+
+    def _current_of(self, peer: str) -> list[HostRow]:
+        """Return an agent's rows in all rollouts, as :meth:`_current` does."""
+        for name in self.stored.backlogs:
+            if name in self.all and peer in self.all[name].outdated:
+                self._current(self.all[name], peer)
+        return self.stored.of_peer(peer)
+
+    def _caught_up(self, rollout: Rollout, stored: HostRow, row: HostRow) -> HostRow:
+        """Apply to ``row`` the move and the retry that the stored row has missed."""
+        if rollout.backlog.missed_move(stored):
+            row = self._after_move(row)
+        if rollout.backlog.missed_retry(stored):
+            if row.has_failed:
+                return transitions.retried(rollout, row)
+            if service.is_untried(rollout, row):
+                return transitions.queued_first(rollout, row)
+        return row
+
+    def shown(self, rollout: Rollout, peer: str) -> HostRow | None:
+        """Return an agent's row as replies show it, with the work that is left to slices."""
+        if (row := rollout.rows.get(peer)) is None:
+            return None
+        if peer in rollout.outdated:
+            row = self._caught_up(rollout, row, row)
+        elif not (rollout.backlog.laps or self._slices.awaits(peer)):
+            return row
+        return self.review.row(rollout, row, self.now_ms)
+
+    def shown_of(self, peer: str) -> list[HostRow]:
+        """Return an agent's rows in all rollouts, as :meth:`shown` does."""
+        rows = self.stored.of_peer(peer)
+        if not (self.stored.backlogs or self._slices.awaits(peer)):
+            return rows
+        return [*filter(None, (self.shown(self.all[row.name], peer) for row in rows))]
+
     def _put(self, rollout: Rollout, changed: HostRow, *, is_news: bool = True) -> None:
         """Bring a host's changed row in line with the rest of the state, store it, and signal the
         change. A change that is no news begins and ends no service."""
         peer, before = changed.peer, rollout.rows.get(changed.peer)
+        is_outdated = peer in rollout.outdated
+        if is_outdated and before is not None:
+            changed = self._caught_up(rollout, before, changed)
         if self._features.releases and before is not None:
             history = rollout.history
             self.recorder.host_changed(rollout, before, changed)
             if rollout.history is not history:  # lagging hosts may be queued for the failed version
                 self._signals.wake_placed(rollout.name)
-        blank = HostRow(rollout.name, peer, changed.host)
+        known = before or HostRow(rollout.name, peer, changed.host)
         if self._features.server_presence and is_news:
-            changed = service.with_service(
-                rollout, self._members, before or blank, changed, self.now_ms
-            )
-            has_begun = changed.began_in > (before or blank).began_in
-            if has_begun and self._has_replaced_namesake(changed):
-                changed = changed._replace(began_in=0)
+            changed = service.with_service(rollout, self._members, known, changed, self.now_ms)
+            if changed.began_in > known.began_in and self.stored.is_replaced(changed.host):
+                changed = changed.changed(began_in=0)
         row = self.review.row(rollout, changed, self.now_ms)
         if self._features.passed_releases and before and row and before.runs != row.runs:
             row = with_passed(rollout, before, row)
@@ -564,13 +719,17 @@ class RolloutTable(Servers):
         is_added = before is None or not before.is_plain
         if row is not None and row.is_plain and is_added and self.stored.is_full:
             row = None
-        if row == before:
+        if row == before and not is_outdated:
             return
         self.stored.put(rollout, peer, row)
         self._dirty.add(rollout.name)
-        before, row = before or blank, row or blank
-        if rollout.is_limited or not (before.is_plain and row.is_plain) or row.is_exact:
-            self._signals.wake(peer)
+        is_told = before is None or row is None or _TOLD(before) != _TOLD(row)
+        before, row = known, row or HostRow(rollout.name, peer, changed.host)
+        is_hinted = rollout.is_limited or not (before.is_plain and row.is_plain) or row.is_exact
+        is_hinted |= before.has_command != row.has_command
+        has_lapsed = is_outdated and before.only_waits and row.is_plain  # the move has woken it
+        if (is_told or rollout.backlog.laps or is_outdated) and is_hinted and not has_lapsed:
+            self._signals.wake((peer,))
         if before.runs and before.runs not in rollout.versions:
             self._registry.overdue.review(rollout.bare)
         if bool(row.runs) != bool(before.runs):
@@ -606,14 +765,13 @@ class RolloutTable(Servers):
         rollout.aim_at(target, self._unlike(target))
         if target is not None:
             self._by_mark[rollout.mark] = rollout
-        for row in _special(rollout):  # no placement wakes a host that only keeps its link
-            if row.is_leaving or row.has_turn:
-                self._signals.wake(row.peer)
+        # No placement wakes a host that only keeps its link.
+        self._signals.wake(rollout.leaving | rollout.turns)
 
     # -- what retention and the choice of copies ask ----------------------------------------------
 
     def is_limited(self, reference: str) -> bool:
-        return self._features.host_records and bool(self._limits.of(reference))
+        return self._features.host_records and reference in self._limits
 
     def runs(self, reference: str, peer: str) -> bool:
         if (rollout := self.all.get(reference)) is None:
@@ -622,8 +780,15 @@ class RolloutTable(Servers):
             return self.review.has_mark(rollout, peer)
         return bool(row.runs) or row.has_turn or row.is_down or row.has_failed
 
+    def running(self, reference: str) -> set[str]:
+        if (rollout := self.all.get(reference)) is None:
+            return set()
+        others = rollout.special - rollout.up
+        troubled = (peer for peer in others if self.runs(reference, peer))
+        return rollout.up.union(troubled, self.review.unrecorded(rollout))
+
     def handing_over(self, peer: str, content: bytes) -> str:
-        for row in self.stored.of_peer(peer):
+        for row in self.shown_of(peer):
             is_finishing = row.has_turn and not self._members.is_member(row.name, peer)
             if row.is_leaving or (is_finishing and self.is_limited(row.name)):
                 for version in (row.runs, row.version):
@@ -693,16 +858,16 @@ class RolloutTable(Servers):
     def coming(self, name: str) -> set[int]:
         """Return the versions of ``name`` that hosts are fetching, or waiting to switch to."""
         rollouts, kept = self.of_name(name), self._registry.versions_of(name)
-        fetched = {content for one in rollouts for content in self._fetched(one)}
-        queued = {row.version for one in rollouts for row in _special(one) if _is_coming(row)}
-        return queued.union(one.version for one in kept if one.content in fetched)
-
-    def _fetched(self, rollout: Rollout) -> Iterator[bytes]:
-        """Yield the contents that the members of an unfinished rollout are fetching."""
-        for peer in self._members.all(rollout.name) if rollout.is_open else ():
-            agent = self._agents.get(peer)
-            reports = () if agent is None else agent.about.reports
-            yield from (one.content for one in reports if one.state == FetchState.FETCHING)
+        found, going = set[int](), [one.name for one in rollouts if one.is_open]
+        for one in rollouts:
+            peers = (one.special - one.outdated) | one.lagging | one.turns
+            rows = map(one.rows.__getitem__, peers)
+            found.update([row.version for row in rows if row.state in (QUEUED, SWITCHING)])
+        for version in kept:
+            fetching = self._agents.reporting.get((version.content, FetchState.FETCHING), ())
+            if any(self._members.is_member(one, peer) for one in going for peer in fetching):
+                found.add(version.version)
+        return found
 
 
 def _gates(rollout: Rollout) -> tuple[object, ...]:
@@ -713,27 +878,13 @@ def _gates(rollout: Rollout) -> tuple[object, ...]:
     return rollout.is_limited, rollout.to_keep, rollout.proved, *states, fallback
 
 
-def _is_coming(row: HostRow) -> bool:
-    return row.state in (QUEUED, SWITCHING)
-
-
-def _only_waits(row: HostRow) -> bool:
-    """Whether a host serves a version and is queued, like most hosts during a rollout. Only its own
-    agent, its placement or another target can change such a row."""
-    is_troubled = row.is_down or row.is_skipped or row.verdict or row.is_absent
-    return row.state == QUEUED and bool(row.runs) and not is_troubled
-
-
-def _special(rollout: Rollout) -> list[HostRow]:
-    return [rollout.rows[peer] for peer in sorted(rollout.special)]
+def _rows(rollout: Rollout, peers: Collection[str]) -> Iterator[HostRow]:
+    """Yield the rows of these hosts in order, each as it is by then."""
+    return filter(None, map(rollout.rows.get, sorted(peers)))
 
 
 def _version(record: FileRecord) -> tuple[int, bytes]:
     return record.version, bytes(record.content)
-
-
-def _marks(ready: bytes) -> set[bytes]:
-    return {ready[at : at + READY_MARK_BYTES] for at in range(0, len(ready), READY_MARK_BYTES)}
 
 
 def _taken(dirty: set[str]) -> list[str]:

@@ -36,9 +36,9 @@ def with_facts(row: HostRow, said: ReportTurn | ReportRunning) -> HostRow:
     if not isinstance(said, (ReportSwitch, ReportRunning)):
         return row
     if row.has_turn:
-        return row._replace(is_exact=True)
-    row = row._replace(presence=str(said.presence), programs=said.programs, left=said.left)
-    return row._replace(is_exact=True, runs=said.runs, is_down=said.down)
+        return row.changed(is_exact=True)
+    row = row.changed(presence=str(said.presence), programs=said.programs, left=said.left)
+    return row.changed(is_exact=True, runs=said.runs, is_down=said.down)
 
 
 def with_kind(rollout: Rollout, row: HostRow, said: ReportTurn | ReportRunning) -> HostRow:
@@ -48,8 +48,8 @@ def with_kind(rollout: Rollout, row: HostRow, said: ReportTurn | ReportRunning) 
         return row
     only_links = isinstance(said, (ReportSwitch, ReportRunning)) and said.no_command
     if isinstance(said, ReportTurn) and said.step == TurnStep.ASK:
-        row = row._replace(is_lagging=isinstance(said, ReportSwitch) and said.lagging)
-    return row._replace(has_command=not only_links)
+        row = row.changed(is_lagging=isinstance(said, ReportSwitch) and said.lagging)
+    return row.changed(has_command=not only_links)
 
 
 def asked(rollout: Rollout, row: HostRow, said: ReportTurn, now_ms: int) -> tuple[HostRow, bool]:
@@ -60,21 +60,21 @@ def asked(rollout: Rollout, row: HostRow, said: ReportTurn, now_ms: int) -> tupl
         is_halted = rollout.is_halted and rollout.is_forward(row, version)
         is_same = row.state == SWITCHING and row.target == version
         if is_same and rollout.is_due(row, version) and not is_halted:
-            return row._replace(run=said.run), True
+            return row.changed(run=said.run), True
         return row, False
     if not rollout.is_due(row, version) or (row.state == FAILED and row.target == version):
         return row, False
     if row.target != version:
         keeps_place = row.state == QUEUED and row.is_lagging
         row = _about(row, said) if keeps_place else row.in_state(IDLE)
-        row = row._replace(interruptions=0, retries=0)
+        row = row.changed(interruptions=0, retries=0)
     if row.state != QUEUED:
-        row = _about(row, said).in_state(QUEUED)._replace(order=rollout.next_order())
+        row = _about(row, said).in_state(QUEUED).changed(order=rollout.next_order())
     if rollout.may_begin(row):
         if rollout.features.releases and not row.verdict:
             row = _explained(row, "", 0)
-        return row.in_state(SWITCHING)._replace(run=said.run, since_ms=now_ms), True
-    return row._replace(asks=row.asks + 1), False
+        return row.in_state(SWITCHING).changed(run=said.run, since_ms=now_ms), True
+    return row.changed(asks=row.asks + 1), False
 
 
 def parked(row: HostRow, said: ReportTurn) -> HostRow:
@@ -97,7 +97,7 @@ def reported(
     elif is_current and row.has_turn:
         row = _returning(rollout, row, said.message, said.previous)
     elif is_member and not row.has_turn and rollout.is_due(row, version):
-        row = _about(row, said).in_state(SWITCHING)._replace(run=said.run, since_ms=now_ms)
+        row = _about(row, said).in_state(SWITCHING).changed(run=said.run, since_ms=now_ms)
         row = _returning(rollout, row, said.message, said.previous)
     else:
         return row
@@ -112,7 +112,7 @@ def _done(rollout: Rollout, row: HostRow, said: ReportTurn) -> HostRow:
     if row.state == RETURNING:
         return _returned(rollout, row)
     if row.state == SWITCHING and isinstance(said, ReportSwitch) and said.interrupted:
-        row = row._replace(interruptions=row.interruptions + 1)
+        row = row.changed(interruptions=row.interruptions + 1)
         if rollout.is_limited and row.interruptions >= INTERRUPTIONS_MAX:
             return taken_away(rollout, row, INTERRUPTED)
     return row.in_state(IDLE)
@@ -126,22 +126,22 @@ def fell_silent(rollout: Rollout, row: HostRow) -> HostRow:
     if row.is_absent:
         return row.in_state(IDLE)
     if not row.runs and rollout.is_good(row.target):  # the host had no server to lose
-        return row.in_state(IDLE)._replace(is_down=False)
+        return row.in_state(IDLE).changed(is_down=False)
     return taken_away(rollout, row, SILENT)
 
 
 def restarted(rollout: Rollout, row: HostRow, run: int) -> HostRow:
     """Return the row after an agent has registered anew. It keeps a turn, but must ask again for
     anything else."""
-    row = row._replace(serial=0)
+    row = row.changed(serial=0)
     if not row.has_turn:
-        row = row._replace(is_exact=False)
+        row = row.changed(is_exact=False)
         return row.in_state(IDLE) if row.state in (QUEUED, PARKED) else row
     if row.run in (0, run):
         return row
     # An agent in a crash loop may never come to ask, and a host rolls back without asking.
     counts = rollout.features.server_presence or row.state == RETURNING
-    row = row._replace(interruptions=row.interruptions + 1, run=run if counts else 0)
+    row = row.changed(interruptions=row.interruptions + 1, run=run if counts else 0)
     if rollout.is_limited and row.interruptions >= INTERRUPTIONS_MAX:
         return taken_away(rollout, row, INTERRUPTED)
     return row
@@ -150,11 +150,11 @@ def restarted(rollout: Rollout, row: HostRow, run: int) -> HostRow:
 def cleared(row: HostRow) -> HostRow:
     """Return the row without its failure, because the reference has moved or an operator
     retries."""
-    row = row._replace(verdict=0, retries=0)
+    row = row.changed(verdict=0, retries=0)
     if row.state == RETURNING:
-        return row._replace(is_cleared=True)
+        return row.changed(is_cleared=True)
     goes_on = row.state == SWITCHING or (row.state == QUEUED and row.is_lagging)
-    return row if goes_on else row.in_state(IDLE)._replace(interruptions=0)
+    return row if goes_on else row.in_state(IDLE).changed(interruptions=0)
 
 
 def recovered(rollout: Rollout, row: HostRow) -> HostRow:
@@ -176,38 +176,38 @@ def retried(rollout: Rollout, row: HostRow) -> HostRow:
 def queued_first(rollout: Rollout, row: HostRow) -> HostRow:
     if (target := rollout.target) is None:
         return row
-    row = row._replace(version=target.version, content=bytes(target.content))
-    return row.in_state(QUEUED)._replace(asks=row.asks + 1)
+    row = row.changed(version=target.version, content=bytes(target.content))
+    return row.in_state(QUEUED).changed(asks=row.asks + 1)
 
 
 def backed_off(rollout: Rollout, row: HostRow) -> HostRow:
     """Queue a failed host again once its back-off is over. Only a failure that halts nothing has a
     back-off."""
-    return row.in_state(QUEUED)._replace(
+    return row.in_state(QUEUED).changed(
         order=rollout.next_order(), asks=row.asks + 1, retries=row.retries + 1, interruptions=0
     )
 
 
 def _about(row: HostRow, said: ReportTurn) -> HostRow:
-    return row._replace(version=said.version, content=said.content)
+    return row.changed(version=said.version, content=said.content)
 
 
 def _explained(row: HostRow, message: str, previous: int) -> HostRow:
-    return row._replace(message=message, previous=previous)
+    return row.changed(message=message, previous=previous)
 
 
 def _returning(rollout: Rollout, row: HostRow, message: str, previous: int) -> HostRow:
     """Return the row of a host whose switch has failed, and which keeps its turn to roll back."""
-    row = row._replace(state=RETURNING)
+    row = row.changed(state=RETURNING)
     if not rollout.is_target(row.target):
-        row = row._replace(is_cleared=not rollout.is_fallback(row, row.target))
+        row = row.changed(is_cleared=not rollout.is_fallback(row, row.target))
         if rollout.features.releases:
             message = message or NO_REASON
         return row if row.verdict else _explained(row, message, previous)
     crashes_on_it = row.presence == Presence.CRASHING and row.runs == row.version
     was_sick = row.is_down and rollout.is_limited and not crashes_on_it
     if not (was_sick and (rollout.goes_back or rollout.has_judges)):
-        row = row._replace(verdict=row.verdict or rollout.next_verdict())
+        row = row.changed(verdict=row.verdict or rollout.next_verdict())
     return _explained(row, message, previous)
 
 
@@ -215,7 +215,7 @@ def _returned(rollout: Rollout, row: HostRow) -> HostRow:
     """End the turn of a host that has failed. Under a limit, it is down unless its agent says
     otherwise."""
     is_cleared, row = row.is_cleared, row.in_state(FAILED)
-    row = row._replace(is_down=row.is_down or rollout.is_limited)
+    row = row.changed(is_down=row.is_down or rollout.is_limited)
     if not is_cleared:
         return row
     return retried(rollout, row) if rollout.is_target(row.target) else row.in_state(IDLE)

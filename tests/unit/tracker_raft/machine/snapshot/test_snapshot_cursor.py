@@ -282,9 +282,10 @@ def test_tables_that_are_written_are_remembered_no_more() -> None:
     left = "leases+members+sessions+replies+settings+marks+sweep+tokens+keys+namespaces"
     left += "+role_requests+quotas+audit+rollover+pushes+jobs+agents+placements+drains+holders"
     left += "+copies+kept+chosen+choice_marks+repair+review+away+failures+failure_codes+pressed"
-    left += "+checks+checks_passed+checks_of_others+checkers+inherited+awaited+late+times_late"
-    left += "+races+race_times+late_racers+copy_rate+spares+paces+turns"
-    left += "+preheats+last_good+rollout_hosts+releases+soaks+origins+origin_parts+listings"
+    left += "+checks+checks_passed+checks_of_others+checkers+inherited+check_offers"
+    left += "+check_offers_passed+awaited+late+times_late+races+race_times+late_racers+copy_rate"
+    left += "+spares+paces+turns+preheats+last_good+rollout_backlogs+rollout_hosts+releases"
+    left += "+agents_to_review+rollout_slice+soaks+origins+origin_parts+listings"
     left += "+publishers+backed_up"
     assert repr(cursor) == f"<SnapshotCursor applied=5 left={left} kept=0>"
 
