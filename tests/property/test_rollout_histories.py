@@ -1,4 +1,4 @@
-"""Seeded logs at cluster versions 6 to 8: all replicas agree, and no agent misses a change."""
+"""Seeded logs at cluster versions 6 to 10: all replicas agree, and no agent misses a change."""
 
 from __future__ import annotations
 
@@ -14,6 +14,9 @@ import rollout_logs
 from rollout_logs import RolloutLog, assignments, reads
 
 from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.placement.copies import many, offers
+from tracker_raft.machine.placement.rollouts import slices
+from tracker_raft.protocol.entries import pack_entry
 
 
 class Replicas(RolloutLog):
@@ -93,6 +96,57 @@ OF_OLDER_VERSIONS = [
 def test_replicas_agree_and_wake_every_agent_whose_assignments_change(seed, first, last):
     log = play(Replicas(seed, first), 600, last)
     assert {"began", "switched", "halted", "completed"} <= {*log.seen}
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(("seed", "work", "few"), [(1, 13, 64), (4, 1, 1), (6, 30, 1)])
+def test_replicas_agree_between_slices(monkeypatch, seed, work, few):
+    monkeypatch.setattr(slices, "SLICE_WORK", work)
+    monkeypatch.setattr(many, "FEW_MAX", few)
+    monkeypatch.setattr(offers, "SLICE_HOLDERS", 1)
+    log = play(Replicas(seed, 9), 500, 10)
+    assert {"began", "switched", "completed"} <= {*log.seen}
+
+
+class Twins(RolloutLog):
+    """Each entry with one operation is also applied to a copy that has the smallest slices."""
+
+    sliced = 0
+
+    def step(self):
+        self.apply([self.write(self.draw())])
+
+    def apply_entry(self, index, entry):
+        twin = TrackerMachine.restore(self.machine.snapshot())
+        replies = super().apply_entry(index, entry)
+        if self.assigned:
+            with pytest.MonkeyPatch.context() as patch:
+                patch.setattr(slices, "SLICE_WORK", 1)
+                patch.setattr(slices, "SLICE_GAP_MS", 0)
+                twin.apply(index, entry)
+                self.compare(twin)
+        return replies
+
+    def compare(self, twin):
+        whole, table = self.machine.placements.rollouts.current, twin.placements.rollouts.current
+        self.sliced += table.due_ms == 0
+        while table.due_ms == 0:
+            for name, rollout in table.all.items():
+                assert rollout.is_open or not whole.all[name].is_open
+                assert may_ask(rollout, table) <= may_ask(whole.all[name], whole)
+            twin.apply(twin.applied + 1, pack_entry(self.time_ms, []))
+        assert reads(twin) == reads(self.machine)
+
+
+def may_ask(rollout, table):
+    rows = filter(None, (table.shown(rollout, peer) for peer in rollout.rows))
+    return {row.peer for row in rows if row.state == "queued" and rollout.may_begin(row)}
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("seed", [0, pytest.param(1, marks=pytest.mark.extended)])
+def test_slices_offer_no_other_turns_and_end_where_one_entry_would(seed):
+    assert play(Twins(seed, 10), 300, 10).sliced > 3
 
 
 @pytest.mark.full

@@ -196,6 +196,14 @@ def _ask_for_reports(tables: Tables, now_ms: int) -> None:
     tables.placements.copies.ask_for_reports(now_ms)
 
 
+# -- to version 10 --------------------------------------------------------------------------------
+
+
+def _wake_agents(tables: Tables, now_ms: int) -> None:
+    """Assignments have further keys now. No row changes, so this costs the entry nothing."""
+    tables.placements.rollouts.current.wake_all()
+
+
 MIGRATIONS: Final = (
     Migration(Features.counted_copies.since, _make_demands, rules=4),
     Migration(Features.served_copies.since, _count_only_served, rules=5),
@@ -206,4 +214,5 @@ MIGRATIONS: Final = (
     Migration(Features.serving_hosts.since, _assume_servers),
     Migration(Features.requested_trims.since, _begin_sweep),
     Migration(Features.copy_checks.since, _ask_for_reports),
+    Migration(Features.server_presence.since, _wake_agents),
 )

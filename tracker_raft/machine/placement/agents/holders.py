@@ -82,11 +82,6 @@ class HolderTable:
         """Return those of ``peers`` that are no holders."""
         return {*filterfalse(self._holders.__contains__, peers)}
 
-    def rooms(self, peers: Iterable[str]) -> dict[str, int]:
-        """Return the room of those of ``peers`` that have reported it."""
-        found = filter(None, map(self._holders.get, peers))
-        return {one.peer: one.room_bytes for one in found if one.has_reported}
-
     def ready_for(self, mark: bytes) -> Set[str]:
         """The holders that report a ready mark."""
         return self._ready.get(mark, frozenset())

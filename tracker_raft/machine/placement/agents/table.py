@@ -175,6 +175,7 @@ class AgentTable:
         """Number of agents of each key."""
         self._per_zone: dict[str, int] = {}
         """Number of live agents in each zone."""
+        self._per_host: dict[str, int] = {}
         self._ends: SortedList[tuple[int, str]] = SortedList()
         """The next deadline of each agent as (time, peer): a live agent is then gone, and a gone
         agent is forgotten."""
@@ -263,13 +264,18 @@ class AgentTable:
         return agent.expires_ms + agent.gone * self._limits.agent_gone_ms, agent.peer
 
     def _put(self, agent: AgentRow) -> None:
-        if agent.peer in self._agents:
-            self._drop(agent.peer)
+        before = self._agents.get(agent.peer)
+        if before is not None and not (before.gone or agent.gone) and before.packed == agent.packed:
+            self._ends.remove(self._end_of(before))  # only its lease has changed
+            self._digest.remove("agent", *before.row)
+        else:
+            if before is not None:
+                self._drop(agent.peer)
+            self._count(agent, 1)
         self._agents[agent.peer] = agent
         self._ends.add(self._end_of(agent))
         if agent.gone:
             self._gone.add(self._end_of(agent))
-        self._count(agent, 1)
         self._digest.add("agent", *agent.row)
 
     def _forget(self, peer: str) -> None:
@@ -287,6 +293,7 @@ class AgentTable:
     def _count(self, agent: AgentRow, change: int) -> None:
         if (actor := agent.about.actor) is not None:
             _tally(self._per_key, actor.key, change)
+        _tally(self._per_host, agent.about.host, change)
         if not agent.gone:
             _tally(self._per_zone, agent.zone, change)
         peers = self.gone_peers if agent.gone else self.live_peers
@@ -308,6 +315,11 @@ class AgentTable:
     def zones(self) -> int:
         """The number of zones with a live agent."""
         return len(self._per_zone)
+
+    @property
+    def hosts(self) -> int:
+        """The number of host names with an agent, live or gone."""
+        return len(self._per_host)
 
     def get(self, peer: str) -> AgentRow | None:
         agent: AgentRow | None = self._agents.get(peer)

@@ -266,7 +266,8 @@ class Choice:
         """Yield agents by falling weight, but those that run a limited placement first."""
         peers = by_weight(numbers, demand.number)
         if self._state.is_limited(demand):
-            peers.sort(key=self._state.servers.running(demand.name).__contains__, reverse=True)
+            running = self._state.servers.running_among(demand.name, peers)
+            peers.sort(key=running.__contains__, reverse=True)
         return filter(None, map(self._agents.get, peers))
 
     def _candidate(self, demand: Demand, agent: AgentRow, *, is_leaving: bool) -> Candidate:

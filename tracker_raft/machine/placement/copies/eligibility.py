@@ -5,7 +5,7 @@ The rules of all cluster versions share these tests, so old logs depend on their
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Set
+from collections.abc import Callable, Iterable, Iterator, Set
 from typing import Final
 
 from tracker_raft.machine.access.namespaces import NamespaceTable
@@ -62,17 +62,19 @@ class Eligibility:
             return bool(self._swarm.has_all(peer, content))
         return self._demands.counts(peer, content)
 
-    def with_room(self, peers: Set[str], size: int) -> set[str]:
-        """Return the agents among ``peers`` that pass :meth:`has_room`."""
-        rooms, kept = self._holders.rooms(peers), self._demands.kept_bytes
-        found = {peer for peer, room in rooms.items() if size + kept.get(peer, 0) <= room}
-        others = filter(None, map(self._agents.get, peers - rooms.keys()))
-        return found.union(one.peer for one in others if self.has_room(one, size))
+    def with_room(self, peers: Iterable[str], size: int, holding: Set[str]) -> Iterator[str]:
+        """Yield the agents among ``peers`` that have room, or need none because they are
+        ``holding`` the content."""
+        for peer in peers:
+            agent = self._agents.get(peer)
+            if agent is not None and (peer in holding or self.has_room(agent, size)):
+                yield peer
 
     def has_room(self, agent: AgentRow, size: int) -> bool:
         """Return whether an agent has room for ``size`` more bytes. Until an agent has reported its
         room, only the limit of its store is known."""
-        holder, limit = self._holders.get(agent.peer), agent.about.store_limit_bytes
+        holder = self._holders.get(agent.peer)
         if holder is None or not holder.has_reported:
+            limit = agent.about.store_limit_bytes
             return not limit or size <= limit
-        return size + self._demands.kept_bytes[agent.peer] <= holder.room_bytes
+        return size + self._demands.kept_bytes.get(agent.peer, 0) <= holder.room_bytes

@@ -30,7 +30,7 @@ class HostsFor:
         :class:`TooFewHosts`."""
         able, causes = [one for one in self._agents.rows() if not one.gone], list[str]()
         for is_unfit, cause, cure in self._tests(wanted):
-            if unfit := {one.peer: one.about.host for one in able if is_unfit(one)}:
+            if unfit := {one.peer: one.about.host for one in filter(is_unfit, able)}:
                 able = [one for one in able if one.peer not in unfit]
                 hosts, more = sorted(unfit.values()), len(unfit) - HOSTS_NAMED_MAX
                 named = ", ".join(hosts[:HOSTS_NAMED_MAX]) + f" and {more} more" * (more > 0)
@@ -48,7 +48,7 @@ class HostsFor:
 
     def _tests(self, wanted: CheckPush) -> list[tuple[Callable[[AgentRow], bool], str, str]]:
         selector, sees = parse_labels(wanted.on).items(), self._namespaces.readers(wanted.name)
-        space = namespace_of(wanted.name)
+        space, has_base = namespace_of(wanted.name), self._holders.of(wanted.base)
         return [
             (
                 lambda one: not selector <= one.labels.items(),
@@ -68,9 +68,7 @@ class HostsFor:
             ),
             (
                 # A holder of the base needs room only for the new files, and checks that itself.
-                lambda one: (
-                    one.peer not in self._holders.of(wanted.base) and self._lacks_room(one, wanted)
-                ),
+                lambda one: self._lacks_room(one, wanted) and one.peer not in has_base,
                 f"no room for {wanted.size:,} bytes",
                 "raise the agent's --limit, or free its disk",
             ),
@@ -79,11 +77,10 @@ class HostsFor:
     def _lacks_room(self, agent: AgentRow, wanted: CheckPush) -> bool:
         """Return whether an agent certainly has no room for the version. A store that holds
         anything may share files with the version, and so need less than its size."""
-        if agent.peer in self._holders.of(wanted.content):
-            return False
-        if 0 < agent.about.store_limit_bytes < wanted.size:
-            return True
-        holder = self._holders.get(agent.peer)
-        is_empty = next(iter(self._holders.contents(agent.peer)), None) is None
-        is_idle = holder is not None and holder.has_reported and is_empty and not agent.reports
-        return holder is not None and is_idle and holder.room_bytes < wanted.size
+        if not 0 < agent.about.store_limit_bytes < wanted.size:
+            holder = self._holders.get(agent.peer)
+            if holder is None or not holder.has_reported or holder.room_bytes >= wanted.size:
+                return False
+            if agent.reports or any(self._holders.contents(agent.peer)):
+                return False
+        return agent.peer not in self._holders.of(wanted.content)

@@ -8,9 +8,9 @@ can still fetch them.
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterable, Mapping, Set
-from itertools import count
+from itertools import chain, filterfalse, islice
 from typing import Final
 
 from tracker_raft.machine.placement.agents.rendezvous import by_weight
@@ -41,18 +41,18 @@ class ManyCopies:
         """Return the cost, as a number of agents examined, and whether an agent was dismissed."""
         state, chosen = self._state, demand.chosen.keys()
         possible = state.matching.possible(demand.key)
-        running = state.servers.running(demand.name) if state.is_limited(demand) else set[str]()
+        running = self._running(demand, chain(chosen, possible))
         present, away = self._present(demand, possible, running)
         failing = self._failing(demand, running)
         able, unfit = present - failing, chosen - present - away
-        holding = able & self._holding(demand)
         work = DEMAND_COST + (len(chosen) + len(possible)) // _AGENTS_PER_COST
         coming, going = list[str](), unfit
         if not self._waits_for_restart(demand, present, failing):
             if len(able) < demand.copies or self._lacks_a_zone(demand, able):
                 coming = self._newcomers(demand, possible, able, running, failing)
                 work += len(possible)
-            if not coming and len(holding) >= demand.copies < len(present) + len(away):
+            has_surplus = not coming and len(present) + len(away) > demand.copies
+            if has_surplus and len(holding := able & self._holding(demand)) >= demand.copies:
                 going = chosen - self._staying(demand, able, holding, running, failing & present)
                 work += len(able)
         self._demands.change(demand, coming, going)
@@ -61,14 +61,17 @@ class ManyCopies:
     def remaining(self, demand: Demand, peers: list[str]) -> list[str]:
         """Return the agents that the next repair is expected to keep, when ``peers`` has too
         many."""
-        state = self._state
-        running = state.servers.running(demand.name) if state.is_limited(demand) else set[str]()
+        running = self._running(demand, peers)
         holding = self._holding(demand).intersection(peers) - self._failing(demand, running)
         if len(holding) < demand.copies:
             return peers
         return [peer for peer in peers if peer in holding or peer in running]
 
     # -- the chosen agents ------------------------------------------------------------------------
+
+    def _running(self, demand: Demand, peers: Iterable[str]) -> set[str]:
+        is_limited = self._state.is_limited(demand)
+        return self._state.servers.running_among(demand.name, peers) if is_limited else set()
 
     def _present(
         self, demand: Demand, possible: Mapping[str, int], running: Set[str]
@@ -146,36 +149,45 @@ class ManyCopies:
         is_hopeful = len(demand.chosen) < demand.copies + EXTRA_MAX
         if not is_hopeful and not state.swarm.is_seeded(demand.content):
             return []
-        others = possible.keys() - demand.chosen.keys() - self._agents.draining()
-        zones = self._zones(able)
-        if missing <= 0:
-            others = {peer for peer in others if zone_of[peer] not in zones}
-        holders = {*state.demands.counted_among(others, demand.content)}
-        ranked = by_weight({peer: possible[peer] for peer in others}, demand.number)
+        zones = self._zones(able) if missing <= 0 else set()
+        barred = self._agents.draining().union(demand.chosen)
+        others = {o: number for o, number in possible.items() if o not in barred}
+        if zones:
+            others = {o: number for o, number in others.items() if zone_of[o] not in zones}
+        holders = {*state.demands.counted_among(others.keys(), demand.content)}
+        ranked = by_weight(others, demand.number)
         ranked = _first(running, _first(holders, ranked))
-        roomy = holders | state.eligibility.with_room(others, demand.size)
-        fit = self._dealt([o for o in ranked if o in roomy and o not in failing], able)
+        hopeful = self._dealt([*filterfalse(failing.__contains__, ranked)], able)
+        fit = state.eligibility.with_room(hopeful, demand.size, holders)
         if missing <= 0:
-            firsts = {zone_of[peer]: peer for peer in reversed(fit)}.values()
-            return [*filter({*firsts}.__contains__, fit)][: demand.copies - len(zones)]
-        if len(fit) < missing and is_hopeful:  # the estimate of their room may be wrong
-            fit += (peer for peer in ranked if peer not in roomy and peer not in failing)
-            vacant = demand.copies - len(demand.chosen) - len(fit)
-            fit += [peer for peer in ranked if peer in failing][: max(vacant, 0)]
-        return fit[:missing]
+            firsts = dict[str, str]()
+            for peer in fit:
+                firsts.setdefault(zone_of[peer], peer)
+            return [*firsts.values()][: demand.copies - len(zones)]
+        found = [*islice(fit, missing)]
+        if len(found) < missing and is_hopeful:  # the estimate of their room may be wrong
+            found += islice(filterfalse({*found}.__contains__, hopeful), missing - len(found))
+            vacant = demand.copies - len(demand.chosen) - len(found)
+            found += islice(filter(failing.__contains__, ranked), max(vacant, 0))
+        return found
 
     def _dealt(self, ranked: list[str], beside: Iterable[str]) -> list[str]:
         """Order agents so that they spread over zones and then hosts, together with ``beside``."""
-        for group_of in self._agents.host_of, self._agents.zone_of:
-            groups = [*map(group_of.__getitem__, ranked)]
-            taken = Counter(map(group_of.__getitem__, beside))
-            different = {*groups}
-            is_each_alone = len(different) == len(groups) and different.isdisjoint(taken)
-            if len(different) > 1 and not is_each_alone:
-                turns = defaultdict(count, {o: count(taken[o]) for o in different & taken.keys()})
-                rounds = [next(turns[one]) for one in groups]
-                ranked = [ranked[at] for at in sorted(range(len(ranked)), key=rounds.__getitem__)]
-        return ranked
+        agents = self._agents
+        if agents.hosts < len(agents):
+            ranked = _in_rounds(ranked, beside, agents.host_of)
+        return _in_rounds(ranked, beside, agents.zone_of) if agents.zones > 1 else ranked
+
+
+def _in_rounds(ranked: list[str], beside: Iterable[str], group_of: Mapping[str, str]) -> list[str]:
+    """Take the best agent of each group, then the second, and so on. Those ``beside`` have taken
+    the first places of their groups."""
+    taken = dict(Counter(map(group_of.__getitem__, beside)))
+    rounds = list[int]()
+    for group in map(group_of.__getitem__, ranked):
+        rounds.append(place := taken.get(group, 0))
+        taken[group] = place + 1
+    return [ranked[at] for at in sorted(range(len(ranked)), key=rounds.__getitem__)]
 
 
 def _first(preferred: Set[str], ranked: list[str]) -> list[str]:

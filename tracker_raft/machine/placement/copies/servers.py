@@ -6,6 +6,8 @@ that server out of service. The rollouts know which host runs what, and answer t
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 
 class Servers:
     """Tells the choice of copies what each host runs. This base class says that nothing runs. A
@@ -24,9 +26,9 @@ class Servers:
         """
         return False
 
-    def running(self, reference: str) -> set[str]:
-        """Return all agents for which :meth:`runs` is true."""
-        return set()
+    def running_among(self, reference: str, peers: Iterable[str]) -> set[str]:
+        """Return those of ``peers`` for which :meth:`runs` is true."""
+        return {peer for peer in peers if self.runs(reference, peer)}
 
     def handing_over(self, peer: str, content: bytes) -> str:
         """The version, as ``NAME@vN``, for which an agent must keep this content until its

@@ -435,6 +435,8 @@ class CopyTable:
         for name, content in due.items():
             order = not self._state.swarm.is_seeded(content), content not in agent.reports
             (failed if self.failures.has(agent, content) else fresh).append((*order, name))
+        if not due:
+            return [], []
         return (
             sorted(name for *_, name in nsmallest(TO_FETCH_MAX, fresh)),
             [name for *_, name in nsmallest(FAILING_MAX, failed)],

@@ -98,6 +98,8 @@ class Recorder:
         is_complete = self._review.is_complete(rollout)
         if is_complete and not was_complete:
             release = self._with_servers(rollout, release, now_ms)
+        elif not is_complete and release is rollout.release:  # as after most reports
+            return False
         history = *rollout.history[:-1], release
         is_complete &= not (release.awaits_ms or release.lacks_proof)
         self.put(rollout, releases.completed(history, target.pointer) if is_complete else history)

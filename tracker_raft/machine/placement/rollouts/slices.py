@@ -20,7 +20,7 @@ from tracker_raft.machine.snapshot.keyed import KeyedRows
 from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.versions import Features
 
-SLICE_WORK: Final = 2_400
+SLICE_WORK: Final = 1_800
 """The work on rows that one entry does beside that of the hosts which report in it."""
 LOOK_WORK, DROP_WORK, CHANGE_WORK = 3, 3, 12
 """The work to review a row without a change, to remove a dead row, and to change a row."""

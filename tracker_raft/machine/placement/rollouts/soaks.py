@@ -26,6 +26,8 @@ class Soaks:
 
     def of(self, name: str) -> int | None:
         """Return the soak of a reference in milliseconds, or None if it was given none."""
+        if not self._rows:
+            return None
         given = (self._rows.get(name, on) for on in self._members.selectors(name))
         return max((one for one in given if one is not None), default=None)
 

@@ -280,6 +280,12 @@ class RolloutTable(Servers):
             self._signals.wake_placed(name)
         self.settle()
 
+    def wake_all(self) -> None:
+        """Wake the agents of all rollouts, because their assignments have other keys."""
+        for name, rollout in self.all.items():
+            self._signals.wake_placed(name)
+            self._signals.wake(rollout.leaving | rollout.turns)
+
     def written_by(self, actor: Actor | None) -> None:
         """Attribute to ``actor`` any release that its write has begun. Call it after each write."""
         if self._features.releases and (self._dirty_names or self._dirty_placements):
@@ -443,7 +449,9 @@ class RolloutTable(Servers):
         self.settle()
         for mark in sorted(marks_in(after) - marks_in(before)):
             if (rollout := self._by_mark.get(mark)) is not None:
-                self._put(rollout, self._row(rollout, peer))
+                row = self._row(rollout, peer)
+                if not (self._features.bounded_entries and row.is_exact) or row.replaced_ms:
+                    self._put(rollout, row)  # an exact row does not depend on marks
                 self._dirty.add(rollout.name)
         self.settle()
 
@@ -468,11 +476,12 @@ class RolloutTable(Servers):
         self._rights = self._namespaces.generation
         if has_other_rights and not self._features.bounded_entries:
             self._dirty_placements.update(self.all)
-        for name in _taken(self._dirty_names):
-            if name in self.all:
-                self._follow_name(self.all[name])
-        for name in _taken(self._dirty_placements):
-            self._follow_placements(self.all[name])
+        if self._dirty_names or self._dirty_placements:
+            for name in _taken(self._dirty_names):
+                if name in self.all:
+                    self._follow_name(self.all[name])
+            for name in _taken(self._dirty_placements):
+                self._follow_placements(self.all[name])
         if has_other_rights and self._features.bounded_entries:
             for _, rollout in sorted(self.all.items()):
                 self._follow_rights(rollout)
@@ -780,12 +789,12 @@ class RolloutTable(Servers):
             return self.review.has_mark(rollout, peer)
         return bool(row.runs) or row.has_turn or row.is_down or row.has_failed
 
-    def running(self, reference: str) -> set[str]:
+    def running_among(self, reference: str, peers: Iterable[str]) -> set[str]:
         if (rollout := self.all.get(reference)) is None:
             return set()
         others = rollout.special - rollout.up
         troubled = (peer for peer in others if self.runs(reference, peer))
-        return rollout.up.union(troubled, self.review.unrecorded(rollout))
+        return rollout.up.union(troubled, self.review.unrecorded(rollout)).intersection(peers)
 
     def handing_over(self, peer: str, content: bytes) -> str:
         for row in self.shown_of(peer):
