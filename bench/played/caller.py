@@ -8,10 +8,6 @@ import ssl
 from hashlib import sha256
 from typing import Any
 
-from tracker_raft.client.transport.connections import Lane
-from tracker_raft.client.transport.pacing import Pacing
-from tracker_raft.client.transport.traffic import Traffic
-
 from bench.played import tally
 from bench.played.link import Link, Outcome
 from bench.played.links import Links
@@ -19,12 +15,15 @@ from bench.played.tally import World
 from tracker_raft.client.transport.breaker import JitteredBackoff
 from tracker_raft.client.transport.call import Call
 from tracker_raft.client.transport.connection import Clogged, Recalled
+from tracker_raft.client.transport.connections import Lane
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.dial import ConnectionLost
+from tracker_raft.client.transport.pacing import Pacing
 from tracker_raft.client.transport.patience import Limits, Patience
 from tracker_raft.client.transport.request_session import RequestSession
 from tracker_raft.client.transport.requester import LAST_ATTEMPT_S, REST_JITTER, SECRET_BYTES
 from tracker_raft.client.transport.rotation import Choice, Rotation
+from tracker_raft.client.transport.traffic import Traffic
 from tracker_raft.config import Address, MachineLimits
 from tracker_raft.errors import OutcomeUnknown, SessionExpired, Unavailable, from_wire
 from tracker_raft.protocol import commands, wire

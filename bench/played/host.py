@@ -6,9 +6,6 @@ import itertools
 import ssl
 from ipaddress import IPv4Address
 
-from tracker_raft.client.agent_replies import AgentLease
-from tracker_raft.protocol.assignment_changes import KnownRows
-
 from bench.played import tally
 from bench.played.caller import Caller
 from bench.played.copies import CopyReports, Offer
@@ -19,9 +16,11 @@ from bench.played.tally import World
 from peer.agent import assignments, dropped
 from peer.agent.heartbeat import RETRY_S
 from peer.transfer.announce import invited
+from tracker_raft.client.agent_replies import AgentLease
 from tracker_raft.client.calls import invitations, placements
 from tracker_raft.client.results import Assignments
 from tracker_raft.errors import NotFound, P2PError
+from tracker_raft.protocol.assignment_changes import KnownRows
 from tracker_raft.protocol.commands import AgentReport, AwaitAssignments, Invitations, ReadDropped
 from tracker_raft.protocol.turns import SwitchState
 from tracker_raft.support.backoff import backoff_s

@@ -11,15 +11,15 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 import msgpack
-from tracker_raft.client.transport.liveness import Vigil
-from tracker_raft.client.transport.stream import RECEIVE_BYTES
-from tracker_raft.client.transport.traffic import CLOGGED_S, Traffic
 
 from bench.played import tally
 from bench.played.loop import Alarm, Wait
 from bench.played.tally import World
 from tracker_raft.client.transport.connection import HELLO, Clogged, Recalled
 from tracker_raft.client.transport.dial import ConnectionLost
+from tracker_raft.client.transport.liveness import Vigil
+from tracker_raft.client.transport.stream import RECEIVE_BYTES
+from tracker_raft.client.transport.traffic import CLOGGED_S, Traffic
 from tracker_raft.config import Address
 from tracker_raft.protocol import wire
 

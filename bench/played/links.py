@@ -6,11 +6,10 @@ from __future__ import annotations
 import ssl
 from collections.abc import Callable
 
-from tracker_raft.client.transport.connections import SURPLUS_S, Lane
-
 from bench.played.link import Link
 from bench.played.loop import Alarm
 from bench.played.tally import World
+from tracker_raft.client.transport.connections import SURPLUS_S, Lane
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.dial import ConnectionLost
 from tracker_raft.config import Address

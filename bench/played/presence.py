@@ -5,8 +5,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from tracker_raft.client.agent_replies import AgentLease
-
 from bench.played import tally
 from bench.played.caller import Caller
 from bench.played.loop import Repeat
@@ -14,6 +12,7 @@ from bench.played.tally import World
 from peer.agent import heartbeat
 from peer.agent.signers import SIGNERS_LABEL
 from peer.transfer.announce import lease
+from tracker_raft.client.agent_replies import AgentLease
 from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.protocol.commands import (
     AgentReport,

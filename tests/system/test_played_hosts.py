@@ -12,6 +12,7 @@ import sys
 import time
 from collections import Counter
 from contextlib import ExitStack, contextmanager
+from dataclasses import replace
 from pathlib import Path
 
 import overheard_agent
@@ -59,14 +60,17 @@ def kind_of(call) -> str:
     return " ".join([call["op"], *(f"{key}={call[key]}" for key in TELLING if call.get(key))])
 
 
+def own(calls):
+    """Leave out the calls by which the test has shortened a lease."""
+    return [call for call in calls if call.get("lease_ms") != SHORT_LEASE_MS]
+
+
 def counted(calls) -> Counter[str]:
     """Count the calls by kind. A poll that repeats the last one has only run out of time."""
     polls = {call.get("revision") for call in calls if call["op"] == "assignments"}
-    return (
-        Counter(map(kind_of, calls))
-        - Counter(assignments=len(calls))
-        + Counter(assignments=len(polls))
-    )
+    counts = Counter(map(kind_of, calls))
+    counts["assignments"] = len(polls)
+    return counts
 
 
 def forms(calls) -> dict[str, set[object]]:
@@ -172,8 +176,7 @@ class Pair:
         """Return the calls of both hosts since the last time."""
         real, played = self.real.calls, self.played.calls
         (first, second), self._compared = self._compared, (len(real), len(played))
-        own = [call for call in played[second:] if call.get("lease_ms") != SHORT_LEASE_MS]
-        return real[first:], own
+        return real[first:], own(played[second:])
 
     def compare(self, phase: str) -> Counter[str]:
         real, played = map(counted, self.news())
@@ -198,15 +201,24 @@ class Pair:
         operator.report_turn(*about, TurnStep.DONE, runs=record.version)
 
     def end_leases(self) -> None:
-        """Shorten both leases, as if the hosts' heartbeats had not arrived."""
+        """Shorten both leases after each heartbeat, until the hosts have registered again."""
         host, real = self.played.host, next(one for one in self.hosts() if one.host == "real")
-
-        async def shorten() -> None:
-            await host.caller.call(ReportAgent(host.peer, "host-0", lease_ms=SHORT_LEASE_MS))
-
-        self.played.loop.spawn(shorten())
+        short = ReportAgent(host.peer, "host-0", lease_ms=SHORT_LEASE_MS)
         with TrackerClient(self.cluster.endpoints, identity=self.real.identity) as client:
-            client.report_agent(real.peer, host="real", lease_s=SHORT_LEASE_MS / 1000)
+            shorten = {
+                self.real: lambda: client.call(replace(short, peer=real.peer, host="real")),
+                self.played: lambda: self.played.loop.spawn(host.caller.call(short)),
+            }
+            beats = dict.fromkeys(shorten, -1)
+
+            def is_back(one) -> bool:
+                sent = Counter(map(kind_of, own(one.calls)))
+                if sent["register_agent"] == 1 and beats[one] < sent["report_agent"]:
+                    beats[one] = sent["report_agent"]
+                    shorten[one]()
+                return sent["register_agent"] > 1
+
+            self.played.until(lambda: all([*map(is_back, shorten)]), "both register again")
 
 
 @pytest.mark.full
@@ -216,8 +228,8 @@ def test_a_played_host_sends_what_a_real_agent_sends(tmp_path, monkeypatch):
         pair = Pair(tmp_path, monkeypatch, stack)
         real, played = pair.real, pair.played
 
-        def both_sent(is_meant, count: int = 1) -> bool:
-            return all(sum(map(is_meant, one.calls)) >= count for one in (real, played))
+        def both_sent(is_meant) -> bool:
+            return all(any(map(is_meant, one.calls[start:])) for one, start in starts.items())
 
         played.host.start()
         pair.until_ready()
@@ -240,13 +252,7 @@ def test_a_played_host_sends_what_a_real_agent_sends(tmp_path, monkeypatch):
         pair.until_ready()
         assert pair.compare("turns")["report_switch step=ask"] == 2
 
-        for host in (real, played):  # the next heartbeat must not renew the shortened lease
-            host.skip(30)
-        pair.news()
         pair.end_leases()
-        played.until(
-            lambda: both_sent(lambda call: call["op"] == "register_agent", 2), "both register again"
-        )
         pair.until_ready()
         assert pair.compare("lost lease")["register_agent"] == 1
         assert played.world.counts[tally.LEASES_LOST] == 1
@@ -263,6 +269,7 @@ def test_a_played_host_sends_what_a_real_agent_sends(tmp_path, monkeypatch):
         assert all(abs(rates[0][kind] - rates[1][kind]) <= 1 for kind in rates[0] | rates[1]), rates
 
         pair.news()
+        starts = {one: len(one.calls) for one in (real, played)}
         played.world.holds_fetches = True
         pair.release(20 * 10**6)
 
@@ -278,8 +285,7 @@ def test_a_played_host_sends_what_a_real_agent_sends(tmp_path, monkeypatch):
         long_fetches = [{*map(kind_of, calls)} - TIMED - MERGED for calls in pair.news()]
         assert long_fetches[0] == long_fetches[1]
 
-        own = [call for call in played.calls if call.get("lease_ms") != SHORT_LEASE_MS]
-        assert forms(real.calls) == forms(own)
+        assert forms(real.calls) == forms(own(played.calls))
 
 
 @pytest.mark.full
