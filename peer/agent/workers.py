@@ -219,6 +219,9 @@ class Workers:
                     server.write_off()
                 elif name is not None and name.is_coming:
                     server.hold_on(self._now_s())
+            for worker in self._workers.values():
+                if bool(self._paths.is_placed(worker.reference)) != worker.order.is_placed:
+                    worker.wake()
         self._look_soon()
 
     def look(self, now_s: float) -> float | None:
@@ -273,14 +276,13 @@ class Workers:
     def order_of(self, worker: Worker) -> Order | None:
         """Return the worker's order, or None while the agent does not know its placements."""
         reference, now_s = worker.reference, self._now_s()
-        is_placed = self._paths.is_placed(reference)
         if self._names is None and now_s < self._started_s + GATHER_S:
             return None
         with self._changed:
             if worker.id not in self._workers:  # it has closed
                 return worker.order
             server = self._server(reference)
-            if not is_placed:
+            if not self._paths.is_placed(reference):
                 if server is not None:
                     server.lose(worker, now_s, has_closed=True)
                     self._look_soon()
@@ -296,6 +298,12 @@ class Workers:
                     self._tell()
             self._record(reference)
             return worker.order
+
+    def is_waiting(self, order: Order | None) -> bool:
+        """Return whether :meth:`order_of` may replace ``order`` without waking its worker."""
+        if order is None or self._names is None:
+            return True
+        return order.is_placed and order.record is None
 
     def _start_of(self, worker: Worker, server: Server) -> Start:
         name = (self._names or {}).get(reference := worker.reference)

@@ -23,7 +23,9 @@ from tracker_raft.support.http.port import Handler
 from tracker_raft.support.http.streams import event
 
 LOOK_S: Final = 0.5
-"""The interval at which a stream checks whether its reference is placed."""
+"""The interval at which a stream asks for its order, while its worker waits for a version."""
+IDLE_S: Final = 60.0
+"""The same at other times. A new order wakes the stream at once."""
 
 
 def with_workers(
@@ -90,7 +92,7 @@ async def _orders(
                 sent = order
                 yield event(json.dumps(order.to_event()).encode())
             with suppress(TimeoutError):
-                async with asyncio.timeout(LOOK_S):
+                async with asyncio.timeout(LOOK_S if workers.is_waiting(order) else IDLE_S):
                     await woken.wait()
     finally:
         workers.lose(worker)

@@ -400,3 +400,21 @@ def test_a_port_for_files_takes_small_bodies() -> None:
         assert (await served.ask(post(too_long) + bytes(too_long))).split()[1] == b"413"
 
     run(story)
+
+
+def test_a_port_without_deadlines_sets_no_timer(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Broken: an idle process wakes every second."""
+    monkeypatch.setattr(port, "LOOK_S", 0.01)
+
+    async def story(served: Served) -> None:
+        assert served.port._look is None
+        reader, writer = await served.connect()
+        writer.write(GET.replace(b"/a", b"/events"))
+        await reader.readuntil(b"first")
+        served.port.look_by(0.0)
+        async with asyncio.timeout(WAIT_S):
+            while served.port._look_at_s < float("inf"):
+                await served.turns(1)
+        assert len(served.port.connections) == 1
+
+    run(story)
