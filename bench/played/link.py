@@ -59,7 +59,8 @@ class Link:
         self._until_s = until_s
         self._openings: list[Wait[ConnectionLost | None]] = []
         self._asked: dict[int, _Asked] = {}
-        self._left_bulky: set[int] = set()
+        self._bulky: dict[int, float] = {}
+        """When each unanswered bulky request was sent, even if its caller has left."""
         self._last_id, self._pinged_s = 0, 0.0
         self._heard_s: float | None = None
         self._unread, self._unsent, self._hello = b"", b"", _frame(HELLO)
@@ -103,15 +104,16 @@ class Link:
         now_s = self.used_s = self._loop.now_s()
         vigil = Vigil(now_s, silence_s, is_steady=traffic is Traffic.STEADY)
         asked = _Asked(wait, vigil, now_s + reply_s, traffic, is_patient)
-        self._asked[self._send(message)] = asked
+        self._asked[number := self._send(message)] = asked
+        if traffic is Traffic.BULKY:
+            self._bulky[number] = now_s
         self._alarm.set(self._due_s(asked, now_s))
         self._flush()
         return wait
 
     def is_clogged(self) -> bool:
         before_s = self._loop.now_s() - CLOGGED_S
-        bulky = (one for one in self._asked.values() if one.traffic is Traffic.BULKY)
-        return bool(self._left_bulky) or any(one.vigil.sent_s <= before_s for one in bulky)
+        return bool(self._bulky) and min(self._bulky.values()) <= before_s
 
     def recall(self) -> None:
         """End the long polls, because the host has moved to another tracker."""
@@ -142,10 +144,7 @@ class Link:
 
     def _fail(self, numbers: list[int], failure: ConnectionLost) -> None:
         for number in numbers:
-            asked = self._asked.pop(number)
-            asked.wait.end(failure)
-            if asked.traffic is Traffic.BULKY:
-                self._left_bulky.add(number)
+            self._asked.pop(number).wait.end(failure)
         if self._is_retired and not self._asked:
             self.close()
 
@@ -233,8 +232,9 @@ class Link:
             self.close()
 
     def _take(self, message: wire.Message) -> None:
-        number = message.get("id")
-        if number is not None and (asked := self._asked.pop(number, None)) is not None:
+        number = message.get("id", -1)
+        self._bulky.pop(number, None)
+        if (asked := self._asked.pop(number, None)) is not None:
             asked.wait.end(message)
         elif number == 0 and "error" in message:  # it refuses the connection
             while self._asked:
@@ -243,8 +243,6 @@ class Link:
         elif number == 0:
             self.has_answered = True
             self._on_change()
-        else:
-            self._left_bulky.discard(number)
 
     def _check(self) -> None:
         """End the requests whose time is over, and ping a silent tracker."""

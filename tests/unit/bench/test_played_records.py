@@ -1,7 +1,11 @@
-"""What the benchmark of played hosts concludes from the trackers' records."""
+"""What the benchmark of played hosts accepts, and what it concludes from the trackers' records."""
 
 from __future__ import annotations
 
+import pytest
+from click.testing import CliRunner
+
+from bench.played.command import agents
 from bench.played.records import Elections, Records, Step, judged, profile
 
 
@@ -21,3 +25,12 @@ def test_each_whole_line_is_read_once(tmp_path) -> None:
 def test_a_profile_counts_a_recursive_function_once() -> None:
     step = Step(1.0, 0.04, [(0.03, ["inner", "inner", "outer"]), (0.01, ["outer"])])
     assert profile([step], 2)[1:] == ["100.0  25.0  outer", " 75.0  75.0  inner"]
+
+
+@pytest.mark.parametrize(
+    ("line", "words"),
+    [("idel", "is no phase"), ("turns:3", "take seconds"), ("--trackers 1 leader", "--trackers 3")],
+)
+def test_a_wrong_phase_is_refused_before_anything_starts(line, words) -> None:
+    result = CliRunner().invoke(agents, line.split())
+    assert (result.exit_code, words in result.output) == (2, True)
