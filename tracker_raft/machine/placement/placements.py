@@ -106,6 +106,9 @@ class PlacementTable(TimedPart):
         """Whether a name that is not published is bound to an origin. It may then be placed, and is
         assigned without a record."""
         self.bound_to: Callable[[str], str] = lambda name: ""
+        self.key_changes: Callable[[], object] = object
+        """Returns a stamp that changes with the known keys, whose join lines carry rights. With the
+        default, no two stamps are equal."""
         self._features = features
         self._limits = limits
         self._digest = digest
@@ -114,7 +117,7 @@ class PlacementTable(TimedPart):
         self._show = show
         self._agents = AgentTable(limits, digest)
         self._agents.is_revoked = is_revoked
-        self._chosen = ChosenAgents(self._who_may_have)
+        self._chosen = ChosenAgents(self._who_may_have, self._rights_stamp)
         sources = registry, swarm, namespaces, self._agents, self._chosen
         self.copies = CopyTable(
             digest, features, *sources, self._placed, self._placed_on, self._reassign
@@ -500,6 +503,9 @@ class PlacementTable(TimedPart):
             may_differ = key[0] in unknown or key[0].startswith(IMAGES)  # in its round
             if _signed(before[key[0]]) != _signed(self._file(key[0])) or may_differ:
                 self._moved[key] = None
+
+    def _rights_stamp(self) -> object:
+        return self._namespaces.generation, self._features.line_roles, self.key_changes()
 
     def _who_may_have(self, name: str) -> MayHave | None:
         sees, agents = self._namespaces.readers(name), self._agents

@@ -143,6 +143,18 @@ class HolderTable:
                 del self._counts[peer]
             self._digest.remove("copy", peer, content)
 
+    def remove_all(self, peer: str) -> list[bytes]:
+        """Remove the copies of an agent, and return their contents in order."""
+        contents = [*self.contents(peer)] if self._counts.pop(peer, 0) else []
+        first = self._copies.bisect_left((peer, b""))
+        del self._copies[first : first + len(contents)]
+        for content in contents:
+            del self._of[content][peer]
+            if not self._of[content]:
+                del self._of[content]
+            self._digest.remove("copy", peer, content)
+        return contents
+
     # -- snapshot ---------------------------------------------------------------------------------
 
     def tables(self) -> tuple[Table, ...]:

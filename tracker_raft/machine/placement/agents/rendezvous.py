@@ -27,6 +27,7 @@ from math import inf
 from typing import Final
 
 from tracker_raft.protocol.agents import parse_labels
+from tracker_raft.protocol.namespaces import namespace_of
 from tracker_raft.support.structs import dataclass
 
 PlacementKey = tuple[str, str]
@@ -135,13 +136,20 @@ class _Group:
     """The placements that go on every matching agent."""
     some: dict[PlacementKey, _Choice] = field(default_factory=dict)
     watched: dict[PlacementKey, None] = field(default_factory=dict)
+    admitted: dict[str, tuple[object, dict[str, int]]] = field(default_factory=dict)
+    """A cache of the agents that may have the names of each closed namespace, with the stamp of
+    the rights that it is valid for."""
 
 
 class ChosenAgents:
     """An index of the agents that each placement is assigned to. ``limits`` returns a test for
-    which agents may have a name, or None if all may."""
+    which agents may have a name, or None if all may. The test is the same for all names of a
+    namespace, and its answers stay the same as long as ``rights`` returns equal stamps."""
 
-    def __init__(self, limits: Callable[[str], MayHave | None]) -> None:
+    def __init__(
+        self, limits: Callable[[str], MayHave | None], rights: Callable[[], object] = object
+    ) -> None:
+        self._rights = rights
         self.affected: dict[str, None] = {}
         """The agents whose placements may have changed. The code that reads this clears it."""
         self._limits = limits
@@ -204,6 +212,9 @@ class ChosenAgents:
             if not _match(group, labels):
                 continue
             group.agents[peer] = number
+            for namespace, (_, admitted) in group.admitted.items():
+                if (may_have := self._limits(f"{namespace}/")) is None or may_have(peer):
+                    admitted[peer] = number
             for key, choice in group.some.items():
                 may_have = self._limits(choice.name)
                 if key not in self._stale and (may_have is None or may_have(peer)):
@@ -223,6 +234,8 @@ class ChosenAgents:
             number = group.agents.pop(peer, None)
             if number is None:
                 continue
+            for _, admitted in group.admitted.values():
+                admitted.pop(peer, None)
             for key, choice in group.some.items():
                 self._note(choice.remove(peer, number))
                 if not choice.is_known:
@@ -232,6 +245,8 @@ class ChosenAgents:
         """Mark the placements that depend on access rights to be chosen again, after rights have
         changed."""
         for group in self._groups.values():
+            stamp = self._rights()
+            group.admitted = {o: known for o, known in group.admitted.items() if known[0] == stamp}
             for key, choice in group.some.items():
                 if choice.is_limited or self._limits(choice.name) is not None:
                     self._stale[key] = None
@@ -280,7 +295,13 @@ class ChosenAgents:
     def possible(self, key: PlacementKey) -> Mapping[str, int]:
         """Return the rendezvous hash of each agent that matches a placement and may have its
         name."""
-        return self._eligible(self._groups[key[1]], self._limits(key[0]))
+        group, namespace = self._groups[key[1]], namespace_of(key[0])
+        if (may_have := self._limits(key[0])) is None:
+            return group.agents
+        stamp, known = self._rights(), group.admitted.get(namespace)
+        if known is None or known[0] != stamp:
+            known = group.admitted[namespace] = stamp, {**self._eligible(group, may_have)}
+        return known[1]
 
     def of(self, key: PlacementKey) -> Set[str]:
         """The agents of a placement."""

@@ -195,8 +195,8 @@ class CopyTable:
         self.failures.replace(peer, ())
         self._state.pressure.end(peer)
         self.checks.set_able(peer, is_able=False)
-        for content in [*self.holders.contents(peer)]:
-            self.demands.set_held(peer, content, held=False)
+        for content in self.holders.remove_all(peer):
+            self.demands.recount(peer, content)
 
     def _dismiss_unfit(self, agent: AgentRow) -> None:
         for demand in self.demands.of_peer(agent.peer):

@@ -79,7 +79,8 @@ class Members:
         """The placements of a reference that are no preheats, in order."""
         if (found := self._keys.get(name)) is None:
             keys = ((name, on) for on in sorted(self.selectors(name)))
-            if found := [key for key in keys if not self.is_preheat(key)]:
+            found = [key for key in keys if not self.is_preheat(key)]
+            if found:
                 self._keys[name] = found
         return found
 
@@ -137,7 +138,8 @@ class Members:
             return self._matching.of(key)
         if self._namespaces.readers(key[0].partition("@")[0]) is None:
             return self._agents.live_peers.intersection(demand.chosen)
-        return {peer for peer in demand.chosen if self._may_know(key, peer)}
+        sure = demand.chosen.keys() & self._matching.possible(key).keys()
+        return sure.union(o for o in demand.chosen.keys() - sure if self._may_know(key, o))
 
     def all(self, name: str) -> Set[str]:
         """The members of a reference."""

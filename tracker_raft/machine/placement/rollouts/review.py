@@ -42,6 +42,8 @@ class Review:
     def row(self, rollout: Rollout, row: HostRow, now_ms: int) -> HostRow | None:
         """Return a host's row as the current state implies it, or None if there is nothing to
         record."""
+        if self._is_at_rest(rollout, row):
+            return row
         if row.verdict and rollout.is_limited and _is_excused(rollout, row):
             row = row.changed(verdict=0)
         if (
@@ -77,6 +79,19 @@ class Review:
             return row if is_known or not row.is_plain else None
         counts = row.is_down and not row.is_skipped and rollout.is_limited
         return row if counts or row.verdict or row.is_leaving or row.state == PARKED else None
+
+    def _is_at_rest(self, rollout: Rollout, row: HostRow) -> bool:
+        """Whether a row only says what a known host runs, and a review would leave it as it is.
+        Most rows are like that, so this saves the other steps."""
+        if row.state != IDLE or not row.runs or row.replaced_ms or row.fell_alone:
+            return False
+        if (agent := self._agents.get(row.peer)) is None or row != row.plain():
+            return False
+        if row.has_command and not self._members.may_select(row.name, agent):
+            return False
+        if agent.gone:
+            return not self._agents.has_left(row.peer, row.host)
+        return self._members.is_member(row.name, row.peer) and self._with_mark(rollout, row) is row
 
     def _with_mark(self, rollout: Rollout, row: HostRow) -> HostRow:
         """Return the row as running the target if the agent reports that version ready. This

@@ -133,6 +133,7 @@ class Rollout:
         self._limits = limits
         self._members = members
         self._called = _NOBODY
+        self._proven: tuple[History, int] = (), 0
 
     # -- indexes ----------------------------------------------------------------------------------
 
@@ -319,7 +320,10 @@ class Rollout:
         """The last version that servers have proved and nobody has undone, or 0. Without servers,
         the last good version may be a later one."""
         if not self.servers:
-            return next((one.version for one in ways_back(self.history) if one.is_proven), 0)
+            if self._proven[0] is not self.history:
+                proven = (one.version for one in ways_back(self.history) if one.is_proven)
+                self._proven = self.history, next(proven, 0)
+            return self._proven[1]
         if self.target is not None and (self.goes_back or self.is_rollback):
             return self.target.version
         return 0 if self.good is None else self.good.version
