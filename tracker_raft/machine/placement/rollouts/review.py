@@ -69,6 +69,8 @@ class Review:
             row = row.changed(is_skipped=row.is_skipped and row.state != IDLE)
         if row.is_down and self._agents.has_left(row.peer, row.host):
             row = row.changed(is_down=False)
+        if row.key and not row.is_down and rollout.features.bounded_entries:
+            row = row.changed(key="")
         row = row.changed(is_leaving=not is_member and self._awaits_successor(rollout, row))
         if row.is_plain:
             row = _plain(rollout, row)

@@ -60,6 +60,10 @@ class Slices:
             self._left -= work
         return True
 
+    def exhaust(self) -> None:
+        """Leave all further work to the next entries."""
+        self._left = 0
+
     def review_gone(self, peer: str) -> None:
         """Review the rows of an agent that has gone, now or in a later slice."""
         if self._left > 0 or not self._features.bounded_entries:

@@ -449,9 +449,7 @@ class RolloutTable(Servers):
         self.settle()
         for mark in sorted(marks_in(after) - marks_in(before)):
             if (rollout := self._by_mark.get(mark)) is not None:
-                row = self._row(rollout, peer)
-                if not (self._features.bounded_entries and row.is_exact) or row.replaced_ms:
-                    self._put(rollout, row)  # an exact row does not depend on marks
+                self._put(rollout, self._row(rollout, peer))
                 self._dirty.add(rollout.name)
         self.settle()
 
@@ -536,6 +534,7 @@ class RolloutTable(Servers):
             self._review_rows(rollout, self._strangers(rollout) | rollout.unsettled())
         else:
             self._begin_lap(rollout, holds=False)
+            self._slices.exhaust()  # the members may have to be counted again
 
     def _strangers(self, rollout: Rollout) -> set[str]:
         """Return the hosts with a row that are no members."""

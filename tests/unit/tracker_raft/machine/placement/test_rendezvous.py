@@ -144,3 +144,25 @@ def test_a_host_that_may_not_have_a_name_does_not_take_a_copy() -> None:
     hidden.add(AGENTS[1])
     table.choose_again()
     assert set(table.of(("a", ""))) == {AGENTS[0], AGENTS[2]}
+
+
+def test_a_host_that_joins_a_closed_namespace_costs_one_test_of_rights() -> None:
+    hidden, asked, stamp = {AGENTS[0]}, list[str](), [0]
+
+    def may_have(peer: str) -> bool:
+        asked.append(peer)
+        return peer not in hidden
+
+    table = ChosenAgents(lambda name: may_have, lambda: stamp[0])
+    for peer in AGENTS[:-1]:
+        table.enter(peer, {})
+    table.place(key := ("team/a", ""), 0)
+    assert table.of(key) == {*AGENTS[1:-1]}
+    asked.clear()
+    table.enter(AGENTS[-1], {})
+    table.leave(AGENTS[1])
+    assert table.of(key) == {*AGENTS[2:]}
+    assert asked == [AGENTS[-1]]
+    hidden.add(AGENTS[2])
+    stamp[0] += 1
+    assert table.of(key) == {*AGENTS[3:]}
