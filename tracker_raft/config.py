@@ -367,8 +367,8 @@ class ClientConfig:
     breaker_open_min_s: float = 0.25
     breaker_open_max_s: float = 5.0
     watch_wait_s: float = 5.0
-    """Duration of one long poll of a watch. Afterwards the client moves on from a tracker that has
-    lost its leader."""
+    """Duration of one long poll of a watch. The default grows to 30 while nothing changes, and
+    any other value stays."""
     idle_connections_max: int = 8
     """Connections kept per endpoint for reuse. A busy client keeps more for some seconds."""
     frame_bytes_max: int = 1 * MIB

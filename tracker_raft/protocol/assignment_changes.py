@@ -36,7 +36,7 @@ class KnownRows:
     """The rows of one reply, as an agent keeps them for its next request."""
 
     def __init__(self, reply: dict[str, Any] | None = None) -> None:
-        self._rows = [row for key in LISTS for row in (reply or {}).get(key, ())]
+        self._rows: list[Row] = [row for key in LISTS for row in (reply or {}).get(key, ())]
         self.hashes = b"".join(map(_hash_of, self._rows))
 
     def completed(self, reply: dict[str, Any]) -> dict[str, Any]:

@@ -8,7 +8,7 @@ among that: such an agent learns of it with its next request.
 
 from __future__ import annotations
 
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable
 from functools import partial
 from typing import Any, Protocol
 
@@ -38,14 +38,22 @@ def _answer_changes(answer: PollCallback, known: bytes, reply: Reply) -> None:
 
 
 class AssignmentBoard:
-    """Answers each waiting agent when its assignments change, or when its time is over."""
+    """Answers each waiting agent when its assignments change, or when its time is over.
+
+    Each agent that hears of a release sends a dozen requests. So the news waits while the tracker
+    ``is_behind``, and a release reaches a fleet as fast as the tracker can take it.
+    """
 
     def __init__(
-        self, loop: Scheduler, source: AssignmentSource, waiting_max: int, boundary: Boundary
+        self,
+        loop: Scheduler,
+        source: AssignmentSource,
+        waiting_max: int,
+        boundary: Boundary,
+        is_behind: Callable[[], bool] = bool,
     ) -> None:
-        self.polls = PeerPolls(
-            loop, "agents wait for assignments", waiting_max, boundary, self._end
-        )
+        what = "agents wait for assignments"
+        self.polls = PeerPolls(loop, what, waiting_max, boundary, self._end, is_behind)
         self._loop = loop
         self._source = source
         self._boundary = boundary

@@ -79,6 +79,15 @@ class Leases:
             reply["swarm_lease_ms"] = left_ms
         return reply
 
+    def heard(self, said: ReportAgent, connection: ClientConnection) -> None:
+        """Renew the leases of an agent whose report goes to the log, where it may be refused or
+        late. A report that changes the lease's time, as at the agent's end, renews nothing."""
+        agent = self._replica.machine.placements.progress.live(said.peer)
+        if agent is not None and agent.ttl_ms == said.lease_ms:
+            is_due = agent.seen_ms(self._replica.time_ms()) > agent.ttl_ms // 4
+            if is_due and not self._must_lapse(said.peer, connection):
+                self._renewals.add(said.peer)
+
     def _must_lapse(self, peer: str, connection: ClientConnection) -> bool:
         return self._reach.applies and self._reach.must_lapse(peer, connection.is_near)
 

@@ -17,6 +17,9 @@ TICK_MS: Final = 10
 """Deadlines are rounded down to a multiple of this. All of one tick share a timer."""
 ANSWERS_PER_ITERATION: Final = 200
 ITERATION_S: Final = 0.001
+FEW: Final = 50
+HELD_S: Final = 0.005
+"""The pause after which polls that are held back are tried again."""
 
 
 class LongPoll(Hashable, Protocol):
@@ -30,14 +33,23 @@ Poll = TypeVar("Poll", bound=LongPoll)
 
 
 class LongPolls(Generic[Poll]):
-    """The long polls of one kind on this tracker. ``end`` answers one, and calls :meth:`ended`."""
+    """The long polls of one kind on this tracker. ``end`` answers one, and calls :meth:`ended`.
+    While ``is_held()``, more than :data:`FEW` due polls wait, each until its time is over."""
 
-    def __init__(self, loop: Scheduler, boundary: Boundary, end: Callable[[Poll], None]) -> None:
+    def __init__(
+        self,
+        loop: Scheduler,
+        boundary: Boundary,
+        end: Callable[[Poll], None],
+        is_held: Callable[[], bool] = bool,
+    ) -> None:
+        self._is_held = is_held
         self._loop = loop
         self._boundary = boundary
         self._end = end
         self._by_tick: dict[int, dict[Poll, None]] = {}
         self._due: deque[Poll] = deque()
+        self._overdue: deque[Poll] = deque()
         self._scheduled = False
 
     def begin(self, poll: Poll, until_s: float) -> None:
@@ -60,7 +72,7 @@ class LongPolls(Generic[Poll]):
         self._due.extend(polls)
 
     def _over(self, tick: int) -> None:
-        self.due(self._by_tick.pop(tick))
+        self._overdue.extend(self._by_tick.pop(tick))
         self.end_some()
 
     def _next(self) -> None:
@@ -70,12 +82,18 @@ class LongPolls(Generic[Poll]):
     def end_some(self) -> None:
         """End as many due polls as one iteration of the loop allows, and schedule the rest."""
         until_s = self._loop.time() + ITERATION_S
-        for _ in range(min(ANSWERS_PER_ITERATION, len(self._due))):
-            poll = self._due.popleft()
+        is_held = len(self._due) > FEW and self._is_held()
+        for _ in range(ANSWERS_PER_ITERATION):
+            if not (queue := self._overdue or (not is_held and self._due)):
+                break
+            poll = queue.popleft()
             if poll.tick is not None:
                 self._boundary.guard("long poll", self._end, poll)
                 if self._loop.time() >= until_s:
                     break
-        if self._due and not self._scheduled:
+        if (self._overdue or self._due) and not self._scheduled:
             self._scheduled = True
-            self._loop.call_soon(self._next)
+            if is_held and not self._overdue:
+                self._loop.call_at(self._loop.time() + HELD_S, self._next)
+            else:
+                self._loop.call_soon(self._next)

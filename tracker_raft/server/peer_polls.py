@@ -37,7 +37,7 @@ class PeerPoll:
 
 class PeerPolls:
     """All requests of one kind that wait at this tracker. ``end`` settles one that is due, or whose
-    time is over."""
+    time is over. While ``is_held()``, the former wait."""
 
     def __init__(
         self,
@@ -46,13 +46,14 @@ class PeerPolls:
         waiting_max: int,
         boundary: Boundary,
         end: Callable[[PeerPoll], None],
+        is_held: Callable[[], bool] = bool,
     ) -> None:
         self.what = what
         self._boundary = boundary
         self._waiting: dict[str, dict[PeerPoll, None]] = {}
         self._owned: dict[Hashable, dict[PeerPoll, None]] = {}
         self._places = Reservations(what, waiting_max)
-        self._polls: LongPolls[PeerPoll] = LongPolls(loop, boundary, end)
+        self._polls: LongPolls[PeerPoll] = LongPolls(loop, boundary, end, is_held)
         self._closed = False
 
     def __len__(self) -> int:

@@ -90,6 +90,8 @@ _CHECKED_HERE = frozenset({"renew", "join", "join_many", "queue_write", "queue_j
 
 DEADLINE_DEFAULT_S = 10.0
 DEADLINE_DEFAULT_MS = round(DEADLINE_DEFAULT_S * 1000)
+BEHIND = 100
+"""The number of waiting clients, or of hosts' writes under way, above which a release waits."""
 SHORT_PAGE = 200
 """The most names in a page of a listing while clients wait for a time slice. A page of 1,000 takes
 longer than a round."""
@@ -176,7 +178,9 @@ class Requests:
         self.leases = Leases(replica, self._reach, loop.time)
         self._watches = Watches(loop, replica, limits, boundary, ClientConnection.do)
         self._invitations = InvitationBoard(loop, self._has_lease, limits.watches_max, boundary)
-        self._assignments = AssignmentBoard(loop, replica, limits.watches_max, boundary)
+        self._assignments = AssignmentBoard(
+            loop, replica, limits.watches_max, boundary, self._is_behind
+        )
         self._write_queues = WriteQueues(loop, limits.watches_max, boundary)
         self._job_queues = WriteQueues(loop, limits.watches_max, boundary, JOB_HOLD_S)
         self.mirror_use = MirrorUse(loop.time)
@@ -193,6 +197,7 @@ class Requests:
             commands.Invite.op: self._invite,
             commands.Invitations.op: self._await_invitations,
             commands.ReportAgent.op: self._report_agent,
+            commands.RegisterAgent.op: self._register_agent,
             commands.AwaitAssignments.op: self._await_assignments,
         }
 
@@ -610,6 +615,9 @@ class Requests:
         left_ms = self.leases.renew(peer, request.connection)
         request.answer({"ok": {"lease_ms": left_ms, **self._for_tickets()}}, NOWHERE)
 
+    def _is_behind(self) -> bool:
+        return self._rounds.backlog > BEHIND or self._replica.admission.under_way > BEHIND
+
     def _has_lease(self, peer: str) -> bool:
         return self._replica.machine.lease_left_ms(peer) is not None
 
@@ -710,7 +718,14 @@ class Requests:
             drops = self._replica.machine.drops_mark()
             request.answer({"ok": {**ok, "drops": drops, **self._for_tickets()}}, NOWHERE)
         else:
-            self._write(request._replace(answer=partial(self._reported, request.answer)))
+            self._log_report(request, said)
+
+    def _register_agent(self, request: ClientRequest) -> None:
+        self._log_report(request, commands.RegisterAgent.from_wire(request.message))
+
+    def _log_report(self, request: ClientRequest, said: commands.ReportAgent) -> None:
+        self.leases.heard(said, request.connection)
+        self._write(request._replace(answer=partial(self._reported, request.answer)))
 
     def _reported(self, answer: ReplyCallback, reply: Reply, at: Position) -> None:
         if "ok" in (found := opened(reply)):

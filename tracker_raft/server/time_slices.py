@@ -213,6 +213,11 @@ class RoundBudget:
         into a round, or this round had a long request."""
         return self._had_long or self._left_over > 0 or self._flooding > 0
 
+    @property
+    def backlog(self) -> int:
+        """The number of sources whose requests did not fit into the last round."""
+        return self._left_over
+
     def note_long(self) -> None:
         """Record that the current request takes longer than a round. All other requests then wait,
         and the connections that used least time go first."""

@@ -27,6 +27,8 @@ tracker as much as a dozen operations. Where an entry takes longer than this, on
 country, gathering adds only a fraction."""
 GATHER_MAX = 512
 """The number of waiting operations at which the leader proposes them without collecting more."""
+ENTRIES_AT_ONCE = 4
+"""The most entries that one step proposes."""
 EXPIRY_PERIOD_MS = 200
 """Minimum pause between entries that only advance the time, so that something expires."""
 EXPIRY_LOOK_MS = 20
@@ -92,19 +94,29 @@ class Proposer:
 
     def gathers(self, now_s: float) -> bool:
         """Return whether the waiting operations should wait for more, so that they share one
-        entry."""
-        if not self._under_way or now_s >= self.gathered_s:
+        entry.
+
+        They do while committed entries wait to be applied. A longer log would only delay the reads,
+        and be applied for clients that have given up.
+        """
+        if not self._under_way:
+            return False
+        if self._engine.applies_more:
+            return True
+        if now_s >= self.gathered_s:
             return False
         return len(self._queue.waiting) < GATHER_MAX
 
     def propose(self, now_s: float) -> None:
-        """Append everything that waits, in entries with the work of at most ``together_bytes`` of
-        publishes, or of one operation."""
+        """Append what waits, up to :data:`ENTRIES_AT_ONCE`. An entry has the work of at most
+        ``together_bytes`` of publishes, or one operation."""
         stamp_ms = self._clock.stamp_ms(now_s)
         self.gathered_s = now_s + GATHER_S
         version = self._host.machine.version
         wall_ms = self._wall_ms() if version >= META_SINCE else 0
-        while batch := self._queue.take(self._together_bytes, version):
+        for _ in range(ENTRIES_AT_ONCE):
+            if not (batch := self._queue.take(self._together_bytes, version)):
+                break
             number = self._queue.proposed(batch)
             self._under_way[number] = now_s, batch
             count = sum(pending.count for pending in batch)

@@ -27,7 +27,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 from tracker_raft import versions
 from tracker_raft.errors import Busy, NoLeader, OutcomeUnknown, P2PError, TooLarge
-from tracker_raft.protocol.commands import Publish, too_early
+from tracker_raft.protocol.commands import RENEW_MANY, Publish, too_early
 from tracker_raft.raft.proposals.admission import AdmissionControl
 from tracker_raft.raft.proposals.pending import (
     At,
@@ -136,7 +136,10 @@ class ProposalQueue:
 
     def _take_in(self, pending: PendingOperation) -> None:
         self.admission.taken(pending.count)
-        self.waiting.append(pending)
+        if pending.op == RENEW_MANY:  # no load may end a lease
+            self.waiting.appendleft(pending)
+        else:
+            self.waiting.append(pending)
         if not self._due or pending.deadline_s >= self._due[-1].deadline_s:
             self._due.append(pending)
         else:

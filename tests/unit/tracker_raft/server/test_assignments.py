@@ -129,3 +129,21 @@ def test_a_stopping_tracker_sends_them_away(world: World) -> None:
         world.wait("a")
     world.driver.ok(publish("m", "two", replace=True))
     assert world.loop.iterate() == 0
+
+
+@pytest.mark.parametrize("catches_up", [True, False])
+def test_a_release_to_many_waits_while_the_tracker_is_behind(world, catches_up):
+    is_behind, peers = [True], [f"h{number}" for number in range(80)]
+    for peer in peers:
+        world.driver.ok({"op": "report_agent", "peer": peer, "host": peer})
+    world.driver.ok({"op": "place", "name": "m"})
+    world.board = AssignmentBoard(world.loop, world, 1000, Boundary(), lambda: is_behind[0])
+    for peer in peers:
+        world.wait(peer)
+    world.driver.ok(publish("m", "two", replace=True))
+    world.loop.iterate()
+    world.loop.reach(1)
+    assert world.told() == []
+    is_behind[0] = not catches_up
+    world.loop.reach(2 if catches_up else 30)
+    assert sorted(world.told()) == sorted((peer, [("m", 2)]) for peer in peers)

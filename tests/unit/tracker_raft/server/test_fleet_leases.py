@@ -8,7 +8,7 @@ import pytest
 from machine_driver import Driver, content, join, publish
 
 from tracker_raft.config import Address, Member, NodeConfig
-from tracker_raft.errors import NoLeader
+from tracker_raft.errors import Busy, NoLeader
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol.commands import Level, ReadAgents, ReadRollout
 from tracker_raft.protocol.entries import unpack_operation
@@ -223,3 +223,21 @@ def test_a_small_fleet_needs_no_more_time():
     for _ in range(61):
         tracker.second()
     assert not tracker.live()
+
+
+def test_an_agent_keeps_its_lease_while_its_reports_are_refused():
+    tracker = Tracker(1)
+    logged = tracker.submit
+
+    def submit(*arguments, own=False, **options):
+        if not own:
+            raise Busy("too many writes")
+        logged(*arguments, **options)
+
+    tracker.submit = submit
+    for second in range(200):
+        if second % 20 == 0:
+            with pytest.raises(Busy):
+                tracker.ask("register_agent", "h0000", host="h0000", run=1)
+        tracker.second()
+    assert tracker.live() == {"h0000"}

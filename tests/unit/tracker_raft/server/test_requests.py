@@ -75,6 +75,7 @@ class Asked:
             on_changes=lambda changed: None,
             on_assignments=lambda assigned: None,
             applied=9,
+            placements=SimpleNamespace(progress=SimpleNamespace(live=lambda peer: None)),
             counts=lambda: {"sessions": self.in_use},
             secret_hash=lambda session: b"",
             session_key=lambda session: "",
@@ -296,7 +297,11 @@ def test_each_operation_of_the_protocol_is_handled() -> None:
         "queue_job": "_queue_job",
         "report_mirror": "_report_mirror",
     }
-    special |= {"report_agent": "_report_agent", "assignments": "_await_assignments"}
+    special |= {
+        "report_agent": "_report_agent",
+        "register_agent": "_register_agent",
+        "assignments": "_await_assignments",
+    }
     control = dict.fromkeys(commands.BY_NAME, "_run_admin")
     assert places == {**control, **writes, **reads, **special}
 

@@ -42,3 +42,10 @@ def test_a_forwarded_batch_counts_each_of_its_operations():
 
 def test_each_cost_belongs_to_an_operation():
     assert COSTS.keys() - LOG_OPERATIONS == {""}
+
+
+def test_renewals_go_before_all_other_writes():
+    queue = new_queue(1)
+    for op in "report_copies", "join", "renew":
+        queue.add(op.encode(), 9.0, print, op=op)
+    assert [one.op for one in queue.take(BUDGET)] == ["renew", "report_copies", "join"]

@@ -21,6 +21,8 @@ from tracker_raft.versions import NEWEST
 class Log:
     """Stands where the engine is: takes entries, and commits the oldest when told to."""
 
+    applies_more = False
+
     def __init__(self) -> None:
         self.members: dict[str, Any] = {}
         self.entries: list[bytes] = []
@@ -158,3 +160,15 @@ def test_a_write_that_comes_after_its_deadline_is_no_failure_of_the_log_lines(
     assert caplog.messages == [
         "request 52/3: leave took 8.000 s, as the leader: queue 0.000, commit 8.000, apply 0.000"
     ]
+
+
+def test_nothing_is_proposed_while_entries_wait_to_be_applied(desk):
+    desk.write()
+    desk.step(0.0)
+    desk.log.applies_more = True
+    desk.write(9000)
+    desk.step(1.0)
+    assert desk.sizes == [1]
+    desk.log.applies_more = False
+    desk.step(1.0)
+    assert len(desk.sizes) == 1 + 4
