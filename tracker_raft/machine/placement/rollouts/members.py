@@ -138,7 +138,7 @@ class Members:
             return self._matching.of(key)
         if self._namespaces.readers(key[0].partition("@")[0]) is None:
             return self._agents.live_peers.intersection(demand.chosen)
-        sure = demand.chosen.keys() & self._matching.possible(key).keys()
+        sure: set[str] = demand.chosen.keys() & self._matching.possible(key).keys()
         return sure.union(o for o in demand.chosen.keys() - sure if self._may_know(key, o))
 
     def all(self, name: str) -> Set[str]:

@@ -416,10 +416,12 @@ class RolloutTable(Servers):
         self._members.changed()
         self._dirty_peers.add(peer)
 
-    def choice_changed(self, reference: str, peers: Iterable[str]) -> None:
+    def choice_changed(self, reference: str, peers: Collection[str]) -> None:
         """Mark rows for review, because these agents were chosen for a placement or dismissed."""
         self._members.changed()
         self._dirty_rows.setdefault(reference, set()).update(peers)
+        if not self._slices.afford(len(peers)):  # the choice has taken the time of this entry
+            self._slices.exhaust()
 
     def host_drained(self, host: str, peers: Iterable[str]) -> None:
         """Mark rows for review after the drain of a host name or peer id has begun or ended.
@@ -556,6 +558,8 @@ class RolloutTable(Servers):
         if self._slices.afford(len(rollout.rows) * CHANGE_WORK):
             for peer in [*rollout.rows]:
                 self.stored.put(rollout, peer, None)
+        else:
+            self._slices.exhaust()
         self.stored.end(rollout)
         self.stored.put_good(rollout, None)
         self.stored.put_history(rollout, ())
