@@ -20,9 +20,14 @@ import signal
 import sys
 import threading
 import time
+from collections.abc import Callable
+from concurrent.futures import Future, ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
+from queue import SimpleQueue
 from types import FrameType
 from typing import Any
+from unittest import mock
 
 NOTED_S = 0.005
 """A shorter step is recorded only if it is the longest so far."""
@@ -96,6 +101,45 @@ def _stack(frame: FrameType | None) -> list[str]:
     return []
 
 
+def _with_loop_in_main_thread(command: Callable[[], object]) -> None:
+    """Run ``command`` in a thread, and its event loop in this one.
+
+    Python handles signals only in the main thread, and a tracker gives its loop another. A sampling
+    thread would not do, because it sees mostly the system calls, which free the interpreter lock.
+    """
+    jobs = SimpleQueue[tuple[asyncio.BaseEventLoop, Future[None]] | None]()
+    handlers, serve = dict[int, Any](), asyncio.BaseEventLoop.run_forever
+
+    def hand_over(loop: asyncio.BaseEventLoop) -> None:
+        jobs.put((loop, served := Future()))
+        served.result()
+
+    def on_signal(number: int, handler: object) -> object:
+        before, handlers[number] = handlers.get(number), handler
+        return before
+
+    def stop(number: int, frame: FrameType | None) -> None:
+        if not callable(handler := handlers.get(number)):
+            os._exit(128 + number)
+        handler(number, frame)
+
+    signal.signal(signal.SIGTERM, stop)
+    with (
+        mock.patch.object(asyncio.BaseEventLoop, "run_forever", hand_over),
+        mock.patch.object(signal, "signal", on_signal),
+        ThreadPoolExecutor(1) as aside,
+    ):
+        (ended := aside.submit(command)).add_done_callback(lambda _: jobs.put(None))
+        for loop, served in iter(jobs.get, None):
+            try:
+                serve(loop)
+            except BaseException as error:  # noqa: BLE001  # the loop's owner raises it
+                served.set_exception(error)
+            else:
+                served.set_result(None)
+        ended.result()
+
+
 def main() -> None:
     folder, cores, samples = (sys.argv.pop(1) for _ in range(3))
     os.sched_setaffinity(0, map(int, cores.split(",")))
@@ -103,9 +147,12 @@ def main() -> None:
     probe.time_steps()
     for name in "tracker_raft.raft.election.driver", "tracker_raft.node.tracker":
         logging.getLogger(name).addHandler(probe)
+    command = partial(runpy.run_module, "tracker_raft", run_name="__main__")
     if int(samples):
         probe.sample_stacks()
-    runpy.run_module("tracker_raft", run_name="__main__")
+        _with_loop_in_main_thread(command)
+    else:
+        command()
 
 
 if __name__ == "__main__":

@@ -22,7 +22,7 @@ from waiting import LIMIT_S, bytes_at, wait_until
 
 import peer
 from bench.harness.homes import Homes
-from bench.played import keys, phases, tally
+from bench.played import keys, phases, records, tally
 from bench.played.caller import Caller
 from bench.played.host import Host
 from bench.played.loop import EventLoop
@@ -292,7 +292,7 @@ def test_a_played_host_sends_what_a_real_agent_sends(tmp_path, monkeypatch):
 @pytest.mark.seconds(15)
 def test_a_small_fleet_goes_through_all_phases(tmp_path, monkeypatch):
     monkeypatch.setattr(phases, "STAGE", "tests.drivers.hasty_hosts")
-    with phases.played(tmp_path, 6, 3) as fleet:
+    with phases.played(tmp_path, 6, 3, samples=True) as fleet:
         names = "start", "idle:0.1", "fetch:0.1", "release", "turns", "restart", "leader"
         found = {phase.name: phase for phase in fleet.play(names)}
     assert found["leader"].is_finished
@@ -301,5 +301,7 @@ def test_a_small_fleet_goes_through_all_phases(tmp_path, monkeypatch):
     assert found["turns"].wait_bytes_s > 0
     assert [found[name].elections.after_faults for name in ("restart", "leader")] == [1, 1]
     assert found["restart"].counts[tally.HANDSHAKES] >= 6
+    steps = [step for phase in found.values() for step in phase.steps]
+    assert any("tracker_raft.server" in line for line in records.profile(steps, 1000))
     lines = [page.line(figure.row()) for figure in thousands.figures(found, 3)]
     assert "6 played hosts on 3 trackers" in lines[0]
