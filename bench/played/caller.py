@@ -183,12 +183,16 @@ class Caller:
         message = call.envelope(self._seen, waiting.within(limits.attempt_s))
         if (session := call.session) is not None and link.shown is not session:
             message["secret"] = session.secret
-        is_patient = call.is_background or is_poll
+        is_patient, begun_s = call.is_background or is_poll, self._now_s()
         answer = await link.ask(message, waiting.left_s(), limits.silence_s, traffic, is_patient)
         if isinstance(answer, ConnectionLost):
             call.silences += answer.silent
             call.overruns[address] += waiting.over
+            if answer.silent or waiting.over:
+                self._patience.note_unanswered(call, address, self._now_s())
             return answer
+        if "error" in answer and limits.is_spent(self._now_s() - begun_s):
+            self._patience.note_unanswered(call, address, self._now_s())
         if link.lag_s:
             self._patience.note_lag(link.lag_s, self._now_s())
             link.lag_s = 0.0

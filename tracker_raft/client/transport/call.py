@@ -97,6 +97,8 @@ class Call:
     """The seconds that were left of the deadline when this call began. Earlier steps may share the
     deadline."""
 
+    is_extended: bool = field(init=False, default=False)
+
     def __post_init__(self) -> None:
         self.had_s = self.deadline.left_s()
         self.traffic = traffic_of(self.operation, may_wait=self.silence_s is not None)
@@ -108,6 +110,17 @@ class Call:
         if self.session is not None:
             return request_id(self.session.session, self.seq)
         return str(self.number or "")
+
+    @property
+    def may_outlast_deadline(self) -> bool:
+        """Whether the call is one that an agent's loop would only repeat after its deadline."""
+        is_of_agent = is_routine(self.operation) or self.traffic is Traffic.LEASE
+        return self.is_background and is_of_agent and not self.is_extended
+
+    def extend(self, seconds: float) -> None:
+        """Let the deadline end ``seconds`` from now."""
+        self.deadline, self.is_extended = self.deadline.again(seconds), True
+        self.had_s = max(self.had_s, seconds)
 
     def is_over(self, last_attempt_s: float) -> bool:
         """Whether no further attempt may start.

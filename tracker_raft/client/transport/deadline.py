@@ -58,6 +58,10 @@ class Deadline:
     def over(self) -> bool:
         return self._clock() >= self._at
 
+    def again(self, seconds: float) -> Deadline:
+        """Return a new deadline on the same clock."""
+        return Deadline(seconds, self._clock)
+
     def within(self, seconds: float) -> Deadline:
         """The earlier of this deadline and ``seconds`` from now, which may be 0."""
         step = Deadline(max(seconds, LEAST_S), self._clock)

@@ -15,6 +15,9 @@ Rules
   attempt waits for a connection that is late, instead of dialling beside it.
 * A background call is patient, because thousands of hosts make the same one. It accepts a longer
   silence, and waits for a slow handshake once its client has been served or has missed one.
+* A tracker that leaves a background call unanswered is *strained* for a while. The next calls
+  begin with the patience that this one has reached, and an agent's calls get the time for that.
+  Otherwise a fleet would repeat its requests faster than a tracker can answer them, for ever.
 * A short election time-out shortens the default silence, so that the client has reached another
   tracker when the election ends. A slow request undoes that for the next calls, whether the cause
   was the network, a disk or load. Handshakes and repeated attempts keep their usual times.
@@ -48,6 +51,10 @@ LAGS: Final = 4.0
 """A silence may last this many times as long as the slowest recent reply to a ping."""
 LAG_KEPT_S: Final = 10.0
 OVERLOAD_S: Final = 8.0
+STRAINED_S: Final = 30.0
+STRAIN_MAX: Final = 3
+"""The most doublings of an attempt's time that a client remembers."""
+SPENT_SHARE: Final = 0.7
 STARVED_S: Final = 0.1
 ELECTION_SHARE: Final = 0.4
 """The share of a short election time-out after which a silent tracker is pinged. Two such waits and
@@ -78,6 +85,10 @@ class Limits(NamedTuple):
     reply_s: float
     """The time that the client waits for the reply."""
 
+    def is_spent(self, took_s: float) -> bool:
+        """Return whether an error that took this long says that the tracker ran out of time."""
+        return took_s >= SPENT_SHARE * self.attempt_s
+
 
 class Patience:
     """Chooses the time-outs of one client's attempts from the delays that it has seen. Any thread
@@ -88,6 +99,8 @@ class Patience:
         self._lag = _Lag(0.0, -math.inf)
         self._slowest = _Lag(0.0, -math.inf)
         self._overloaded: dict[Address, float] = {}
+        self._strained: dict[Address, tuple[int, float]] = {}
+        """The doublings for each strained tracker, and the time until which they last."""
         self._awaits_handshakes = False
 
     def note_served(self) -> None:
@@ -101,6 +114,19 @@ class Patience:
 
     def is_overloaded(self, address: Address, now_s: float) -> bool:
         return now_s < self._overloaded.get(address, -math.inf)
+
+    def note_unanswered(self, call: Call, address: Address, now_s: float) -> None:
+        """Record that a tracker has not answered a request in the time of its attempt."""
+        if call.is_background:
+            strain = min(self._strain(address, now_s) + 1, STRAIN_MAX)
+            recent = {one: held for one, held in self._strained.items() if now_s < held[1]}
+            self._strained = {**recent, address: (strain, now_s + STRAINED_S)}
+            if strain == 1:  # a connection that stays silent is dead
+                self._overloaded = {**self._overloaded, address: now_s + OVERLOAD_S}
+
+    def _strain(self, address: Address, now_s: float) -> int:
+        strain, until_s = self._strained.get(address, (0, -math.inf))
+        return strain if now_s < until_s else 0
 
     def note_request(self, call: Call, took_s: float, now_s: float) -> None:
         """Record how long a request waited, with or without a reply. Long polls do not count.
@@ -132,8 +158,11 @@ class Patience:
 
     def limits(self, call: Call, address: Address, now_s: float, *, is_only: bool) -> Limits:
         """Return the time-outs for the next attempt of ``call`` at ``address``. ``is_only`` says
-        that the call could fail over, but the client knows no other tracker."""
+        that the call could fail over, but the client knows no other tracker. At a strained tracker,
+        this may extend the deadline of ``call`` once."""
         limits = self._usual_limits(call, address, now_s, is_only)
+        if strain := self._strain(address, now_s):
+            limits = self._strained_limits(call, limits, strain)
         if not call.is_background or not isinstance(self._config.silence_s, DefaultSeconds):
             return limits
         if call.silence_s is None:
@@ -150,6 +179,18 @@ class Patience:
                 handshake_s=max(limits.handshake_s, handshake_s),
             )
         return limits
+
+    def _strained_limits(self, call: Call, limits: Limits, strain: int) -> Limits:
+        usual_s = self._config.attempt_timeout_s
+        slow_s = usual_s * 2**strain
+        attempt_s = max(limits.attempt_s, (call.attempt_s or usual_s) + slow_s - usual_s)
+        if call.may_outlast_deadline and call.deadline.left_s() < attempt_s + usual_s:
+            call.extend(attempt_s + usual_s)
+        return limits._replace(
+            silence_s=max(limits.silence_s, slow_s / 2),
+            attempt_s=attempt_s,
+            reply_s=max(limits.reply_s, attempt_s + usual_s),
+        )
 
     def _usual_limits(self, call: Call, address: Address, now_s: float, is_only: bool) -> Limits:
         config = self._config

@@ -541,6 +541,8 @@ class Requester:
             if lag_s := connection.lag_s:
                 connection.lag_s = 0.0
                 self._patience.note_lag(lag_s, self._clock())
+            if "error" in answer and limits.is_spent(self._clock() - begun_s):
+                self._patience.note_unanswered(call, connection.address, self._clock())
             if shows and ("ok" in answer or "at" in answer):  # the tracker has checked the secret
                 connection.shown = session
             if "error" in answer and str(answer.get("message")).endswith(CONNECT_AGAIN):
@@ -550,6 +552,8 @@ class Requester:
             call.silences += lost.silent
             if waiting.over:
                 call.overruns[connection.address] += 1
+            if lost.silent or waiting.over:
+                self._patience.note_unanswered(call, connection.address, self._clock())
             raise
         finally:
             now_s = self._clock()
