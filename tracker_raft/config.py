@@ -370,7 +370,7 @@ class ClientConfig:
     """Duration of one long poll of a watch. The default grows to 30 while nothing changes, and
     any other value stays."""
     idle_connections_max: int = 8
-    """Connections kept per endpoint for reuse. A busy client keeps more for some seconds."""
+    """Connections kept per tracker for reuse. A client needs two at most."""
     frame_bytes_max: int = 1 * MIB
 
     def __post_init__(self) -> None:

@@ -17,7 +17,8 @@ TICK_MS: Final = 10
 """Deadlines are rounded down to a multiple of this. All of one tick share a timer."""
 ANSWERS_PER_ITERATION: Final = 200
 ITERATION_S: Final = 0.001
-FEW: Final = 50
+WAVE: Final = 200
+"""More polls than this that are due together are a *wave*. All others end before it."""
 HELD_S: Final = 0.005
 """The pause after which polls that are held back are tried again."""
 
@@ -34,7 +35,7 @@ Poll = TypeVar("Poll", bound=LongPoll)
 
 class LongPolls(Generic[Poll]):
     """The long polls of one kind on this tracker. ``end`` answers one, and calls :meth:`ended`.
-    While ``is_held()``, more than :data:`FEW` due polls wait, each until its time is over."""
+    While ``is_held()``, the polls of a wave wait, each until its time is over."""
 
     def __init__(
         self,
@@ -49,7 +50,7 @@ class LongPolls(Generic[Poll]):
         self._end = end
         self._by_tick: dict[int, dict[Poll, None]] = {}
         self._due: deque[Poll] = deque()
-        self._overdue: deque[Poll] = deque()
+        self._wave: deque[Poll] = deque()
         self._scheduled = False
 
     def begin(self, poll: Poll, until_s: float) -> None:
@@ -69,10 +70,11 @@ class LongPolls(Generic[Poll]):
 
     def due(self, polls: Iterable[Poll]) -> None:
         """Queue ``polls`` to be ended, starting with the next :meth:`end_some`."""
-        self._due.extend(polls)
+        found = [*polls]
+        (self._wave if len(found) > WAVE else self._due).extend(found)
 
     def _over(self, tick: int) -> None:
-        self._overdue.extend(self._by_tick.pop(tick))
+        self._due.extend(self._by_tick.pop(tick))
         self.end_some()
 
     def _next(self) -> None:
@@ -82,18 +84,18 @@ class LongPolls(Generic[Poll]):
     def end_some(self) -> None:
         """End as many due polls as one iteration of the loop allows, and schedule the rest."""
         until_s = self._loop.time() + ITERATION_S
-        is_held = len(self._due) > FEW and self._is_held()
+        is_held = bool(self._wave) and self._is_held()
         for _ in range(ANSWERS_PER_ITERATION):
-            if not (queue := self._overdue or (not is_held and self._due)):
+            if not (queue := self._due or (not is_held and self._wave)):
                 break
             poll = queue.popleft()
             if poll.tick is not None:
                 self._boundary.guard("long poll", self._end, poll)
                 if self._loop.time() >= until_s:
                     break
-        if (self._overdue or self._due) and not self._scheduled:
+        if (self._due or self._wave) and not self._scheduled:
             self._scheduled = True
-            if is_held and not self._overdue:
+            if is_held and not self._due:
                 self._loop.call_at(self._loop.time() + HELD_S, self._next)
             else:
                 self._loop.call_soon(self._next)

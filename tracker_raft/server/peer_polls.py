@@ -37,7 +37,7 @@ class PeerPoll:
 
 class PeerPolls:
     """All requests of one kind that wait at this tracker. ``end`` settles one that is due, or whose
-    time is over. While ``is_held()``, the former wait."""
+    time is over. While ``is_held()``, a wave of the former waits."""
 
     def __init__(
         self,

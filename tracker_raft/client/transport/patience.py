@@ -14,7 +14,8 @@ Rules
 * A tracker that accepts a connection and misses its handshake is *overloaded*. For a while, an
   attempt waits for a connection that is late, instead of dialling beside it.
 * A background call is patient, because thousands of hosts make the same one. It accepts a longer
-  silence, and waits for a slow handshake once its client has been served or has missed one.
+  silence, and waits for a slow handshake once its client has been served or has missed one. So
+  are an agent's calls about swarms. Where a job waits for those, its look-up has just been served.
 * A tracker that leaves a background call unanswered is *strained* for a while. The next calls
   begin with the patience that this one has reached, and an agent's calls get the time for that.
   Otherwise a fleet would repeat its requests faster than a tracker can answer them, for ever.
@@ -30,6 +31,7 @@ from typing import Final, NamedTuple
 
 from tracker_raft.client.transport.call import Call
 from tracker_raft.client.transport.dial import HANDSHAKE_SILENCES
+from tracker_raft.client.transport.traffic import is_of_swarm, is_routine
 from tracker_raft.config import Address, ClientConfig, DefaultSeconds
 from tracker_raft.support.backoff import backoff_s
 
@@ -101,7 +103,7 @@ class Patience:
         self._overloaded: dict[Address, float] = {}
         self._strained: dict[Address, tuple[int, float]] = {}
         """The doublings for each strained tracker, and the time until which they last."""
-        self._awaits_handshakes = False
+        self._awaits_handshakes = self._is_agent = False
 
     def note_served(self) -> None:
         """Record that a tracker has given a conclusive reply."""
@@ -163,7 +165,9 @@ class Patience:
         limits = self._usual_limits(call, address, now_s, is_only)
         if strain := self._strain(address, now_s):
             limits = self._strained_limits(call, limits, strain)
-        if not call.is_background or not isinstance(self._config.silence_s, DefaultSeconds):
+        self._is_agent |= is_routine(call.operation)
+        is_patient = call.is_background or (self._is_agent and is_of_swarm(call.operation))
+        if not is_patient or not isinstance(self._config.silence_s, DefaultSeconds):
             return limits
         if call.silence_s is None:
             silence_s = min(BACKGROUND_SILENCE_S, SILENCE_SHARE * call.had_s)

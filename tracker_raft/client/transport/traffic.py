@@ -59,6 +59,11 @@ def is_routine(operation: Operation) -> bool:
     return operation.op in _OF_AGENTS
 
 
+def is_of_swarm(operation: Operation) -> bool:
+    """Return whether ``operation`` is one that each download sends."""
+    return operation.op in ("peers", "join", "join_many", "complete", "leave")
+
+
 def traffic_of(operation: Operation, *, may_wait: bool) -> Traffic:
     """Classify ``operation``. ``may_wait`` says that its caller expects a long silence."""
     op = operation.op

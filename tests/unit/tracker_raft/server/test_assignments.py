@@ -133,7 +133,7 @@ def test_a_stopping_tracker_sends_them_away(world: World) -> None:
 
 @pytest.mark.parametrize("catches_up", [True, False])
 def test_a_release_to_many_waits_while_the_tracker_is_behind(world, catches_up):
-    is_behind, peers = [True], [f"h{number}" for number in range(80)]
+    is_behind, peers = [True], [f"h{number}" for number in range(201)]
     for peer in peers:
         world.driver.ok({"op": "report_agent", "peer": peer, "host": peer})
     world.driver.ok({"op": "place", "name": "m"})
@@ -144,6 +144,12 @@ def test_a_release_to_many_waits_while_the_tracker_is_behind(world, catches_up):
     world.loop.iterate()
     world.loop.reach(1)
     assert world.told() == []
+    world.driver.ok({"op": "place", "name": "m@v1", "on": "host=h7"})
+    world.loop.iterate()
+    world.loop.reach(1.5)
+    assert [peer for peer, _ in world.told()] == ["h7"], "news for one host does not wait"
+    peers.remove("h7")
     is_behind[0] = not catches_up
     world.loop.reach(2 if catches_up else 30)
+    world.loop.iterate()
     assert sorted(world.told()) == sorted((peer, [("m", 2)]) for peer in peers)
