@@ -59,6 +59,7 @@ class Tables:
         sources = self.changes, self.registry, self.swarm, self.namespaces, self.shown
         self.placements = PlacementTable(limits, digest, features, *sources, self.access.is_revoked)
         self.origins = OriginTable(limits, digest)
+        self.placements.key_changes = lambda: self.access.key_changes
         self.placements.is_bound = self.origins.__contains__
         self.placements.bound_to = self.origins.url_of
         self.pushes = PushTable(

@@ -131,6 +131,8 @@ class AccessTable(StatePart):
         self._features = features
         self.has_role: Callable[[str], bool] = lambda key: False
         """A callback that returns whether a key has a role in any namespace."""
+        self.key_changes = 0
+        """Counts the keys that were stored or dropped, for caches."""
         self.on_other_line: Callable[[str, str], None] = lambda before, after: None
 
     # -- tokens -----------------------------------------------------------------------------------
@@ -445,6 +447,7 @@ class AccessTable(StatePart):
         if key.key in self._keys:
             self._drop_key(key.key)
         self._keys[key.key] = key
+        self.key_changes += 1
         self.revocations += key.revoked
         self._named.setdefault(key.name, {})[key.key] = None
         if key.role == AccessRole.TRACKER and not key.revoked:
@@ -454,6 +457,7 @@ class AccessTable(StatePart):
 
     def _drop_key(self, key: str) -> None:
         known = self._keys.pop(key)
+        self.key_changes += 1
         self._trackers.pop(key, None)
         self._ends.remove((known.ends_ms, key))
         same = self._named[known.name]

@@ -228,7 +228,7 @@ class PlacementTable(TimedPart):
         """End the agent leases and the placements that have expired."""
         self._entry_rights, self.copies.spares.now_ms = self._namespaces.generation, now_ms
         self.rollouts.current.begin_entry(now_ms)
-        for peer in self._agents.expire(now_ms):
+        for peer in self._agents.expire(now_ms, is_bounded=self._features.bounded_entries):
             self._chosen.leave(peer)
             self.copies.agent_gone(peer, now_ms)
             self.rollouts.table.agent_gone(peer)

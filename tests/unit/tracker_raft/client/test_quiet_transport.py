@@ -100,3 +100,38 @@ def test_a_heartbeat_is_patient_but_keeps_time_for_another_tracker(
     limits = patience.limits(call, TRACKERS[0], 0.0, is_only=False)
     assert (limits.silence_s, limits.handshake_s) == pytest.approx((silence_s, handshake_s))
     assert 2 * limits.silence_s < limits.reply_s <= 2.5
+
+
+def test_an_agent_stays_patient_with_a_tracker_that_is_behind():
+    patience, (slow, other, _) = Patience(ClientConfig()), TRACKERS
+
+    def times(operation, address=slow, now_s=0.0):
+        call = Call(operation, Deadline(5, lambda: now_s))
+        limits = patience.limits(call, address, now_s, is_only=False)
+        return limits.attempt_s, call.deadline.left_s()
+
+    report, lookup = commands.BY_NAME["held_copies"]("a"), commands.Lookup("a")
+    patience.note_unanswered(Call(lookup, Deadline(5)), slow, 0.0)
+    assert times(report) == (1.5, 5), "a user's call teaches nothing"
+    found = []
+    for _ in range(4):
+        patience.note_unanswered(Call(report, Deadline(5)), slow, 0.0)
+        found.append(times(report))
+    assert found == [(3, 5), (6, 7.5), (12, 13.5), (12, 13.5)]
+    assert times(lookup)[1] == 5, "a user's deadline stays"
+    assert times(report, other) == times(report, now_s=31.0) == (1.5, 5)
+
+
+def test_only_an_agent_is_patient_when_it_asks_for_peers():
+    patience = Patience(ClientConfig())
+
+    def silence_s(operation):
+        return patience.limits(
+            Call(operation, Deadline(5)), TRACKERS[0], 0, is_only=False
+        ).silence_s
+
+    peers = commands.Peers(bytes(32))
+    assert silence_s(peers) == 0.08
+    silence_s(commands.BY_NAME["held_copies"]("a"))
+    assert silence_s(peers) > 0.9
+    assert silence_s(commands.Lookup("a")) == 0.08

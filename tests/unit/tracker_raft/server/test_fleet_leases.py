@@ -241,3 +241,11 @@ def test_an_agent_keeps_its_lease_while_its_reports_are_refused():
                 tracker.ask("register_agent", "h0000", host="h0000", run=1)
         tracker.second()
     assert tracker.live() == {"h0000"}
+
+
+def test_one_entry_forgets_a_limited_number_of_agents():
+    tracker, counts = Tracker(250), []
+    for time_ms in [61_000] * 3 + [4_000_000] * 3:
+        tracker.driver.entry(at_ms=time_ms)
+        counts.append(tracker.machine.placements.progress.agents)
+    assert counts == [250, 250, 250, 150, 50, 0]

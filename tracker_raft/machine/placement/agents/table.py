@@ -230,12 +230,14 @@ class AgentTable:
             if agent is not None and not agent.gone and agent.expires_ms > now_ms:
                 self._put(agent.renewed(now_ms))
 
-    def expire(self, now_ms: int) -> list[str]:
-        """End leases; returns the peers that are gone."""
-        ended = list[str]()
-        while self._ends and self._ends[0][0] <= now_ms and len(ended) < ENDED_MAX:
+    def expire(self, now_ms: int, *, is_bounded: bool = False) -> list[str]:
+        """End leases; returns the peers that are gone. With ``is_bounded``, the agents that are
+        forgotten count towards :data:`ENDED_MAX` too."""
+        ended, forgotten = list[str](), 0
+        while self._ends and self._ends[0][0] <= now_ms and len(ended) + forgotten < ENDED_MAX:
             agent = self._agents[self._ends[0][1]]
             if agent.gone:
+                forgotten += is_bounded
                 self._forget(agent.peer)
             else:
                 self._put(AgentRow(agent.peer, agent.ttl_ms, agent.expires_ms, True, agent.packed))
