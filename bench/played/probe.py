@@ -111,7 +111,8 @@ def _with_loop_in_main_thread(command: Callable[[], object]) -> None:
     handlers, serve = dict[int, Any](), asyncio.BaseEventLoop.run_forever
 
     def hand_over(loop: asyncio.BaseEventLoop) -> None:
-        jobs.put((loop, served := Future()))
+        served: Future[None] = Future()
+        jobs.put((loop, served))
         served.result()
 
     def on_signal(number: int, handler: object) -> object:
