@@ -50,6 +50,7 @@ class Host:
         self._servers: dict[str, Server] = {}
         self._seen, self._is_paced, self._retries, self._looks = "", False, 0, 0
         self._known = KnownRows()
+        self._found: Assignments | None = None
         self._drops: bytes | None = None
 
     def start(self) -> None:
@@ -81,7 +82,7 @@ class Host:
     async def _await_assignments(self, now_s: float) -> float | None:
         if not self.heartbeat.is_heard:
             return None
-        wait_s, before = assignments.POLL_S, self._seen
+        wait_s, before = assignments.poll_s(self._found), self._seen
         poll = AwaitAssignments(self.peer, before, round(1000 * wait_s), self._known.hashes)
         deadline_s = wait_s + self.world.config.deadline_s
         try:
@@ -104,7 +105,7 @@ class Host:
         return len(found.assignments) * assignments.GAP_PER_NAME_S
 
     def _assigned(self, found: Assignments) -> None:
-        self._seen = found.revision
+        self._seen, self._found = found.revision, found
         self.copies.seen(found.copies_revision)
         for one in found.assignments:
             if (server := self._servers.get(one.name)) is None:

@@ -8,6 +8,7 @@ host remembers the signer of a staged version only once that version is committe
 from __future__ import annotations
 
 import logging
+import threading
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
@@ -28,6 +29,8 @@ from tracker_raft.protocol.placed_repos import is_repo
 from tracker_raft.protocol.turns import SwitchState
 
 POLL_S: Final = 30.0
+POLL_MAX_S: Final = 110.0
+"""The longest wait that the trackers of a large fleet can ask for."""
 REFUSED_POLL_S: Final = 3.0
 """The longest wait for new assignments while this host refuses a signer. It is short because the
 host may come to trust that signer."""
@@ -43,6 +46,11 @@ GAP_PER_NAME_S: Final = 0.005
 all, so many changes must share an answer. A host that waits for a turn does not pause."""
 
 _log = logging.getLogger(__name__)
+
+
+def poll_s(found: Assignments | None) -> float:
+    """Return how long the request after this answer waits."""
+    return POLL_S if found is None else min(max(found.wait_s, POLL_S), POLL_MAX_S)
 
 
 class Assigned(NamedTuple):
@@ -116,6 +124,9 @@ class AssignmentWatch:
         self._staged: set[str] = set()
         """Accepted versions, as ``NAME@vN``, that were staged when they were last seen."""
         self._now_s = scope.now_s
+        self._found: Assignments | None = None
+        self._verifying = threading.Lock()
+        self._reviews = scope.every("agent-reviews", self._review, first_s=None)
         self._commits = scope.every("agent-commits", self._follow_staged, first_s=None)
         self.loop = scope.every("agent-assignments", self._step, first_s=None)
 
@@ -123,12 +134,11 @@ class AssignmentWatch:
     def _step(self, now_s: float) -> float | None:
         if not self._heartbeat.is_heard:
             return None  # the heartbeat wakes this loop once the agent is registered
-        is_open = any(one.duty.refusal for one in self._verdicts.values())
         try:
-            wait_s = REFUSED_POLL_S if is_open else POLL_S
+            wait_s = REFUSED_POLL_S if self._refuses else poll_s(self._found)
             found = self._trackers.assignments(self._peer, self._seen, wait_s)
         except NotFound:  # the lease has ended
-            self._seen = None
+            self._seen = self._found = None
             self._on_revision(0)
             self._heartbeat.lost()
             return None
@@ -140,13 +150,30 @@ class AssignmentWatch:
             return None  # the heartbeat registers again, or a clone has taken this peer id
         answered_s = self._now_s()
         self._on_revision(found.copies_revision)
-        self._on_assigned(self._verified(found, answered_s))
+        with self._verifying:
+            self._found = found
+            self._on_assigned(self._verified(found, answered_s))
+        if poll_s(found) > POLL_S:
+            self._reviews.wake(VERIFIED_S)
         self._seen = found.revision
         if self._seen == before:
             return max(0.0, now_s + GAP_S - answered_s)
         awaits_turn = any(one.turn.state is SwitchState.QUEUED for one in found.assignments)
         pause_s = 0.0 if awaits_turn else len(found.assignments) * GAP_PER_NAME_S
         return max(0.0, answered_s + pause_s - self._now_s())
+
+    @reporting_outages()
+    def _review(self, now_s: float) -> float | None:
+        """Verify the assignments again while a long poll brings no answer that would."""
+        with self._verifying:
+            if (found := self._found) is None or poll_s(found) <= POLL_S:
+                return None
+            self._on_assigned(self._verified(found, now_s))
+        return REFUSED_POLL_S if self._refuses else VERIFIED_S
+
+    @property
+    def _refuses(self) -> bool:
+        return any(one.duty.refusal for one in self._verdicts.values())
 
     def _follow_staged(self, _now_s: float) -> float | None:
         for name in sorted(self._staged.copy()):

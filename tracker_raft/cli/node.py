@@ -288,7 +288,11 @@ class WholeProcess(TrackerNode):
         return within_descriptors(config, descriptors.raise_limit())
 
     def _loaded(self) -> None:
+        # Imported here: other commands need no event loop.
+        from tracker_raft.support.system.young_objects import collect_in_small_steps
+
         tune_garbage_collection()
+        collect_in_small_steps()
 
     def _worded(self, error: P2PError) -> P2PError:
         return error
@@ -300,13 +304,13 @@ class WholeProcess(TrackerNode):
 def tune_garbage_collection() -> None:
     """Keep garbage collections short for any number of files.
 
-    Excludes the loaded state from collections, and makes those of the oldest generation rare: it
+    Excludes the loaded state from collections, and makes none of the oldest generation: it
     has millions of objects, and the state machine creates no reference cycles. The others look at a
     few thousand new objects each time, because all clients wait meanwhile.
     """
     gc.collect()
     gc.freeze()
-    gc.set_threshold(2_000, 50, 5_000)
+    gc.set_threshold(2_000, 5, 2**31 - 1)
 
 
 def end_with_parent(pipe: int) -> None:

@@ -282,6 +282,8 @@ class Assignments(AsJson):
     """The references that have no version to fetch, whose links on the host stay as they are."""
     has_releases: bool = False
     """Whether the cluster records releases, as it does from version 7 on."""
+    wait_s: float = 0.0
+    """How long the trackers of a large fleet want the next request to wait, and otherwise 0."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,6 +10,7 @@ from __future__ import annotations
 import dataclasses
 import re
 from enum import StrEnum
+from functools import lru_cache
 from typing import Final, NamedTuple
 
 from tracker_raft.config import MachineLimits
@@ -60,6 +61,9 @@ class FetchState(StrEnum):
     FAILED = "failed"
 
 
+_FETCH_STATES: Final = frozenset(FetchState)
+
+
 class AgentState(StrEnum):
     """Whether an agent still has its lease."""
 
@@ -108,12 +112,18 @@ def check_labels(what: str, value: object) -> str:
     return value
 
 
+@lru_cache(maxsize=1024)  # each heartbeat repeats them, and most hosts share theirs
+def _check_own_labels(labels: str) -> None:
+    if HOST_LABEL in parse_labels(check_labels("labels", labels)):
+        raise BadRequest(f"label {HOST_LABEL!r} is set by 'host'")
+
+
 def check_report(value: object) -> AgentReport:
     if not isinstance(value, tuple) or len(value) != len(AgentReport._fields):
         raise BadRequest(f"a report is {brief(value)}, expected {', '.join(AgentReport._fields)}")
     report = AgentReport(*value)
     check_content("content", report.content)
-    if not isinstance(report.state, str) or report.state not in set(FetchState):
+    if not isinstance(report.state, str) or report.state not in _FETCH_STATES:
         raise BadRequest(f"state is {brief(report.state)}, expected one of {', '.join(FetchState)}")
     check_int("percent", report.percent, 0, 100)
     check_int("rate_bytes_s", report.rate_bytes_s, 0, INTEGER_MAX)
@@ -146,8 +156,9 @@ class ReportAgent(Operation):
     def __post_init__(self) -> None:
         check_peer(self.peer)
         check_host(self.host)
-        if HOST_LABEL in parse_labels(check_labels("labels", self.labels)):
-            raise BadRequest(f"label {HOST_LABEL!r} is set by 'host'")
+        if type(self.labels) is not str:
+            check_labels("labels", self.labels)  # raises the error
+        _check_own_labels(self.labels)
         check_int("store_bytes", self.store_bytes, 0, INTEGER_MAX)
         check_int("store_limit_bytes", self.store_limit_bytes, 0, INTEGER_MAX)
         check_int("lease_ms", self.lease_ms, _LIMITS.lease_ttl_min_ms, _LIMITS.lease_ttl_max_ms)

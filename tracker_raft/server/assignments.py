@@ -4,13 +4,18 @@ have.
 An agent sends the revision that it has. The reply comes as soon as there is another one. The state
 machine says which agents an entry may affect, so the others cost nothing. A change of rights is not
 among that: such an agent learns of it with its next request.
+
+An agent asks again every 30 s. A large fleet is told to wait for :data:`LONG_WAIT_MS` instead,
+because those requests would be half of an idle tracker's work. The tracker then ends the polls
+itself after a change of rights, or while it has no leader.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Hashable
 from functools import partial
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 from tracker_raft.errors import NoLeader, P2PError
 from tracker_raft.machine import TrackerMachine
@@ -20,6 +25,12 @@ from tracker_raft.raft.interfaces import Scheduler
 from tracker_raft.raft.proposals.pending import Reply, opened
 from tracker_raft.server.peer_polls import PeerPoll, PeerPolls, PollCallback
 from tracker_raft.support.boundary import Boundary
+
+LARGE_FLEET: Final = 200
+LONG_WAIT_MS: Final = 110_000
+ALL_EVERY_S: Final = 25.0
+"""The least time between two rounds in which all polls end."""
+LEADERLESS_S: Final = 5.0
 
 
 class AssignmentSource(Protocol):
@@ -58,6 +69,8 @@ class AssignmentBoard:
         self._source = source
         self._boundary = boundary
         self._scheduled = False
+        self._rights = source.machine.namespaces.generation
+        self._led_s, self._ended_all_s = loop.time(), -math.inf
         self._early: dict[str, None] = {}
         """The agents whose reply waits until all placements have chosen their agents, which happens
         in slices."""
@@ -98,7 +111,22 @@ class AssignmentBoard:
         self.polls.wait(wanted.peer, until_s, owner, answer, source)
 
     def _read(self, peer: str) -> dict[str, Any]:
-        return self._source.machine.placements.assignments(peer)
+        placements = self._source.machine.placements
+        found = placements.assignments(peer)
+        is_large = placements.progress.agents > LARGE_FLEET
+        return {**found, "wait_ms": LONG_WAIT_MS} if is_large else found
+
+    def look_after_long_polls(self) -> None:
+        """End a large fleet's polls if they may have missed something. Call it every second."""
+        machine, now_s = self._source.machine, self._loop.time()
+        if self._source.leader is not None:
+            self._led_s = now_s
+        is_cut_off = now_s - self._led_s > LEADERLESS_S
+        may_miss = is_cut_off or self._rights != machine.namespaces.generation
+        if may_miss and now_s - self._ended_all_s >= ALL_EVERY_S:
+            self._rights, self._ended_all_s = machine.namespaces.generation, now_s
+            if machine.placements.progress.agents > LARGE_FLEET:
+                self.polls.due(self.polls.peers)
 
     def _changed(self) -> None:
         if len(self.polls) and not self._scheduled:

@@ -4,7 +4,8 @@
 and must not delay other clients:
 
 * A round spends 2 to 10 ms on requests. Further ones wait in fair order
-  (:mod:`tracker_raft.server.time_slices`), and their connections are not read in the meantime.
+  (:mod:`tracker_raft.server.time_slices`), and a connection with more than a few is not read
+  in the meantime.
 * While the limit of writes in progress is reached (:mod:`tracker_raft.raft.proposals.admission`),
   writes are refused by their name, before their fields are decoded.
 * A deadline counts from the time the request was received, not from the time it is handled.
@@ -47,6 +48,8 @@ HELLO_BYTES_MAX = 4096
 LONG_BYTES = 64 * 1024
 """A reply of this size is sent at once. If the client does not read it, its next requests wait.
 Requests of this size are received over several rounds."""
+WHOLE_MAX, WHOLE_BYTES_MAX = 8, 1024
+"""The number and the size of the requests that may wait while their connection is still read."""
 OPENING_MAX = 16
 """The most request sessions that a connection may be opening at once. Further requests wait."""
 HOSTS_SHOWN = 16
@@ -141,6 +144,8 @@ class ClientConnection(asyncio.BufferedProtocol):
         "_sent_members",
         "_transport",
         "_wants_members",
+        "_was_pinged",
+        "_whole",
         "actor",
         "certificate_ends_s",
         "greeted",
@@ -206,6 +211,10 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._decoder = wire.FrameDecoder(HELLO_BYTES_MAX, wire.VALUES_MAX)
         self._at_hand: Iterator[wire.Message] | None = None
         """Requests received and not handled yet. Reading is paused until they are."""
+        self._whole: deque[wire.Message] = deque()
+        """Short requests that came one at a time, and wait before those. Reading goes on meanwhile,
+        because a pause costs as much as a request, and would leave a ping unanswered."""
+        self._was_pinged = False
         self._jobs: deque[Callable[[], None]] = deque()
         """The jobs to run in the connection's next time slice, before further requests."""
         self._out: list[bytes] = []
@@ -253,7 +262,7 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def idle_since_s(self) -> float | None:
         """Return when data was last received, or None while a request is in progress."""
-        under_way = self.in_flight > self.resting or self._at_hand is not None
+        under_way = self.in_flight > self.resting or self._at_hand is not None or self._whole
         return None if under_way else self.read_s
 
     def has_asked(self) -> bool:
@@ -265,6 +274,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._break_off(error)
         self._decoder.clear()
         self._at_hand = None
+        self._whole.clear()
 
     def get_buffer(self, sizehint: int) -> memoryview:
         return self._rounds.view  # shared: data is copied before the next read
@@ -278,9 +288,12 @@ class ClientConnection(asyncio.BufferedProtocol):
             message = self._decoder.whole(data)
             if message is None:
                 self._at_hand = self._decoder.feed(data)
-            elif self._may_go() and (not self.greeted or self._rounds.may_handle(self)):
+            elif self._is_in_turn(message):
                 self._take(message)
                 self._rounds.used(self, self.server.loop.time() - self.read_s)
+                return
+            elif nbytes <= WHOLE_BYTES_MAX and len(self._whole) < WHOLE_MAX:
+                self._whole.append(message)
                 return
             else:
                 self._at_hand = iter((message,))
@@ -289,17 +302,37 @@ class ClientConnection(asyncio.BufferedProtocol):
             return
         self.handle()
 
+    def _is_in_turn(self, message: wire.Message) -> bool:
+        """Return whether to handle a request now. Otherwise :meth:`handle` will be called.
+
+        One ping for each request goes before everything that waits. A client that took a busy
+        tracker for dead would add a handshake to its work.
+        """
+        if message.get("op") != "ping":
+            self._was_pinged = False
+        elif not (self._was_pinged or self._blocked) and (self._whole or self.in_flight):
+            self._was_pinged = True
+            return True
+        if self._whole or not self._may_go():
+            return False
+        return not self.greeted or self._rounds.may_handle(self)
+
     def handle(self) -> None:
         """Handle received requests, as far as the round and the limit of requests allow."""
         begun_s = self.server.loop.time()
         while self._jobs and not self._blocked and self._rounds.may_handle(self):
             self._jobs.popleft()()
             begun_s = self._count(begun_s)
-        if self._at_hand is None or self._transport is None or self._transport.is_closing():
+        if self._transport is None or self._transport.is_closing():
             return
         taken = False
         try:
-            while self._may_go() and self._rounds.may_handle(self):
+            while self._whole and self._may_go() and self._rounds.may_handle(self):
+                self._take(self._whole.popleft())
+                begun_s = self._count(begun_s)
+            if self._at_hand is None or self._transport is None or self._transport.is_closing():
+                return
+            while not self._whole and self._may_go() and self._rounds.may_handle(self):
                 message = next(self._at_hand, None)
                 if message is None:
                     self._at_hand = None
@@ -338,7 +371,7 @@ class ClientConnection(asyncio.BufferedProtocol):
     def resume_writing(self) -> None:
         self._blocked = False
         self.server.buffers.sent(self, 0)
-        if self._at_hand is not None or self._jobs:
+        if self._at_hand is not None or self._jobs or self._whole:
             self._rounds.handle_later(self)
 
     def unsent_bytes(self) -> int:
@@ -441,7 +474,7 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def _give(self, number: int, reply: Reply, at: Position) -> None:
         self.in_flight -= 1
-        if self._paused and self.in_flight == self._most // 2:
+        if (self._paused or self._whole) and self.in_flight == self._most // 2:
             self._rounds.handle_later(self)
         index = self.server.members_index()
         if isinstance(reply, bytes) and index == self._sent_members and not WIRE_DEBUG:
@@ -551,6 +584,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._at_hand = None
         self._decoder.clear()  # this object may stay until the next garbage collection
         self._jobs.clear()
+        self._whole.clear()
         self._out.clear()
         self._rounds.left(self.share)
         self.server.boundary.guard("lost", self.server.lost, self)

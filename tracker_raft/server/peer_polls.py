@@ -79,6 +79,11 @@ class PeerPolls:
         self._waiting.setdefault(peer, {})[poll] = None
         self._owned.setdefault(owner, {})[poll] = None
 
+    @property
+    def peers(self) -> Iterable[str]:
+        """The peers that wait."""
+        return self._waiting.keys()
+
     def of(self, peer: str) -> list[PeerPoll]:
         """Return the long polls that wait for an event about ``peer``."""
         return list(self._waiting.get(peer, ()))

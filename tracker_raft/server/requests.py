@@ -292,6 +292,10 @@ class Requests:
         self._write_queues.forget(connection)
         self._job_queues.forget(connection)
 
+    def each_second(self) -> None:
+        self.leases.log_batch()
+        self._assignments.look_after_long_polls()
+
     def _deadline_s(self, request: ClientRequest) -> float:
         left_ms: object = request.message.get("deadline_ms", DEADLINE_DEFAULT_MS)
         if type(left_ms) is not int or not 0 <= left_ms <= INTEGER_MAX:

@@ -332,4 +332,4 @@ class Server:
             await asyncio.sleep(RENEW_PERIOD_S)
             await self._notify_members()
             await self._close_invalid()
-            self.boundary.guard("renewals", self.requests.leases.log_batch)
+            self.boundary.guard("renewals", self.requests.each_second)

@@ -522,4 +522,5 @@ def _assignments(body: dict[str, Any]) -> Assignments:
     run, revision = (count_of(body, key) if "run" in body else 0 for key in ("run", "copies"))
     held = tuple(map(_assignment, body.get("held", ())))
     has_releases = body.get("releases") is True
-    return Assignments(str(body["revision"]), placed, kept, run, revision, held, has_releases)
+    rest = run, revision, held, has_releases, _optional(body, "wait_ms") / 1000
+    return Assignments(str(body["revision"]), placed, kept, *rest)

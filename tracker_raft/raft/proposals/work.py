@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from tracker_raft.protocol import commands
 
-NAMES_MAX: Final = 100
+NAMES_MAX: Final = 70
 """The number of placed references at which a host's report fills an entry."""
 
 
@@ -25,17 +25,17 @@ class Cost(NamedTuple):
     """The work for each placed reference. An operation of a host may concern all that it has."""
 
 
-_SMALL: Final = Cost(400)
-_OF_A_SWARM: Final = Cost(800, 10)
-_OF_A_TURN: Final = Cost(2_000)
-_OF_A_HOST: Final = Cost(1_500, 4, 600)
+_SMALL: Final = Cost(600)
+_OF_A_SWARM: Final = Cost(1_200, 12)
+_OF_A_TURN: Final = Cost(3_000)
+_OF_A_HOST: Final = Cost(2_000, 4, 900)
 _OF_A_FLEET: Final = Cost(32_000)
 COSTS: Final = {
     "": Cost(0),
     commands.Publish.op: Cost(0),
     commands.PublishMany.op: Cost(0, 2),
     commands.RENEW_MANY: Cost(0, 12),
-    commands.ReportAgent.op: Cost(1_200, 2),
+    commands.ReportAgent.op: Cost(1_800, 2),
     **dict.fromkeys(("join", "join_many", "complete", "leave"), _OF_A_SWARM),
     **dict.fromkeys(("turn", "report_switch", "report_running"), _OF_A_TURN),
     **dict.fromkeys(

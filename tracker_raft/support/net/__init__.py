@@ -6,6 +6,7 @@
 * :mod:`acceptor`: the accept loop; :mod:`admission`: limits of connections. Pure
 * :mod:`tls`: TLS in the event loop; :mod:`blocking_tls`: TLS on blocking sockets
 * :mod:`handshakes`: which connection begins its handshake next. Pure
+* :mod:`handshake_time`: the time for handshakes in one turn of the event loop
 * :mod:`same_machine`: peers on one machine use TLS for their handshake only
 * :mod:`raft_port`: tells a client that it has dialled the port between trackers
 * :mod:`local_users`: which user of this machine opened a connection

@@ -31,6 +31,7 @@ from tracker_raft.support.address import Address
 from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.net import sockets
 from tracker_raft.support.net.admission import NO_HELLO, Admission, ConnectionSlot, source_of
+from tracker_raft.support.net.handshake_time import HandshakeTime
 from tracker_raft.support.net.handshakes import HandshakeQueue
 from tracker_raft.support.net.local_users import LocalUsers
 from tracker_raft.support.net.tcp import GONE, TLS_FIRST_BYTE, TLS_REFUSAL
@@ -129,6 +130,7 @@ class Acceptor:
         self._loop = asyncio.get_running_loop()
         self._waiting: dict[socket.socket, PendingConnection] = {}
         self._ready_to_open: HandshakeQueue[PendingConnection] = HandshakeQueue()
+        self._handshake_time = HandshakeTime(self._loop)
         self._next_opening: asyncio.TimerHandle | None = None
         self._opening_due_s = 0.0
         self._accepted_s = 0.0
@@ -270,7 +272,9 @@ class Acceptor:
             if pending.begins_tls and (context := self._tls()) is not None:
                 assert isinstance(made, asyncio.BufferedProtocol)
                 shaken = partial(self._shaken, pending)
-                made = pending.tls = TlsTransport(context, made, shaken, server_side=True)
+                made = pending.tls = TlsTransport(
+                    context, made, shaken, server_side=True, time=self._handshake_time
+                )
             task = self._loop.create_task(self._connect(made, connection, pending.place))
         except Exception as error:  # noqa: BLE001 the boundary: affects this connection only
             self.admission.leave(pending.place)

@@ -20,6 +20,7 @@ from contextlib import suppress
 from typing import Any
 
 from tracker_raft.support.net.blocking_tls import refusal
+from tracker_raft.support.net.handshake_time import HandshakeTime
 
 RECORD_BYTES_MAX = 16 * 1024 + 512
 """The largest size of a TLS record, with its header. Part of one may be left from the last read."""
@@ -49,7 +50,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
 
     Its ``get_buffer`` must always return the same writable :class:`memoryview`, of more than
     :data:`RECORD_BYTES_MAX`. ``shaken`` is called once: with None after the handshake, or with the
-    error if there was none.
+    error if there was none. ``time`` may put the steps of the handshake off.
     """
 
     def __init__(
@@ -59,8 +60,11 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         shaken: Callable[[Exception | None], object],
         *,
         server_side: bool,
+        time: HandshakeTime | None = None,
     ) -> None:
         super().__init__()
+        self._time = time
+        self._is_put_off = False
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=server_side)
         self._fallback = context.fallback if isinstance(context, FallbackContext) else None
@@ -101,7 +105,22 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         if not self._ready:
             if self._fallback is not None:
                 self._hello += self._encrypted[:nbytes]
-            self._shake()
+            if self._time is None:
+                self._go_on()
+            elif not self._time.run(self._go_on):
+                self._is_put_off = True
+                self.pause_reading()
+        elif not self._closing:
+            self._read()
+
+    def _go_on(self) -> None:
+        """Take the next step of the handshake, and pass on what has arrived behind it."""
+        if self._closing:
+            return
+        if self._is_put_off:
+            self._is_put_off = False
+            self.resume_reading()
+        self._shake()
         if self._ready and not self._closing:
             self._read()
 

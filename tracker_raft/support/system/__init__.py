@@ -6,6 +6,7 @@
 * :mod:`streams`: closed standard streams, and file names that are not UTF-8
 * :mod:`descriptors`: the limit of open files, and a spare descriptor
 * :mod:`few_events`: limits the events of one iteration of the event loop
+* :mod:`young_objects`: keeps the garbage collections of a tracker's process short
 * :mod:`user_dirs`: the user's directories; :mod:`own_files`: files that only their owner may write
 * :mod:`rights`: the owner, group, mode and ACLs of a file that replaces another
 * :mod:`cancel`: the token that cancels blocking work; :mod:`bell`: a wait that hears signals

@@ -10,7 +10,7 @@ import selectors
 from collections import deque
 from typing import Final
 
-EVENTS_MAX: Final = 256
+EVENTS_MAX: Final = 128
 """The most events that one ``select`` reports. With fewer, many honest clients would cost more,
 because each turn of the event loop has its own overhead."""
 

@@ -41,7 +41,8 @@ def run(directory: Path, story: Story) -> None:
 async def check_certificates(tracker: Serving) -> None:
     """What a tracker does every second. It passes over a connection that has used up its turn and
     waits for the next, so that wait ends first."""
-    while any(one._at_hand for one in tracker.server.connections):  # noqa: ASYNC110 no event exists
+    connections = tracker.server.connections
+    while any(one._at_hand or one._whole for one in connections):  # noqa: ASYNC110 no event exists
         await asyncio.sleep(0.001)
     await tracker.server._close_invalid()
 

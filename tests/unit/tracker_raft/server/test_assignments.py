@@ -153,3 +153,21 @@ def test_a_release_to_many_waits_while_the_tracker_is_behind(world, catches_up):
     world.loop.reach(2 if catches_up else 30)
     world.loop.iterate()
     assert sorted(world.told()) == sorted((peer, [("m", 2)]) for peer in peers)
+
+
+@pytest.mark.parametrize("event", ["nothing", "rights", "no leader"])
+def test_a_large_fleet_polls_rarely_and_misses_nothing(world, monkeypatch, event):
+    world.wait("a", revision="")
+    assert "wait_ms" not in world.answers.pop()[1]["ok"]
+    monkeypatch.setattr("tracker_raft.server.assignments.LARGE_FLEET", 1)
+    world.wait("a", revision="")
+    assert world.answers.pop()[1]["ok"]["wait_ms"] == 110_000
+    world.wait("a")
+    world.machine.namespaces.generation += event == "rights"
+    world.leader = None if event == "no leader" else "n1"
+    for second in range(1, 8):
+        world.loop.reach(second)
+        world.board.look_after_long_polls()
+        world.loop.iterate()
+    replies = [reply.get("error", "ok") for _, reply in world.answers]
+    assert replies == {"nothing": [], "rights": ["ok"], "no leader": ["no_leader"]}[event]

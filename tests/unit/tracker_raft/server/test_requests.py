@@ -75,6 +75,7 @@ class Asked:
             on_changes=lambda changed: None,
             on_assignments=lambda assigned: None,
             applied=9,
+            namespaces=SimpleNamespace(generation=0),
             placements=SimpleNamespace(progress=SimpleNamespace(live=lambda peer: None)),
             counts=lambda: {"sessions": self.in_use},
             secret_hash=lambda session: b"",

@@ -18,7 +18,7 @@ def new_queue(names):
     ("op", "size", "names", "least", "most"),
     [
         ("publish", 100, 20, 600, 700),
-        ("report_switch", 150, 20, 20, 50),
+        ("report_switch", 150, 20, 15, 30),
         ("report_copies", 150, 1, 15, 40),
         ("report_copies", 1000, 20, 2, 6),
         ("register_agent", 150, 500, 1, 1),
