@@ -6,6 +6,8 @@ Rules
 * No step waits beyond the caller's deadline.
 * There is no reader thread. One of the waiting callers reads, and hands each reply to the caller
   with that id. When it leaves, another one takes over.
+* A signal handler stops the main thread, and may call the trackers or wait for threads that do. So
+  while the main thread is the reader, other calls also look for their replies themselves.
 * A caller that gives up leaves the connection to the others. Its id stays taken until the tracker
   has replied, so a late reply is never mistaken for that of another request.
 * A silent tracker is sent a ``ping``, to which a live one replies at once even under load
@@ -50,6 +52,8 @@ count against the tracker's 64 watches for each connection, of which a client us
 INSTANT_S: Final = 1e-9
 AGAIN_S: Final = 0.001
 """How long a verdict is put off while another thread may be receiving the answer."""
+STAND_IN_S: Final = 0.01
+"""How long a call waits for a reader in the main thread before it reads by itself."""
 HELLO: wire.Message = {
     "id": 0,
     "op": "hello",
@@ -81,11 +85,15 @@ class Recalled(ConnectionLost):
 class _Request:
     """A request that has no reply yet."""
 
-    __slots__ = ("end", "gate", "is_patient", "is_reuse", "number", "outcome", "traffic", "vigil")
+    __slots__ = (
+        *("end", "gate", "is_in_main", "is_patient", "is_reuse"),
+        *("number", "outcome", "traffic", "vigil"),
+    )
 
     def __init__(self, traffic: Traffic, vigil: Vigil, is_patient: bool, is_reuse: bool) -> None:
         self.traffic, self.vigil = traffic, vigil
         self.is_patient, self.is_reuse = is_patient, is_reuse
+        self.is_in_main = threading.get_ident() == threading.main_thread().ident
         self.number = 0
         self.end: float = math.inf
         """The position in the stream at which the request ends."""
@@ -185,9 +193,9 @@ class TrackerConnection:
                 with cancel.waking(stop):
                     self._await(request, deadline, whole)
         finally:
-            self._leave(request)
+            is_sent = self._leave(request)
         if isinstance(outcome := request.outcome, ConnectionLost):
-            outcome.sent = self._stream.offered >= request.end
+            outcome.sent = is_sent
             raise outcome
         assert outcome is not None
         return outcome
@@ -293,7 +301,7 @@ class TrackerConnection:
             wait_s, act = self._next_step(request, deadline, whole, asked_s)
             if wait_s > INSTANT_S:
                 if reader is not request:
-                    request.gate.acquire(timeout=min(wait_s, threading.TIMEOUT_MAX))
+                    self._wait_for_reader(request, reader, wait_s)
                 elif request.outcome is None:
                     self._read(min(wait_s, self.tend()) if request.traffic.is_poll else wait_s)
             elif self._stream.is_in_use and not (whole or deadline).over:
@@ -304,6 +312,14 @@ class TrackerConnection:
                 wait_s, act = self._next_step(request, deadline, whole, asked_s)
                 if wait_s <= INSTANT_S and request.outcome is None:
                     act()
+
+    def _wait_for_reader(self, request: _Request, reader: _Request, wait_s: float) -> None:
+        if not reader.is_in_main or (request.traffic.is_poll and not request.is_in_main):
+            request.gate.acquire(timeout=min(wait_s, threading.TIMEOUT_MAX))
+        elif not request.gate.acquire(timeout=min(wait_s, STAND_IN_S)):
+            until_s = self._clock() + STAND_IN_S
+            while request.outcome is None and self._receive() and self._clock() < until_s:
+                pass
 
     def _next_step(
         self, request: _Request, deadline: Deadline, whole: Deadline | None, asked_s: float
@@ -376,8 +392,11 @@ class TrackerConnection:
         if request.gate.locked():
             request.gate.release()
 
-    def _leave(self, request: _Request) -> None:
+    def _leave(self, request: _Request) -> bool:
+        """Return whether all of ``request`` has been sent, or still may be."""
         with self._lock:
+            # Look once: the figure falls when the socket takes only a part of what it was offered.
+            is_sent = self._stream.offered >= request.end
             self._users -= 1
             self.used_s = self._clock()
             if self._reader is request:
@@ -385,13 +404,14 @@ class TrackerConnection:
             if self._waiting.get(request.number) is request:
                 del self._waiting[request.number]
                 self._left[request.number] = request
-                if self._stream.offered < request.end:
+                if not is_sent:
                     self._break_off()  # or the rest would be sent after the caller has gone
                 elif sum(one.traffic.is_poll for one in self._left.values()) >= LEFT_POLLS_MAX:
                     self.retire()
             if self._reader is None and self._waiting:
                 self._wake(next(reversed(self._waiting.values())))
             self._close_if_done()
+            return is_sent or self._stream.offered >= request.end
 
     # -- the stream -------------------------------------------------------------------------------
 

@@ -1,6 +1,7 @@
 """All calls of a client share one connection, and none of them harms another."""
 
 import queue
+import signal
 import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -14,6 +15,7 @@ from waiting import LIMIT_S, wait_until
 
 from tracker_raft.client.transport import connection, connections, interruption, stream
 from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.client.transport.dial import ConnectionLost
 from tracker_raft.errors import LocalError
 from tracker_raft.protocol import commands, wire
 from tracker_raft.support.system.cancel import Cancel, interrupted_by
@@ -113,6 +115,65 @@ def test_a_keyboard_interrupt_in_the_reader_ends_only_its_call(start, monkeypatc
             line, request = one.next()
         line.answer(request, NONE)
         assert poll.result(LIMIT_S) == () and one.connections == dials
+
+
+@pytest.mark.parametrize("caller", ["the handler", "a thread that it awaits"])
+def test_a_signal_handler_that_stops_the_reader_holds_up_no_call(start, caller):
+    def ask():
+        long_s = 10 * LIMIT_S  # so no time-out looks for the reply
+        return tracker._requester.wait(
+            commands.Status(), Deadline(long_s), attempt_s=long_s, silence_s=long_s
+        )
+
+    def handle(*_):
+        replies.put(ask() if caller == "the handler" else start(ask).result(LIMIT_S))
+
+    def interrupt():
+        line, request = one.next()
+        wait_until(is_waiting.is_set, "the main thread reads")
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+        try:
+            reply = replies.get(timeout=LIMIT_S)
+            line.answer(request, NONE)
+            return reply
+        except queue.Empty:
+            tracker.close()
+            raise
+
+    replies, is_waiting = queue.SimpleQueue(), threading.Event()
+    with Holding("invitations") as one, client(one) as tracker:
+        ask()
+        (shared,) = tracker._requester._connections._open.values()
+        wait = shared._stream.wait
+        shared._stream.wait = lambda wait_s: (is_waiting.set(), wait(wait_s))[1]
+        before = signal.signal(signal.SIGUSR1, handle)
+        try:
+            interrupting = start(interrupt)
+            assert tracker.invitations("a").wait() == ()
+        finally:
+            signal.signal(signal.SIGUSR1, before)
+        assert interrupting.result(LIMIT_S).attempts == 1 and one.connections == 1
+
+
+def test_a_request_whose_rest_may_still_leave_counts_as_sent(monkeypatch):
+    """Its caller leaves while another thread offers it to a socket that takes only a part."""
+
+    def offer():
+        own.offered = own.queued
+
+    def take_a_part():
+        own.offered = own.queued - 1
+
+    with FakeTracker() as one, client(one) as tracker:
+        tracker.call(commands.Status())
+        (shared,) = tracker._requester._connections._open.values()
+        own, cancel = shared._stream, Cancel()
+        cancel.set()
+        with monkeypatch.context() as patch, pytest.raises(ConnectionLost) as caught:
+            patch.setattr(own, "flush", offer)
+            patch.setattr(shared, "_close_if_done", take_a_part)
+            shared.request({"op": "status"}, Deadline(LIMIT_S), cancel=cancel)
+        assert shared.usable and caught.value.sent
 
 
 def test_calls_that_need_a_connection_share_one_dial(start, monkeypatch):
