@@ -67,7 +67,7 @@ def is_of_swarm(operation: Operation) -> bool:
 def traffic_of(operation: Operation, *, may_wait: bool) -> Traffic:
     """Classify ``operation``. ``may_wait`` says that its caller expects a long silence."""
     op = operation.op
-    if may_wait and getattr(operation, "wait_ms", 0):
+    if may_wait and getattr(operation, "wait_ms", 0) > 0:
         return Traffic.STEADY if op in _STEADY else Traffic.POLL
     if op in _LEASES:
         return Traffic.LEASE
