@@ -89,7 +89,7 @@ class Host:
             body = await self.caller.wait(poll, wait_s, deadline_s, placements.SILENCE_S)
         except NotFound:
             self.world.counts[tally.LEASES_LOST] += 1
-            self._seen = ""
+            self._seen, self._found = "", None
             self.copies.seen(0)
             self.heartbeat.lost()
             return None
