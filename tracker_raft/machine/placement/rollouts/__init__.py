@@ -36,6 +36,7 @@ Modules, in the order to read them
 * :mod:`releases`: the history of a reference and its ways back; :mod:`recorder` keeps it
 * :mod:`provisional`: which changes of jobs a later job may take out of a failed release
 * :mod:`table`: applies operations and events to all rollouts; :mod:`stored` stores their rows
+* :mod:`catch_up`: how the rows follow an event that can concern every host
 * :mod:`backlog`: the work that an entry leaves to later ones; :mod:`slices` does it
 * :mod:`members` finds the members, :mod:`limits` stores the limits, and :mod:`soaks` the soaks
 * :mod:`replies`, :mod:`progress` and :mod:`events`: what agents and people are told

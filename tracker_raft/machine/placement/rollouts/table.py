@@ -4,7 +4,7 @@ on. Pure.
 Operations change the row of one host (:mod:`.transitions`). Everything else that matters, such as
 a moved tag or an agent that goes, only marks rows as dirty. :meth:`RolloutTable.settle` reviews
 those (:mod:`.review`), notes a rollout that is complete, and wakes the agents whose turn has come.
-What exceeds the work of one entry is left to later ones (:mod:`.backlog`).
+What exceeds the work of one entry is left to later ones (:mod:`.catch_up`).
 
 What to re-check when you change it: whatever a review reads must mark rows as dirty when it
 changes, and rows must be changed in an order that does not depend on a set or a dict.
@@ -13,7 +13,7 @@ changes, and rows must be changed in an order that does not depend on a set or a
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Collection, Iterable, Iterator, Set
+from collections.abc import Callable, Collection, Iterable, Iterator
 from operator import attrgetter
 from typing import Any, Final, NamedTuple
 
@@ -29,6 +29,7 @@ from tracker_raft.machine.placement.agents.table import ENDED_MAX, AgentRow, Age
 from tracker_raft.machine.placement.copies.conditions import AWAY_MS
 from tracker_raft.machine.placement.copies.servers import Servers
 from tracker_raft.machine.placement.rollouts import service, transitions
+from tracker_raft.machine.placement.rollouts.catch_up import CatchUp, Effects
 from tracker_raft.machine.placement.rollouts.events import (
     EVENTS_MAX,
     Happened,
@@ -48,7 +49,6 @@ from tracker_raft.machine.placement.rollouts.rows import (
     SWITCHING,
     HostRow,
 )
-from tracker_raft.machine.placement.rollouts.slices import CHANGE_WORK, ROWS_PER_WORK, Slices
 from tracker_raft.machine.placement.rollouts.stored import StoredRows
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Table
@@ -116,7 +116,6 @@ class RolloutTable(Servers):
         self._features = features
         self.review = Review(agents, holders, members)
         self.recorder = Recorder(registry, self.stored, self.review)
-        self._slices = Slices(digest, features, self.all, self.stored, self._review_row)
         self._by: str | None = None
         """The name of the user whose change is being processed, or None if that is not known."""
         self._by_name: dict[str, set[str]] = {}
@@ -138,6 +137,11 @@ class RolloutTable(Servers):
         """The agents that have been chosen for each reference, or dismissed."""
         self._dirty: set[str] = set()
         """References that may have completed, or have room for other hosts."""
+        effects = Effects(self._put, self._dirty.add, signals.wake)
+        self._catch_up = CatchUp(
+            digest, features, self.all, self.stored, self.review, members, effects
+        )
+        self._slices = self._catch_up.slices
 
     def tables(self) -> tuple[Table, ...]:
         return *self.stored.tables(), *self._slices.tables()
@@ -200,20 +204,7 @@ class RolloutTable(Servers):
         """Clear the failures in a placed reference's rollout, and return the reply to
         ``retry_rollout``."""
         self.settle()
-        rollout = self.all[name]
-        failures = [*_rows(rollout, rollout.failed)]
-        absent = _rows(rollout, rollout.absent - rollout.outdated)
-        untried = [row for row in absent if service.is_untried(rollout, row)]
-        count = len(failures) + len(untried)
-        if self._slices.afford(count * CHANGE_WORK):
-            for row in failures:
-                self._put(rollout, transitions.retried(rollout, row))
-            for row in untried:
-                self._put(rollout, transitions.queued_first(rollout, row))
-        else:
-            self.stored.put_backlog(rollout.backlog.after_retry())
-            self._signals.wake(rollout.outdated)
-            self._dirty.add(name)
+        count = self._catch_up.retried(self.all[name])
         self.settle()
         return {"cleared": count}
 
@@ -356,7 +347,7 @@ class RolloutTable(Servers):
         a restart may take."""
         agent = self._agents.get(peer)
         until_ms = self.now_ms if agent is None else agent.alive_until_ms + AWAY_MS
-        for row in self._current_of(peer):
+        for row in self._catch_up.current_of(peer):
             rollout = self.all[row.name]
             if row.has_turn and rollout.is_limited:
                 self._put(rollout, row._replace(due_ms=until_ms))
@@ -369,7 +360,7 @@ class RolloutTable(Servers):
         registered."""
         if (holder := self._holders.get(peer)) is not None and holder.run == run:
             return
-        for before in self._current_of(peer):
+        for before in self._catch_up.current_of(peer):
             rollout, had_turn = self.all[before.name], before.has_turn
             row = transitions.restarted(rollout, before, run)
             if row.has_turn:
@@ -405,7 +396,7 @@ class RolloutTable(Servers):
         for said in agent.about.reports:
             why = agent.code_of(said.content), said.message
             if said.state == FetchState.FAILED and is_caused_by(FailureCode.DISK_HANGS, *why):
-                for row in self._current_of(agent.peer):
+                for row in self._catch_up.current_of(agent.peer):
                     rollout = self.all[row.name]
                     contents = row.content, rollout.target and rollout.target.content
                     if row.has_turn and rollout.is_limited and said.content in contents:
@@ -484,12 +475,14 @@ class RolloutTable(Servers):
                 self._follow_placements(self.all[name])
         if has_other_rights and self._features.bounded_entries:
             for _, rollout in sorted(self.all.items()):
-                self._follow_rights(rollout)
+                is_closed = self._namespaces.readers(rollout.bare) is not None
+                self._catch_up.rights_changed(rollout, is_closed=is_closed)
         if self._dirty_rows:
             rows, self._dirty_rows = self._dirty_rows, {}
             for name in sorted(rows.keys() & self.all.keys()):
                 self._dirty.add(name)
-                self._review_rows(self.all[name], self.all[name].rows.keys() & rows[name])
+                rollout = self.all[name]
+                self._catch_up.review_rows(rollout, rollout.rows.keys() & rows[name])
         if self._dirty_peers:
             self._follow_agents(_taken(self._dirty_peers))
         while self._dirty:
@@ -512,55 +505,19 @@ class RolloutTable(Servers):
             self.recorder.moved(rollout, self._by, self._registry.wall_ms)
         self._dirty.add(rollout.name)
         if is_same:
-            self._review_rows(rollout, rollout.unsettled() | rollout.lagging)
-        elif rollout.outdated or not self._slices.afford(len(rollout.special) * CHANGE_WORK):
-            self.stored.put_backlog(rollout.backlog.after_move())
+            self._catch_up.review_rows(rollout, rollout.unsettled() | rollout.lagging)
         else:
-            for row in _rows(rollout, rollout.special):
-                if not row.only_waits or row.is_lagging:
-                    self._put(rollout, self._after_move(row))
-                else:  # the tag's move wakes them anyway
-                    self.stored.put(rollout, row.peer, None if self.stored.is_full else row.plain())
-
-    def _after_move(self, row: HostRow) -> HostRow:
-        if self._features.ended_machines and row.has_failed:
-            row = self.review.machines.skipped_if_drained(row)
-        return transitions.cleared(row)
-
-    def _follow_rights(self, rollout: Rollout) -> None:
-        """Review the rows of the hosts that may have gained or lost the right to see a name."""
-        self._dirty.add(rollout.name)
-        if self._namespaces.readers(rollout.bare) is None:  # no member has left
-            self._review_rows(rollout, rollout.unsettled())
-        elif self._slices.afford(len(rollout.rows)):
-            self._review_rows(rollout, self._strangers(rollout) | rollout.unsettled())
-        else:
-            self._begin_lap(rollout, holds=False)
-            self._slices.exhaust()  # the members may have to be counted again
-
-    def _strangers(self, rollout: Rollout) -> set[str]:
-        """Return the hosts with a row that are no members."""
-        return rollout.rows.keys() - self._members.all(rollout.name)
+            self._catch_up.moved(rollout)
 
     def _follow_placements(self, rollout: Rollout) -> None:
-        name = rollout.name
-        if not self._members.exists(name):
-            self._end(rollout)
-        elif self._slices.afford(len(rollout.rows) // ROWS_PER_WORK):
-            self._review_rows(rollout, self._strangers(rollout) | rollout.unsettled(), holds=True)
-            self._dirty.add(name)
+        if self._members.exists(rollout.name):
+            self._catch_up.placements_changed(rollout)
         else:
-            self._begin_lap(rollout, holds=True)
+            self._end(rollout)
 
     def _end(self, rollout: Rollout) -> None:
         name = rollout.name
-        self._signals.wake(rollout.rows)
-        if self._slices.afford(len(rollout.rows) * CHANGE_WORK):
-            for peer in [*rollout.rows]:
-                self.stored.put(rollout, peer, None)
-        else:
-            self._slices.exhaust()
-        self.stored.end(rollout)
+        self._catch_up.unplaced(rollout)
         self.stored.put_good(rollout, None)
         self.stored.put_history(rollout, ())
         self._aim(rollout, None)
@@ -583,24 +540,6 @@ class RolloutTable(Servers):
             for row in self.stored.of_peer(peer):
                 self._put(self.all[row.name], row)
 
-    def _review_rows(self, rollout: Rollout, peers: Set[str], *, holds: bool = False) -> None:
-        """Review the rows of these hosts, or begin a lap if they are too many for this entry."""
-        if not self._slices.afford(len(peers) * CHANGE_WORK):
-            self._begin_lap(rollout, holds=holds)
-            self._signals.wake(peers & rollout.special)
-            return
-        for row in _rows(rollout, peers):
-            self._put(rollout, row)
-
-    def _begin_lap(self, rollout: Rollout, *, holds: bool) -> None:
-        self.stored.put_backlog(rollout.backlog.with_lap(holds=holds))
-        self._dirty.add(rollout.name)
-
-    def _review_row(self, rollout: Rollout, peer: str) -> bool:
-        before = rollout.rows[peer]
-        self._put(rollout, before)
-        return rollout.rows.get(peer) is not before
-
     def _conclude(self, rollout: Rollout) -> None:
         """Note a rollout that has completed, and wake the hosts that may go on."""
         name, target, history = rollout.name, rollout.target, rollout.history
@@ -609,21 +548,14 @@ class RolloutTable(Servers):
         if rollout.history != history:
             self._registry.overdue.review(rollout.bare)
         if rollout.leaving:
-            self._review_leaving(rollout)
+            self._catch_up.review_leaving(rollout)
         if self._gates.get(name) != (gates := _gates(rollout)):
             self._signals.wake(rollout.special - rollout.waiting)
-            self._review_rows(rollout, rollout.unsettled())
+            self._catch_up.review_rows(rollout, rollout.unsettled())
             self._wake_for_gates(rollout)
             gates = _gates(rollout)
         self._note(rollout, gates)
         self._signals.wake(rollout.newly_called())
-
-    def _review_leaving(self, rollout: Rollout) -> None:
-        """Let the former members go whose successors run."""
-        if not self._features.bounded_entries or (
-            not rollout.backlog.laps and self.review.has_successors(rollout)
-        ):
-            self._review_rows(rollout, rollout.leaving)
 
     def _completes(self, rollout: Rollout) -> bool:
         """Record the last good version, and return whether the target has just become that."""
@@ -667,44 +599,16 @@ class RolloutTable(Servers):
 
     def _current(self, rollout: Rollout, peer: str) -> HostRow:
         """Return the row that a change builds on. An outdated one catches up first."""
-        if peer in rollout.outdated:
-            self._put(rollout, rollout.rows[peer])
+        self._catch_up.update(rollout, peer)
         return self._row(rollout, peer)
-
-    def _current_of(self, peer: str) -> list[HostRow]:
-        """Return an agent's rows in all rollouts, as :meth:`_current` does."""
-        for name in self.stored.backlogs:
-            if name in self.all and peer in self.all[name].outdated:
-                self._current(self.all[name], peer)
-        return self.stored.of_peer(peer)
-
-    def _caught_up(self, rollout: Rollout, stored: HostRow, row: HostRow) -> HostRow:
-        """Apply to ``row`` the move and the retry that the stored row has missed."""
-        if rollout.backlog.missed_move(stored):
-            row = self._after_move(row)
-        if rollout.backlog.missed_retry(stored):
-            if row.has_failed:
-                return transitions.retried(rollout, row)
-            if service.is_untried(rollout, row):
-                return transitions.queued_first(rollout, row)
-        return row
 
     def shown(self, rollout: Rollout, peer: str) -> HostRow | None:
         """Return an agent's row as replies show it, with the work that is left to slices."""
-        if (row := rollout.rows.get(peer)) is None:
-            return None
-        if peer in rollout.outdated:
-            row = self._caught_up(rollout, row, row)
-        elif not (rollout.backlog.laps or self._slices.awaits(peer)):
-            return row
-        return self.review.row(rollout, row, self.now_ms)
+        return self._catch_up.shown(rollout, peer, self.now_ms)
 
     def shown_of(self, peer: str) -> list[HostRow]:
         """Return an agent's rows in all rollouts, as :meth:`shown` does."""
-        rows = self.stored.of_peer(peer)
-        if not (self.stored.backlogs or self._slices.awaits(peer)):
-            return rows
-        return [*filter(None, (self.shown(self.all[row.name], peer) for row in rows))]
+        return self._catch_up.shown_of(peer, self.now_ms)
 
     def _put(self, rollout: Rollout, changed: HostRow, *, is_news: bool = True) -> None:
         """Bring a host's changed row in line with the rest of the state, store it, and signal the
@@ -712,7 +616,7 @@ class RolloutTable(Servers):
         peer, before = changed.peer, rollout.rows.get(changed.peer)
         is_outdated = peer in rollout.outdated
         if is_outdated and before is not None:
-            changed = self._caught_up(rollout, before, changed)
+            changed = self._catch_up.with_missed(rollout, before, changed)
         if self._features.releases and before is not None:
             history = rollout.history
             self.recorder.host_changed(rollout, before, changed)
@@ -888,11 +792,6 @@ def _gates(rollout: Rollout) -> tuple[object, ...]:
     fallback = rollout.good if rollout.is_stalled else None
     states = rollout.is_halted, rollout.is_stalled, rollout.goes_back
     return rollout.is_limited, rollout.to_keep, rollout.proved, *states, fallback
-
-
-def _rows(rollout: Rollout, peers: Collection[str]) -> Iterator[HostRow]:
-    """Yield the rows of these hosts in order, each as it is by then."""
-    return filter(None, map(rollout.rows.get, sorted(peers)))
 
 
 def _version(record: FileRecord) -> tuple[int, bytes]:
