@@ -101,7 +101,9 @@ class Recorder:
         elif not is_complete and release is rollout.release:  # as after most reports
             return False
         history = *rollout.history[:-1], release
-        is_complete &= not (release.awaits_ms or release.lacks_proof)
+        # Slices hold back only the completion. A wait must still see what the release lacks.
+        awaits_slices = rollout.outdated or rollout.backlog.holds
+        is_complete &= not (release.awaits_ms or release.lacks_proof or awaits_slices)
         self.put(rollout, releases.completed(history, target.pointer) if is_complete else history)
         return is_complete and not was_complete
 

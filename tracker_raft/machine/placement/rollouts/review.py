@@ -156,7 +156,7 @@ class Review:
         """Whether all members run the target, or are skipped or absent, and not all are skipped."""
         if rollout.target is None or rollout.is_halted or (rollout.good and rollout.good.awaits_ms):
             return False
-        if rollout.outdated or rollout.backlog.holds:
+        if any(self._members.is_member(rollout.name, peer) for peer in rollout.outdated):
             return False
         if rollout.busy > rollout.left_behind:  # also a silent host, which is no member any more
             return False

@@ -7,9 +7,12 @@ from copy_fleet import Fleet
 from machine_driver import content
 from rollout_driver import BARE, NAME, Hosts
 
+from tracker_raft.client.calls.placements import rollout_host, rollout_of
+from tracker_raft.client.verdict import Status, judge
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.placement.copies import many, offers
 from tracker_raft.machine.placement.copies.choice import Choice
+from tracker_raft.machine.placement.copies.conditions import AWAY_MS
 from tracker_raft.machine.placement.rollouts import slices
 from tracker_raft.machine.placement.rollouts.review import Review
 from tracker_raft.machine.placement.rollouts.stored import StoredRows
@@ -152,6 +155,44 @@ def test_after_a_large_retry_the_hosts_that_failed_still_go_first():
     assert hosts.ok(ops.RetryRollout(NAME)) == {"cleared": 10}
     assert {hosts.asks("p10") for _ in slices_of(hosts)} == {False}
     assert [peer for peer in peers(20) if hosts.hint(peer).get("may_ask")] == peers(10)
+
+
+def without_servers():
+    """All servers have gone, and a host without a command has linked version 2."""
+    hosts = Hosts(peers(20), version=10, at_once=2)
+    hosts.tag(2)
+    hosts.together(*(ops.ReportRunning(o, 1, NAME, 2, presence="absent") for o in hosts.runs))
+    lose_all(hosts)
+    finish(hosts)
+    hosts.register("x")
+    assert hosts.asks("x", no_command=True)
+    hosts.running["x"] = 2
+    hosts.say("x", "done", no_command=True)
+    hosts.mark("x", 2)
+    hosts.wait(2 * AWAY_MS)
+    return hosts
+
+
+@pytest.mark.parametrize("command", [ops.AddPlacement(NAME, at_once=3), ops.RetryRollout(NAME)])
+def test_a_pending_release_does_not_look_complete_between_slices(command):
+    hosts = without_servers()
+
+    def status():
+        reply = hosts.rollout()
+        return judge(rollout_of(NAME, tuple(map(rollout_host, reply["hosts"])), reply)).status
+
+    assert status() is Status.BLOCKED
+    hosts.ok(command)
+    assert {status() for _ in slices_of(hosts)} == {Status.BLOCKED}
+    assert status() is Status.BLOCKED
+
+
+def test_no_release_completes_while_a_placement_is_reviewed():
+    hosts = without_servers()
+    hosts.place(at_once=3)
+    hosts.ok(ops.ReportRunning("x", 1, NAME, 2))
+    assert {release_state(hosts) for _ in slices_of(hosts)} == {"in_progress"}
+    assert release_state(hosts) == "complete"
 
 
 def test_a_reference_that_is_placed_again_inherits_no_rows():
