@@ -15,7 +15,7 @@ from peer.limits import PeerLimits
 from peer.store.local.journal import Entry
 from peer.transfer.announce.lease import CALL_DEADLINE_S
 from peer.transfer.announce.trackers import SKIP_MAX, PeerFinder
-from peer.transfer.download.peer_search import SERVED_INTERVALS
+from peer.transfer.download.peer_search import served_pause_s
 from tracker_raft.client.calls.turns import turn_of
 from tracker_raft.client.results import Assignment, Turn
 from tracker_raft.errors import P2PError
@@ -35,8 +35,6 @@ if TYPE_CHECKING:
     from bench.played.host import Host
 
 LOOK_S = PeerLimits().ask_interval_s
-ASK_S = SERVED_INTERVALS * LOOK_S
-"""A download that has enough peers asks for more at this interval."""
 SHORT_FETCH_S = 0.05
 RATE_BYTES_S = 10**7
 COMMAND = "serve"
@@ -51,7 +49,7 @@ class Server:
         self._host, self._world = host, host.world
         self._entry: Entry | None = None
         self._pauses: dict[Step, _Pause] = {}
-        self._is_switching = False
+        self._is_switching, self._swarm_size = False, 0
 
     def ready(self) -> dict[bytes, int]:
         """Return the mark and the version of this name, if the server runs what is assigned."""
@@ -125,7 +123,7 @@ class Server:
         host.heartbeat.show_progress()
         world.fetching += 1
         while world.holds_fetches:
-            if (now_s := world.loop.now_s()) >= asked_s + ASK_S:
+            if (now_s := world.loop.now_s()) >= asked_s + served_pause_s(LOOK_S, self._swarm_size):
                 asked_s, skip = now_s, skip + PeerFinder.PEERS_MAX
                 if is_due := now_s >= ticket_s + RENEW_S:
                     ticket_s = now_s
@@ -136,7 +134,8 @@ class Server:
 
     async def _ask_for_peers(self, peers: Peers, level: Level) -> None:
         with suppress(P2PError):  # the download has other peers, or asks again
-            await self._host.caller.call(peers, CALL_DEADLINE_S, level)
+            found = await self._host.caller.call(peers, CALL_DEADLINE_S, level)
+            self._swarm_size = found["total"]
 
     async def _run(self, step: Step, name: Name) -> None:
         host = self._host

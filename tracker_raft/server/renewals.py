@@ -5,8 +5,8 @@ from __future__ import annotations
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.entries import pack_operation
 
-RENEWED_MAX = 100
-"""The most peers in one log operation, which takes about 10 ms. Further ones go into the next."""
+RENEWED_MAX = 40
+"""The most peers in one log operation, which takes about 6 ms. Further ones go into the next."""
 
 
 class Renewals:

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from functools import partial
 
 from peer.trackers import Trackers, lists_by_zone
+from peer.transfer.download.interfaces import SomePeers
 from peer.transfer.protocol.replies import checked_peers
 from tracker_raft.errors import NotFound
 from tracker_raft.identity.tickets import Tickets
@@ -74,7 +75,7 @@ class PeerFinder:
         elif records and self._own and zone and found.only_peer == self._own.peer:
             records = [self._own, *records]  # the zone's only peer is its first
         if not records or self._tickets is None or self._tickets.of(self._content):
-            return records
+            return SomePeers(records, found.total)
         own = [
             record for record in records if record.peer.endswith(self._tickets.holder.peer_suffix)
         ]

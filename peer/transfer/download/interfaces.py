@@ -19,6 +19,14 @@ FindPeers = Callable[[], Iterable[PeerRecord]]
 it is called again later."""
 
 
+class SomePeers(list[PeerRecord]):
+    """A result of :data:`FindPeers` that also says how many peers the whole swarm has."""
+
+    def __init__(self, records: Iterable[PeerRecord], total: int) -> None:
+        super().__init__(records)
+        self.total = total
+
+
 @dataclass(frozen=True, slots=True)
 class TrackerView:
     """A download's access to what the trackers know about its content."""

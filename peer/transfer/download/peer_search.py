@@ -15,7 +15,7 @@ from peer.support.boundary import BOUNDARY
 from peer.tasks import Loop, Scope, interrupted_by
 from peer.tasks.foreign import call_aside
 from peer.transfer.download.connections import DownloadConnections
-from peer.transfer.download.interfaces import FindPeers
+from peer.transfer.download.interfaces import FindPeers, SomePeers
 from peer.transfer.download.neighbours import Neighbours
 from peer.transfer.download.partial_service import PartialService
 from peer.transfer.download.peer_table import Outlook
@@ -29,6 +29,15 @@ SERVED_INTERVALS = 4
 """A download that has enough peers asks for more after this many of its longest intervals."""
 REPEATS_PER_STALL = 3
 """However many downloads share the budget, each may ask this often within its stall time-out."""
+SERVED_PER_S, SHORT_PER_S = 100, 500
+"""How often a second all downloads of one swarm ask together, if they have enough peers, and if
+they have too few. A tracker answers about a thousand such requests a second."""
+SERVED_PAUSE_MAX_S = 120.0
+
+
+def served_pause_s(interval_s: float, swarm_size: int) -> float:
+    """Return the time after which a download that has enough peers asks for more."""
+    return max(SERVED_INTERVALS * interval_s, min(swarm_size / SERVED_PER_S, SERVED_PAUSE_MAX_S))
 
 
 class PeerSearch:
@@ -65,7 +74,7 @@ class PeerSearch:
         """Whether the first request for peers has ended."""
         self.is_held_back = False
         """Whether the first request for peers waits for those of other downloads."""
-        self._retries = 0
+        self._retries = self._swarm_size = 0
         self._repeat_at_s: float | None = None
         """The time that the budget has reserved for the next request."""
         self._announce_at_s = 0.0
@@ -124,7 +133,7 @@ class PeerSearch:
         task, since_s = self._task, now_s - self.asked_at_s
         if task.tls is not None and task.tls.tickets.is_due(task.content):
             return True
-        if since_s >= SERVED_INTERVALS * self._limits.ask_interval_s:
+        if since_s >= served_pause_s(self._limits.ask_interval_s, self._swarm_size):
             return True
         with task.changed:
             if self._peers.is_idle:
@@ -133,6 +142,8 @@ class PeerSearch:
             is_short = self._peers.lacks_peers or outlook is Outlook.BUSY
         # An answer is worth no more than the dials that it allows, so a slow host asks less often.
         pause_s = task.pool.budget.patience_s(now_s) - ANSWER_S
+        if self._swarm_size > SHORT_PER_S:
+            pause_s = max(pause_s, self._swarm_size / SHORT_PER_S)
         return outlook is Outlook.NOTHING or (is_short and since_s >= pause_s)
 
     def _ask(self, started_s: float) -> bool:
@@ -172,7 +183,9 @@ class PeerSearch:
 
     def _find(self) -> list[PeerRecord]:
         try:
-            return list(self._find_peers())
+            found = self._find_peers()
+            self._swarm_size = found.total if isinstance(found, SomePeers) else 0
+            return list(found)
         except P2PError:
             raise
         except Exception as error:  # what trackers say ends no download

@@ -9,7 +9,7 @@ from typing import Final
 
 from peer.tasks.scope import Scope
 from peer.transfer.download.downloader import Download, NoSource
-from peer.transfer.download.interfaces import FindPeers
+from peer.transfer.download.interfaces import FindPeers, SomePeers
 from peer.transfer.origin.known import KnownOrigins
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import FileRecord, PeerRecord
@@ -32,7 +32,8 @@ class LastResort:
         self._has_seeder = True
 
     def find_peers(self) -> Iterable[PeerRecord]:
-        found = [*self._find()]
+        asked = self._find()
+        found = asked if isinstance(asked, SomePeers) else [*asked]
         self._has_seeder = any(one.complete for one in found)
         return found
 

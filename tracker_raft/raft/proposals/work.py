@@ -1,8 +1,9 @@
 """Estimates how long a tracker works on an operation, so that no entry holds it up. Pure.
 
 The bytes of an operation say little about that: a host's report is as short as a publish, and costs
-forty times as much. Work is counted in the bytes of publishes that take as long, about 6 for each
-microsecond. The estimate only decides which operations share an entry. No replicated rule uses it.
+forty times as much. Work is counted in bytes of publishes. A host's operation counts for more than
+it takes, because a step also handles requests and handshakes, and a fleet's arrive together.
+The estimate only decides which operations share an entry. No replicated rule uses it.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from typing import Final, NamedTuple
 
 from tracker_raft.protocol import commands
 
-NAMES_MAX: Final = 70
+NAMES_MAX: Final = 40
 """The number of placed references at which a host's report fills an entry."""
 
 
@@ -25,17 +26,17 @@ class Cost(NamedTuple):
     """The work for each placed reference. An operation of a host may concern all that it has."""
 
 
-_SMALL: Final = Cost(600)
-_OF_A_SWARM: Final = Cost(1_200, 12)
-_OF_A_TURN: Final = Cost(3_000)
-_OF_A_HOST: Final = Cost(2_000, 4, 900)
+_SMALL: Final = Cost(1_000)
+_OF_A_SWARM: Final = Cost(2_500, 20)
+_OF_A_TURN: Final = Cost(5_000)
+_OF_A_HOST: Final = Cost(4_000, 4, 1_500)
 _OF_A_FLEET: Final = Cost(32_000)
 COSTS: Final = {
     "": Cost(0),
     commands.Publish.op: Cost(0),
     commands.PublishMany.op: Cost(0, 2),
-    commands.RENEW_MANY: Cost(0, 12),
-    commands.ReportAgent.op: Cost(1_800, 2),
+    commands.RENEW_MANY: Cost(0, 36),
+    commands.ReportAgent.op: Cost(3_000, 2),
     **dict.fromkeys(("join", "join_many", "complete", "leave"), _OF_A_SWARM),
     **dict.fromkeys(("turn", "report_switch", "report_running"), _OF_A_TURN),
     **dict.fromkeys(

@@ -18,9 +18,9 @@ def new_queue(names):
     ("op", "size", "names", "least", "most"),
     [
         ("publish", 100, 20, 600, 700),
-        ("report_switch", 150, 20, 15, 30),
-        ("report_copies", 150, 1, 15, 40),
-        ("report_copies", 1000, 20, 2, 6),
+        ("report_switch", 150, 20, 10, 20),
+        ("report_copies", 150, 1, 8, 20),
+        ("report_copies", 1000, 20, 1, 3),
         ("register_agent", 150, 500, 1, 1),
         ("join_many", 3500, 0, 1, 2),
         ("place", 50, 0, 1, 2),
