@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -355,3 +356,27 @@ def test_members_are_told_unasked_to_who_takes_it_and_to_nobody_else(features: o
         server.close()
 
     with_clients(1, {}, story)
+
+
+def test_one_ping_overtakes_the_requests_that_wait_for_their_turn():
+    async def story():
+        host, taken, pauses = Host(), [], []
+        host.request = lambda message, *_: taken.append(message["id"])
+        connection = ClientConnection(host)
+        connection.share, connection.greeted = host.rounds.share_of("a"), True
+        connection._transport = SimpleNamespace(
+            is_closing=bool, pause_reading=lambda: pauses.append(len(taken)), resume_reading=int
+        )
+        host.rounds.note_long()
+        for number, op in enumerate(["lookup", "ping", "ping", *["lookup"] * 9], 1):
+            frame = wire.encode({"id": number, "op": op}, MIB)
+            connection.get_buffer(-1)[: len(frame)] = frame
+            connection.buffer_updated(len(frame))
+            if pauses:
+                break
+        assert (taken, pauses, number) == ([2], [1], 10)
+        while len(taken) < number:  # noqa: ASYNC110 no event exists
+            await asyncio.sleep(0)
+        assert taken == [2, 1, *range(3, 11)]
+
+    asyncio.run(asyncio.wait_for(story(), WAIT_S))
