@@ -748,3 +748,110 @@ def last_awaited_host_goes_with_the_rise(log, goal):
     log.say("a", 2, "ask", "done")
     log.register("b", lease_ms=1_000)
     log.raise_to(goal, after_ms=1_000)
+
+
+# -- entries without a bound on their work --------------------------------------------------------
+
+
+def fleet(count):
+    return [f"p{number:03}" for number in range(count)]
+
+
+def outlives_a_namesake(log, peer):
+    """The agent's row says that it may be replaced, until the next review of that row."""
+    log.write(ops.RegisterAgent(f"{peer}-twin", peer, "pool=other", lease_ms=HOUR_MS))
+    log.wait(1_000)
+    log.write(ops.ReportAgent(peer, peer, lease_ms=HOUR_MS))
+
+
+@story(9)
+def woken_agent_is_reviewed(log):
+    log.serve("a", copies=1)
+    outlives_a_namesake(log, "a")
+    log.write(ops.ReportFailures("a", ((content("2"), "no source"),)))
+
+
+@story(9)
+def chosen_agent_is_reviewed_with_a_release(log):
+    log.serve("a", copies=1)
+    outlives_a_namesake(log, "a")
+    log.release(3)
+
+
+@story(9)
+def leaving_host_is_reviewed_with_each_report(log):
+    log.serve("a", copies=1)
+    log.register("b")
+    log.write(ops.Drain("a"))
+    log.wait(100, 100)
+    outlives_a_namesake(log, "a")
+    log.say("b", 2, "ask")
+
+
+@story(9)
+def queued_newcomer_is_reviewed_with_a_halt(log):
+    log.serve("a")
+    log.register("b")
+    log.say("ab", 2, "ask")
+    outlives_a_namesake(log, "b")
+    log.say("a", 2, "failed")
+
+
+@story(9)
+def failed_host_comes_back_with_the_version(log):
+    log.act_as(user("ann"))
+    log.serve("a")
+    log.say("a", 2, "ask", "failed", down=True)
+    log.write(ops.RegisterAgent("a", "a", run=2))
+    (file,) = log.query(ops.Lookup(STABLE))["files"]
+    log.hold("a", "2", ready=ready_mark(STABLE, ops.FileRecord.from_wire(file)))
+
+
+@story(9)
+def gone_host_is_reviewed_with_other_rights(log):
+    log.act_as(user("ann"))
+    log.serve("a", at_once=0)
+    log.say("a", 2, "ask", "failed", message="no such layer")
+    log.lose("a")
+    log.release(3)
+    log.write(ops.CreateNamespace("other"))
+
+
+@story(9)
+def large_fleet_is_released_to_and_forgotten(log):
+    log.release(1)
+    log.register(peers := fleet(160), lease_ms=1_000)
+    log.write(ops.AddPlacement(STABLE, at_once=1))
+    log.say(peers, 1, "ask")
+    log.release(2)
+    log.wait(1_000, 0, 2 * HOUR_MS, 0)
+
+
+@story(9)
+def holder_joins_many_copies(log):
+    log.release(1)
+    log.register(fleet(65))
+    log.write(ops.AddPlacement(STABLE, copies=65))
+    log.register("z")
+    log.hold("z", "1")
+
+
+@story(9)
+def many_hosts_lack_room(log):
+    log.release(1)
+    for peer in fleet(100):
+        host = "other" if peer == "p050" else "same"  # it has the lowest weight
+        log.write(ops.RegisterAgent(peer, host, store_limit_bytes=1))
+    log.write(ops.AddPlacement(STABLE, copies=2))
+
+
+@story(9)
+def many_holders_compete_and_check(log):
+    log.release(1)
+    for peer in fleet(251):
+        log.register([peer], host="same")
+        log.hold(peer, "1", can_check=True)
+    log.write(ops.AddPlacement(STABLE, copies=2))
+    log.register("z")
+    log.hold("z", "1")
+    log.write(ops.KeepVersion("m@v1", 1, check=True))

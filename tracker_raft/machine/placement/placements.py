@@ -505,7 +505,7 @@ class PlacementTable(TimedPart):
                 self._moved[key] = None
 
     def _rights_stamp(self) -> object:
-        return self._namespaces.generation, self._features.line_roles, self.key_changes()
+        return self._namespaces.generation, self._features.version, self.key_changes()
 
     def _who_may_have(self, name: str) -> MayHave | None:
         sees, agents = self._namespaces.readers(name), self._agents

@@ -181,8 +181,7 @@ class DemandTable:
 
     def counted_among(self, peers: Set[str], content: bytes) -> list[str]:
         """Return those of ``peers`` whose copy counts, in no order."""
-        held, has_all = self._holders.of(content) & peers, self._swarm.has_all
-        return [o for o in held if has_all(o, content)] if self._features.served_copies else [*held]
+        return [peer for peer in self._holders.of(content) & peers if self.counts(peer, content)]
 
     def _found(self, keys: Iterable[PlacementKey]) -> list[Demand]:
         return [self.all[key] for key in sorted(keys)]

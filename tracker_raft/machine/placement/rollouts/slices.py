@@ -54,11 +54,12 @@ class Slices:
 
     def afford(self, work: int) -> bool:
         """Spend this much work if the entry has it left, and return whether it had."""
-        if self._features.bounded_entries:
-            if work > max(self._left, 0):
-                return False
+        if has_it := self._has_left(work):
             self._left -= work
-        return True
+        return has_it
+
+    def _has_left(self, work: int) -> bool:
+        return work <= max(self._left, 0) or not self._features.bounded_entries
 
     def exhaust(self) -> None:
         """Leave all further work to the next entries."""
@@ -66,7 +67,7 @@ class Slices:
 
     def review_gone(self, peer: str) -> None:
         """Review the rows of an agent that has gone, now or in a later slice."""
-        if self._left > 0 or not self._features.bounded_entries:
+        if self._has_left(1):
             self._review_agent(peer)
         elif self._stored.of_peer(peer):
             self._agents.put((peer,), 1)

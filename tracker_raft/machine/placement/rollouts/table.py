@@ -467,13 +467,14 @@ class RolloutTable(Servers):
         self._rights = self._namespaces.generation
         if has_other_rights and not self._features.bounded_entries:
             self._dirty_placements.update(self.all)
+            has_other_rights = False
         if self._dirty_names or self._dirty_placements:
             for name in _taken(self._dirty_names):
                 if name in self.all:
                     self._follow_name(self.all[name])
             for name in _taken(self._dirty_placements):
                 self._follow_placements(self.all[name])
-        if has_other_rights and self._features.bounded_entries:
+        if has_other_rights:
             for _, rollout in sorted(self.all.items()):
                 is_closed = self._namespaces.readers(rollout.bare) is not None
                 self._catch_up.rights_changed(rollout, is_closed=is_closed)
