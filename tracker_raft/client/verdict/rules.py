@@ -11,7 +11,8 @@ The first of these that applies decides:
    its way, or if one refuses the signer. A host that has never loaded any version is only reported.
 7. No server is left that could prove the version.
 8. Hosts are on their way, or a server restarts.
-9. The rollout is complete. The trackers record that in the entry that makes it so.
+9. The rollout is complete. The trackers record that in the entry that makes it so, or after the
+   slices that a large rollout needs.
 
 Servers in a crash loop make each of these a problem.
 """
