@@ -13,6 +13,7 @@ itself after a change of rights, or while it has no leader.
 from __future__ import annotations
 
 import math
+from collections import OrderedDict
 from collections.abc import Callable, Hashable
 from functools import partial
 from typing import Any, Final, Protocol
@@ -31,6 +32,9 @@ LONG_WAIT_MS: Final = 110_000
 ALL_EVERY_S: Final = 25.0
 """The least time between two rounds in which all polls end."""
 LEADERLESS_S: Final = 5.0
+TOLD_MAX: Final = 100
+TOLD_S: Final = 2.0
+"""An agent that does not ask again counts towards :data:`TOLD_MAX` for this long."""
 
 
 class AssignmentSource(Protocol):
@@ -52,7 +56,8 @@ class AssignmentBoard:
     """Answers each waiting agent when its assignments change, or when its time is over.
 
     Each agent that hears of a release sends a dozen requests. So the news waits while the tracker
-    ``is_behind``, and a release reaches a fleet as fast as the tracker can take it.
+    ``is_behind``, or while :data:`TOLD_MAX` agents have not yet asked again. A release thus reaches
+    a fleet as fast as the tracker can take it.
     """
 
     def __init__(
@@ -64,7 +69,10 @@ class AssignmentBoard:
         is_behind: Callable[[], bool] = bool,
     ) -> None:
         what = "agents wait for assignments"
-        self.polls = PeerPolls(loop, what, waiting_max, boundary, self._end, is_behind)
+        self.polls = PeerPolls(loop, what, waiting_max, boundary, self._end, self._is_held)
+        self._is_behind = is_behind
+        self._told: OrderedDict[str, float] = OrderedDict()
+        """When each agent that has not asked again was answered, the earliest first."""
         self._loop = loop
         self._source = source
         self._boundary = boundary
@@ -93,6 +101,7 @@ class AssignmentBoard:
         then does not call ``answer``.
         """
         self.polls.require_open()
+        self._told.pop(wanted.peer, None)
         if wanted.known:
             answer = partial(_answer_changes, answer, wanted.known)
         now_s = self._loop.time()
@@ -119,6 +128,7 @@ class AssignmentBoard:
     def look_after_long_polls(self) -> None:
         """End a large fleet's polls if they may have missed something. Call it every second."""
         machine, now_s = self._source.machine, self._loop.time()
+        self._forget_told()
         if self._source.leader is not None:
             self._led_s = now_s
         is_cut_off = now_s - self._led_s > LEADERLESS_S
@@ -127,6 +137,15 @@ class AssignmentBoard:
             self._rights, self._ended_all_s = machine.namespaces.generation, now_s
             if machine.placements.progress.agents > LARGE_FLEET:
                 self.polls.due(self.polls.peers)
+
+    def _is_held(self) -> bool:
+        self._forget_told()
+        return len(self._told) >= TOLD_MAX or self._is_behind()
+
+    def _forget_told(self) -> None:
+        told, before_s = self._told, self._loop.time() - TOLD_S
+        while told and next(iter(told.values())) <= before_s:
+            told.popitem(last=False)
 
     def _changed(self) -> None:
         if len(self.polls) and not self._scheduled:
@@ -155,6 +174,7 @@ class AssignmentBoard:
             if self._source.leader is None:
                 raise NoLeader("nothing has changed here, and this tracker can reach no leader")
             self.polls.settle(poll, {"ok": self._read(poll.peer)})
+            self._told[poll.peer] = self._loop.time()
         except P2PError as error:
             self.polls.settle(poll, error.to_wire())
 

@@ -73,20 +73,28 @@ class Leases:
         if crowd and self._progress.has_turn(peer, crowd, now_s):
             # The session refuses it if the agent's next write overtakes it.
             self._progress.choose(peer, pack_operation(*numbers, said.to_wire()), now_s)
-        self._renewals.add(peer)
-        left_ms = machine.lease_left_ms(peer)
-        if left_ms is not None and not self._must_join_again(peer, connection):
-            reply["swarm_lease_ms"] = left_ms
-        return reply
+        return reply | self._renew_both(peer, connection)
 
-    def heard(self, said: ReportAgent, connection: ClientConnection) -> None:
+    def heard(self, said: ReportAgent, connection: ClientConnection) -> dict[str, Any]:
         """Renew the leases of an agent whose report goes to the log, where it may be refused or
-        late. A report that changes the lease's time, as at the agent's end, renews nothing."""
+        late, and return the keys of the reply that say so.
+
+        A report that changes the lease's time, as at the agent's end, renews nothing.
+        """
         agent = self._replica.machine.placements.progress.live(said.peer)
-        if agent is not None and agent.ttl_ms == said.lease_ms:
-            is_due = agent.seen_ms(self._replica.time_ms()) > agent.ttl_ms // 4
-            if is_due and not self._must_lapse(said.peer, connection):
-                self._renewals.add(said.peer)
+        if agent is None or agent.ttl_ms != said.lease_ms:
+            return {}
+        is_due = agent.seen_ms(self._replica.time_ms()) > agent.ttl_ms // 4
+        if not is_due or self._must_lapse(said.peer, connection):
+            return {}
+        return self._renew_both(said.peer, connection)
+
+    def _renew_both(self, peer: str, connection: ClientConnection) -> dict[str, Any]:
+        self._renewals.add(peer)
+        left_ms = self._replica.machine.lease_left_ms(peer)
+        if left_ms is None or self._must_join_again(peer, connection):
+            return {}
+        return {"swarm_lease_ms": left_ms}
 
     def _must_lapse(self, peer: str, connection: ClientConnection) -> bool:
         return self._reach.applies and self._reach.must_lapse(peer, connection.is_near)

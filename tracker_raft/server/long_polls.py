@@ -84,9 +84,10 @@ class LongPolls(Generic[Poll]):
     def end_some(self) -> None:
         """End as many due polls as one iteration of the loop allows, and schedule the rest."""
         until_s = self._loop.time() + ITERATION_S
-        is_held = bool(self._wave) and self._is_held()
+        is_held = False
         for _ in range(ANSWERS_PER_ITERATION):
-            if not (queue := self._due or (not is_held and self._wave)):
+            is_held = not self._due and bool(self._wave) and self._is_held()
+            if is_held or not (queue := self._due or self._wave):
                 break
             poll = queue.popleft()
             if poll.tick is not None:
@@ -95,7 +96,7 @@ class LongPolls(Generic[Poll]):
                     break
         if (self._due or self._wave) and not self._scheduled:
             self._scheduled = True
-            if is_held and not self._due:
+            if is_held:
                 self._loop.call_at(self._loop.time() + HELD_S, self._next)
             else:
                 self._loop.call_soon(self._next)

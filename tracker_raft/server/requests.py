@@ -91,7 +91,7 @@ _CHECKED_HERE = frozenset({"renew", "join", "join_many", "queue_write", "queue_j
 DEADLINE_DEFAULT_S = 10.0
 DEADLINE_DEFAULT_MS = round(DEADLINE_DEFAULT_S * 1000)
 BEHIND = 100
-"""The number of waiting clients, or of hosts' writes under way, above which a release waits."""
+"""The number of waiting clients, or of writes under way, above which a release waits."""
 SHORT_PAGE = 200
 """The most names in a page of a listing while clients wait for a time slice. A page of 1,000 takes
 longer than a round."""
@@ -728,10 +728,13 @@ class Requests:
         self._log_report(request, commands.RegisterAgent.from_wire(request.message))
 
     def _log_report(self, request: ClientRequest, said: commands.ReportAgent) -> None:
-        self.leases.heard(said, request.connection)
-        self._write(request._replace(answer=partial(self._reported, request.answer)))
+        more = self.leases.heard(said, request.connection)
+        self._write(request._replace(answer=partial(self._reported, request.answer, more)))
 
-    def _reported(self, answer: ReplyCallback, reply: Reply, at: Position) -> None:
+    def _reported(
+        self, answer: ReplyCallback, more: dict[str, Any], reply: Reply, at: Position
+    ) -> None:
         if "ok" in (found := opened(reply)):
-            reply = {"ok": {**found["ok"], "drops": self._replica.machine.drops_mark()}}
+            more = more and more | self._for_tickets()
+            reply = {"ok": {**found["ok"], **more, "drops": self._replica.machine.drops_mark()}}
         answer(reply, at)

@@ -24,7 +24,9 @@ _OF_AGENTS: Final = _STEADY | {
     *("register_agent", "held_copies", "report_copies", "report_failures"),
     *("turn", "report_switch", "report_running"),
 }
-_SMALL_READS: Final = frozenset({"lookup", "peers", "next_versions", "check_push", "quota"})
+_SMALL_READS: Final = frozenset(
+    {"lookup", "peers", "next_versions", "check_push", "quota", "dropped", "held_copies"}
+)
 _BULKY: Final = frozenset(
     {"watch", "assignments", "log", "stats", "snapshot_part"}
     | {cls.op for cls in commands.READS} - _SMALL_READS

@@ -44,7 +44,6 @@ from tracker_raft.protocol.commands import (
     Complete,
     Join,
     Leave,
-    PeerRecord,
     Peers,
 )
 from tracker_raft.protocol.fields import LABEL_BYTES_MAX, check_peer, check_text
@@ -313,9 +312,9 @@ class SwarmTable(TimedPart):
         if stop > end:
             keys += self._swarms.islice(first, first + stop - end)
         if not wanted.zone:
-            return {"peers": [self._record(key).to_wire() for key in keys], "total": total}
+            return {"peers": [*map(self._shown, keys)], "total": total}
         keys = self._zone_first(wanted, first, keys)
-        peers = [self._record(key).to_wire() for key in keys]
+        peers = [*map(self._shown, keys)]
         only_peer = self._zones.only_peer(wanted.zone)
         return {"peers": peers, "total": total, "zone": wanted.zone, "only_peer": only_peer}
 
@@ -382,7 +381,7 @@ class SwarmTable(TimedPart):
     def seeders(self, content: bytes) -> Iterator[str]:
         """Yield the peers that have all of ``content``."""
         for key in self._swarms.irange(content + _COMPLETE, content + _PARTIAL):
-            yield self._record(key).peer
+            yield _parts(key)[2]
 
     def size_of(self, content: bytes) -> SwarmSize:
         """How many peers serve ``content``."""
@@ -393,10 +392,17 @@ class SwarmTable(TimedPart):
         seeders = self._swarms.bisect_left(content + _PARTIAL) - first
         return SwarmSize(content, seeders, total - seeders)
 
-    def _record(self, key: bytes) -> PeerRecord:
-        _, complete, peer = _parts(key)
-        lease = self._leases[peer]
-        return PeerRecord(lease.peer, lease.address, complete, lease.zone)
+    def _shown(self, key: bytes) -> dict[str, Any]:
+        """Return a :class:`~tracker_raft.protocol.records.PeerRecord` as it is sent. Making one
+        first would treble the time of a reply."""
+        lease = self._leases[key[CONTENT_ID_BYTES + 1 :].decode()]
+        complete = not key[CONTENT_ID_BYTES]
+        return {
+            "peer": lease.peer,
+            "address": lease.address,
+            "complete": complete,
+            "zone": lease.zone,
+        }
 
     def lease_of(self, peer: str) -> Lease | None:
         lease: Lease | None = self._leases.get(peer)

@@ -152,7 +152,17 @@ def test_a_release_to_many_waits_while_the_tracker_is_behind(world, catches_up):
     is_behind[0] = not catches_up
     world.loop.reach(2 if catches_up else 30)
     world.loop.iterate()
-    assert sorted(world.told()) == sorted((peer, [("m", 2)]) for peer in peers)
+    told = world.told()
+    if catches_up:
+        assert len(told) == 99, "the others wait until some of these have asked again"
+        for peer, _ in told[:10]:
+            world.wait(peer)
+        world.loop.reach(2.1)
+        told += world.told()
+        assert len(told) == 109
+        world.loop.reach(5)
+        told += world.told()
+    assert sorted(told) == sorted((peer, [("m", 2)]) for peer in peers)
 
 
 @pytest.mark.parametrize("event", ["nothing", "rights", "no leader"])
