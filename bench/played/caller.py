@@ -94,7 +94,7 @@ class Caller:
             backoff = backoff or JitteredBackoff(
                 config.backoff_min_s, config.backoff_max_s, self._world.draws
             )
-            pause_s = max(backoff.next_s(), self._rotation.wake_in_s(now_s))
+            pause_s = max(backoff.next_s(), self._rotation.wake_in_s(now_s), call.rest_s)
             if call.is_background:
                 pause_s = max(pause_s, self._pacing.pause_s(now_s))
             await self._world.loop.sleep(min(pause_s, call.deadline.left_s()))
@@ -105,7 +105,8 @@ class Caller:
 
     async def _round(self, call: Call) -> Body | None:
         rotation, tried = self._rotation, list[Address]()
-        while not call.is_over(LAST_ATTEMPT_S):
+        call.rest_s = 0.0
+        while not (call.rest_s or call.is_over(LAST_ATTEMPT_S)):
             if (choice := rotation.choose(tried, self._now_s())) is None:
                 break
             tried.append(address := choice.address)
@@ -189,7 +190,8 @@ class Caller:
             call.silences += answer.silent
             call.overruns[address] += waiting.over
             if answer.silent or waiting.over:
-                self._patience.note_unanswered(call, address, self._now_s())
+                now_s = self._now_s()
+                self._patience.note_unanswered(call, address, now_s, is_silent=link.is_doubted)
             return answer
         if "error" in answer and limits.is_spent(self._now_s() - begun_s):
             self._patience.note_unanswered(call, address, self._now_s())
@@ -218,7 +220,10 @@ class Caller:
         call.note_declined(choice.address, error)
         rest_s = min(error.retry_after_s or 0.0, self._config.breaker_open_max_s)
         rest_s *= 1 + self._world.draws.random() * REST_JITTER
-        self._rotation.declined(choice, self._now_s() + rest_s)
+        if answer["id"] != 0 and self._patience.waits_out(call, error, rest_s):
+            self._rotation.answered(choice)
+        else:
+            self._rotation.declined(choice, self._now_s() + rest_s)
         return None
 
     def _served(self, choice: Choice) -> None:

@@ -30,6 +30,7 @@ from tracker_raft.identity.principal import Principal
 from tracker_raft.protocol import commands, wide_tags, wire
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.envelope import check_hello, ids_of, number_of, request_of
+from tracker_raft.raft.proposals.admission import STEERING
 from tracker_raft.raft.proposals.pending import NOWHERE, Position, Reply, ReplyCallback, opened
 from tracker_raft.server.buffers import LINGER_S, UNREAD_BYTES, Buffers
 from tracker_raft.server.time_slices import RoundBudget, Share
@@ -50,6 +51,7 @@ LONG_BYTES = 64 * 1024
 Requests of this size are received over several rounds."""
 WHOLE_MAX, WHOLE_BYTES_MAX = 8, 1024
 """The number and the size of the requests that may wait while their connection is still read."""
+PING_EVERY_S = 0.1
 OPENING_MAX = 16
 """The most request sessions that a connection may be opening at once. Further requests wait."""
 HOSTS_SHOWN = 16
@@ -58,7 +60,7 @@ LOGGED = frozenset(code for code, cls in BY_CODE.items() if cls.is_traced or cls
 """Codes of errors that are logged."""
 LINES_PER_ERROR = 8
 """The most log lines about one client in 10 s, for each error code."""
-WRITE_NAMES = frozenset(cls.op for cls in commands.WRITES) - {"report_agent", "register_agent"}
+WRITE_NAMES = {cls.op for cls in commands.WRITES} - {"report_agent", "register_agent", *STEERING}
 """The writes that an overloaded tracker refuses unread. An agent's report still renews a lease."""
 WIRE_DEBUG = bool(os.environ.get("P2P_WIRE_DEBUG"))
 
@@ -140,11 +142,11 @@ class ClientConnection(asyncio.BufferedProtocol):
         "_most",
         "_out",
         "_paused",
+        "_pinged_s",
         "_rounds",
         "_sent_members",
         "_transport",
         "_wants_members",
-        "_was_pinged",
         "_whole",
         "actor",
         "certificate_ends_s",
@@ -214,7 +216,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._whole: deque[wire.Message] = deque()
         """Short requests that came one at a time, and wait before those. Reading goes on meanwhile,
         because a pause costs as much as a request, and would leave a ping unanswered."""
-        self._was_pinged = False
+        self._pinged_s = -math.inf
         self._jobs: deque[Callable[[], None]] = deque()
         """The jobs to run in the connection's next time slice, before further requests."""
         self._out: list[bytes] = []
@@ -305,13 +307,12 @@ class ClientConnection(asyncio.BufferedProtocol):
     def _is_in_turn(self, message: wire.Message) -> bool:
         """Return whether to handle a request now. Otherwise :meth:`handle` will be called.
 
-        One ping for each request goes before everything that waits. A client that took a busy
-        tracker for dead would add a handshake to its work.
+        A few pings a second go before all that waits, while the client has a request here. If it
+        took a busy tracker for dead, it would add a handshake to its work.
         """
-        if message.get("op") != "ping":
-            self._was_pinged = False
-        elif not (self._was_pinged or self._blocked) and (self._whole or self.in_flight):
-            self._was_pinged = True
+        is_due = message.get("op") == "ping" and self.read_s >= self._pinged_s + PING_EVERY_S
+        if is_due and not self._blocked and (self._whole or self.in_flight):
+            self._pinged_s = self.read_s
             return True
         if self._whole or not self._may_go():
             return False

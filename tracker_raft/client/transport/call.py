@@ -35,6 +35,7 @@ from tracker_raft.support.structs import dataclass
 ANSWER_MARGIN_S = 0.1
 """The tracker's deadline is this much before the client's, or 1/4 of the time left if that is
 less."""
+EXTENDED_FROM_S = 5.0
 NUMBER_MIN = 1 << 31
 """The lowest random id of a request. Connections use lower ids for pings and for writes."""
 
@@ -98,6 +99,8 @@ class Call:
     deadline."""
 
     is_extended: bool = field(init=False, default=False)
+    rest_s: float = field(init=False, default=0.0)
+    """The pause before the next round, if the call waits for a busy tracker."""
 
     def __post_init__(self) -> None:
         self.had_s = self.deadline.left_s()
@@ -113,7 +116,10 @@ class Call:
 
     @property
     def may_outlast_deadline(self) -> bool:
-        """Whether the call is one that an agent's loop would only repeat after its deadline."""
+        """Whether the call is one that an agent's loop would only repeat after its deadline. A
+        short deadline is meant, as before a host returns from a broken version."""
+        if self.deadline.seconds < EXTENDED_FROM_S:
+            return False
         is_of_agent = is_routine(self.operation) or self.traffic is Traffic.LEASE
         return self.is_background and is_of_agent and not self.is_extended
 
@@ -204,7 +210,8 @@ class Call:
         gave up early, if it did."""
         elapsed_s = self.deadline.seconds - self.deadline.left_s()
         tries = f"{self.attempts} attempt{'' if self.attempts == 1 else 's'}"
-        text = f"in {elapsed_s:.2f} s and {tries}: {self.story(addresses)}"
+        also = f" and {tries}" if self.attempts else ""  # other calls may have tried in its place
+        text = f"in {elapsed_s:.2f} s{also}: {self.story(addresses)}"
         earlier_s = self.deadline.seconds - self.had_s
         is_late = earlier_s > self.had_s
         if is_late:

@@ -17,8 +17,11 @@ Rules
   silence, and waits for a slow handshake once its client has been served or has missed one. So
   are an agent's calls about swarms. Where a job waits for those, its look-up has just been served.
 * A tracker that leaves a background call unanswered is *strained* for a while. The next calls
-  begin with the patience that this one has reached, and an agent's calls get the time for that.
-  Otherwise a fleet would repeat its requests faster than a tracker can answer them, for ever.
+  begin with the patience that this one has reached, and an agent's calls get the time for that
+  unless the tracker is silent. Otherwise a fleet would repeat its requests faster than a tracker
+  can answer them, for ever.
+* A background write that finds the log busy pauses at its tracker. All trackers share that log, so
+  moving on would only add a handshake. The client's other calls go on.
 * A short election time-out shortens the default silence, so that the client has reached another
   tracker when the election ends. A slow request undoes that for the next calls, whether the cause
   was the network, a disk or load. Handshakes and repeated attempts keep their usual times.
@@ -30,9 +33,11 @@ import math
 from typing import Final, NamedTuple
 
 from tracker_raft.client.transport.call import Call
+from tracker_raft.client.transport.deadline import LEAST_S
 from tracker_raft.client.transport.dial import HANDSHAKE_SILENCES
 from tracker_raft.client.transport.traffic import is_of_swarm, is_routine
 from tracker_raft.config import Address, ClientConfig, DefaultSeconds
+from tracker_raft.errors import Busy, P2PError
 from tracker_raft.support.backoff import backoff_s
 
 BACKGROUND_SILENCE_S: Final = 1.0
@@ -56,6 +61,8 @@ OVERLOAD_S: Final = 8.0
 STRAINED_S: Final = 30.0
 STRAIN_MAX: Final = 3
 """The most doublings of an attempt's time that a client remembers."""
+BUSY_FACTOR: Final = 2.5
+"""A background write pauses this many times as long as a busy tracker asks, so users go first."""
 SPENT_SHARE: Final = 0.7
 STARVED_S: Final = 0.1
 ELECTION_SHARE: Final = 0.4
@@ -103,6 +110,7 @@ class Patience:
         self._overloaded: dict[Address, float] = {}
         self._strained: dict[Address, tuple[int, float]] = {}
         """The doublings for each strained tracker, and the time until which they last."""
+        self._silent = frozenset[Address]()
         self._awaits_handshakes = self._is_agent = False
 
     def note_served(self) -> None:
@@ -117,8 +125,12 @@ class Patience:
     def is_overloaded(self, address: Address, now_s: float) -> bool:
         return now_s < self._overloaded.get(address, -math.inf)
 
-    def note_unanswered(self, call: Call, address: Address, now_s: float) -> None:
-        """Record that a tracker has not answered a request in the time of its attempt."""
+    def note_unanswered(
+        self, call: Call, address: Address, now_s: float, *, is_silent: bool = False
+    ) -> None:
+        """Record that a tracker has not answered a request in the time of its attempt.
+        ``is_silent`` says that it has sent nothing at all meanwhile."""
+        self._silent = self._silent | {address} if is_silent else self._silent - {address}
         if call.is_background:
             strain = min(self._strain(address, now_s) + 1, STRAIN_MAX)
             recent = {one: held for one, held in self._strained.items() if now_s < held[1]}
@@ -164,10 +176,9 @@ class Patience:
         this may extend the deadline of ``call`` once."""
         limits = self._usual_limits(call, address, now_s, is_only)
         if strain := self._strain(address, now_s):
-            limits = self._strained_limits(call, limits, strain)
+            limits = self._strained_limits(call, limits, strain, lives=address not in self._silent)
         self._is_agent |= is_routine(call.operation)
-        is_patient = call.is_background or (self._is_agent and is_of_swarm(call.operation))
-        if not is_patient or not isinstance(self._config.silence_s, DefaultSeconds):
+        if not self._is_patient(call) or not isinstance(self._config.silence_s, DefaultSeconds):
             return limits
         if call.silence_s is None:
             silence_s = min(BACKGROUND_SILENCE_S, SILENCE_SHARE * call.had_s)
@@ -184,11 +195,22 @@ class Patience:
             )
         return limits
 
-    def _strained_limits(self, call: Call, limits: Limits, strain: int) -> Limits:
+    def _is_patient(self, call: Call) -> bool:
+        return call.is_background or (self._is_agent and is_of_swarm(call.operation))
+
+    def waits_out(self, call: Call, error: P2PError, rest_s: float) -> bool:
+        """Return whether ``call`` stays with a tracker that has declined it for ``rest_s``, and
+        then set its pause."""
+        if not (isinstance(error, Busy) and call.session is not None and self._is_patient(call)):
+            return False
+        call.rest_s = max(BUSY_FACTOR * rest_s, LEAST_S)
+        return True
+
+    def _strained_limits(self, call: Call, limits: Limits, strain: int, *, lives: bool) -> Limits:
         usual_s = self._config.attempt_timeout_s
         slow_s = usual_s * 2**strain
         attempt_s = max(limits.attempt_s, (call.attempt_s or usual_s) + slow_s - usual_s)
-        if call.may_outlast_deadline and call.deadline.left_s() < attempt_s + usual_s:
+        if lives and call.may_outlast_deadline and call.deadline.left_s() < attempt_s + usual_s:
             call.extend(attempt_s + usual_s)
         return limits._replace(
             silence_s=max(limits.silence_s, slow_s / 2),

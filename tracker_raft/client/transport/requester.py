@@ -308,7 +308,7 @@ class Requester:
                     self._has_warned = True
                     left_s, story = call.deadline.left_s(), call.story(self.rotation.addresses)
                     log.warning("waiting up to %.0f s more for the trackers: %s", left_s, story)
-                wait_s = max(backoff.next_s(), self.rotation.wake_in_s(self._clock()))
+                wait_s = max(backoff.next_s(), self.rotation.wake_in_s(self._clock()), call.rest_s)
                 if call.is_background:
                     wait_s = max(wait_s, self._pacing.pause_s(self._clock()))
                 self._back_off(wait_s, call.deadline)
@@ -344,7 +344,8 @@ class Requester:
     def _round(self, call: Call) -> Reply | None:
         """Try each available tracker once. Return the first conclusive reply, or None."""
         tried: list[Address] = []
-        while not call.is_over(LAST_ATTEMPT_S) and not self._ended():
+        call.rest_s = 0.0
+        while not (call.rest_s or call.is_over(LAST_ATTEMPT_S) or self._ended()):
             choice = self.rotation.choose(tried, self._clock())
             if choice is None:
                 break
@@ -429,7 +430,10 @@ class Requester:
             rest_s = min(error.retry_after_s or 0.0, self._config.breaker_open_max_s)
             # Add jitter, because many clients may have been given the same pause.
             rest_s *= 1 + self._random.random() * REST_JITTER
-            self.rotation.declined(choice, self._clock() + rest_s)
+            if answer.get("id") != 0 and self._patience.waits_out(call, error, rest_s):
+                self.rotation.answered(choice)
+            else:
+                self.rotation.declined(choice, self._clock() + rest_s)
             return None
         if isinstance(error, Unsupported) and answer.get("id") == 0:
             call.note_declined(choice.address, ProtocolRefused(error.message))
@@ -553,7 +557,8 @@ class Requester:
             if waiting.over:
                 call.overruns[connection.address] += 1
             if lost.silent or waiting.over:
-                self._patience.note_unanswered(call, connection.address, self._clock())
+                at, is_silent = connection.address, connection.is_doubted
+                self._patience.note_unanswered(call, at, self._clock(), is_silent=is_silent)
             raise
         finally:
             now_s = self._clock()

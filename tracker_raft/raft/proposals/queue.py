@@ -28,7 +28,7 @@ from collections.abc import Callable, Iterator, Sequence
 from tracker_raft import versions
 from tracker_raft.errors import Busy, NoLeader, OutcomeUnknown, P2PError, TooLarge
 from tracker_raft.protocol.commands import RENEW_MANY, Publish, too_early
-from tracker_raft.raft.proposals.admission import AdmissionControl
+from tracker_raft.raft.proposals.admission import STEERING, AdmissionControl
 from tracker_raft.raft.proposals.pending import (
     At,
     BatchCallback,
@@ -97,7 +97,7 @@ class ProposalQueue:
             raise TooLarge(
                 f"operation of {len(packed)} bytes, limit {self.operation_bytes_max}; not run"
             )
-        refusal = self.refusal(unless_full=own)
+        refusal = self.refusal(unless_full=own or (op in STEERING and self._has_reserve()))
         if refusal is not None:
             raise refusal
         control, boundary = self.admission, self._boundary
@@ -133,6 +133,9 @@ class ProposalQueue:
             size, placed = len(packed) // count, self._placed()
             pending.work = sum(work_of(kind, size, placed) for kind in kinds)
         self._take_in(pending)
+
+    def _has_reserve(self) -> bool:
+        return 4 * self.admission.under_way < 5 * self.admission.limit
 
     def _take_in(self, pending: PendingOperation) -> None:
         self.admission.taken(pending.count)

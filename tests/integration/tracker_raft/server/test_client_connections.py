@@ -358,7 +358,9 @@ def test_members_are_told_unasked_to_who_takes_it_and_to_nobody_else(features: o
     with_clients(1, {}, story)
 
 
-def test_one_ping_overtakes_the_requests_that_wait_for_their_turn():
+def test_one_ping_overtakes_the_requests_that_wait_for_their_turn(monkeypatch):
+    monkeypatch.setattr("tracker_raft.server.connection.PING_EVERY_S", WAIT_S)
+
     async def story():
         host, taken, pauses = Host(), [], []
         host.request = lambda message, *_: taken.append(message["id"])

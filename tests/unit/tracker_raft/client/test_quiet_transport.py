@@ -14,7 +14,7 @@ from tracker_raft.client.transport.pacing import FORGOTTEN_S, Pacing
 from tracker_raft.client.transport.patience import Patience
 from tracker_raft.client.transport.requester import Requester
 from tracker_raft.config import Address, ClientConfig
-from tracker_raft.errors import NoTracker
+from tracker_raft.errors import Busy, NoLeader, NoTracker
 from tracker_raft.protocol import commands
 
 TRACKERS = [Address("127.0.0.1", port) for port in (1, 2, 3)]
@@ -120,6 +120,11 @@ def test_an_agent_stays_patient_with_a_tracker_that_is_behind():
     assert found == [(3, 5), (6, 7.5), (12, 13.5), (12, 13.5)]
     assert times(lookup)[1] == 5, "a user's deadline stays"
     assert times(report, other) == times(report, now_s=31.0) == (1.5, 5)
+    urgent = Call(report, Deadline(2, float))
+    patience.limits(urgent, slow, 0.0, is_only=False)
+    assert urgent.deadline.left_s() == 2, "a short deadline stays"
+    patience.note_unanswered(Call(report, Deadline(5)), slow, 0.0, is_silent=True)
+    assert times(report)[1] == 5, "a frozen tracker keeps no agent longer"
 
 
 def test_only_an_agent_is_patient_when_it_asks_for_peers():
@@ -135,3 +140,15 @@ def test_only_an_agent_is_patient_when_it_asks_for_peers():
     silence_s(commands.BY_NAME["held_copies"]("a"))
     assert silence_s(peers) > 0.9
     assert silence_s(commands.Lookup("a")) == 0.08
+
+
+def test_only_a_background_write_waits_for_a_busy_tracker():
+    patience, leave = Patience(ClientConfig()), commands.Leave("p")
+
+    def rest_s(error, **how):
+        call = Call(leave, Deadline(5), session=object(), **how)
+        assert patience.waits_out(call, error, 2.0) == bool(call.rest_s)
+        return call.rest_s
+
+    assert rest_s(Busy("full"), is_background=True) == 5
+    assert rest_s(Busy("full")) == rest_s(NoLeader("none"), is_background=True) == 0

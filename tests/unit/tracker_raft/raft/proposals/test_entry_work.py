@@ -1,8 +1,12 @@
 """An entry holds a bounded amount of work, whatever its operations are."""
 
+from collections import Counter
+from contextlib import suppress
+
 import pytest
 
 from tracker_raft.config import RaftTiming
+from tracker_raft.errors import Busy
 from tracker_raft.machine import LOG_OPERATIONS
 from tracker_raft.raft.proposals.queue import ProposalQueue
 from tracker_raft.raft.proposals.work import COSTS
@@ -49,3 +53,12 @@ def test_renewals_go_before_all_other_writes():
     for op in "report_copies", "join", "renew":
         queue.add(op.encode(), 9.0, print, op=op)
     assert [one.op for one in queue.take(BUDGET)] == ["renew", "report_copies", "join"]
+
+
+def test_a_fleet_s_reports_leave_room_for_a_rollback():
+    queue, taken = new_queue(1), Counter()
+    for op in ["report_switch"] * 1500 + ["tag"] * 500:
+        with suppress(Busy):
+            queue.add(b"x", 9.0, print, op=op)
+            taken[op] += 1
+    assert taken == {"report_switch": 1000, "tag": 250}
