@@ -253,6 +253,7 @@ class Acceptor:
         if self._tls() is not None:
             after_s = HANDSHAKE_EVERY_S
             count = _due(late_s, HANDSHAKE_EVERY_S, HANDSHAKES_AT_ONCE)
+            count = 0 if self._handshake_time.is_behind else count
         while count and (pending := self._ready_to_open.pop()) is not None:
             if pending.begins_tls and _is_abandoned(pending.socket):
                 self.admission.leave(pending.place)

@@ -24,6 +24,11 @@ class HandshakeTime:
         self._used_s = 0.0
         self._is_scheduled = False
 
+    @property
+    def is_behind(self) -> bool:
+        """Whether steps wait, so that no further handshake should begin."""
+        return bool(self._waiting)
+
     def run(self, step: Callable[[], None]) -> bool:
         """Run ``step`` now and return True, or in a later turn."""
         if not self._is_scheduled:

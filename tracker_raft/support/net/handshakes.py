@@ -4,7 +4,7 @@ A handshake costs the event loop about 1.5 ms, so a port begins one at a time, w
 other work. Sources with reserved places go first, but :data:`RESERVED_IN_A_ROW` of them let another
 one go, so that a flood from this machine keeps no other machine out. Sources of a kind take turns.
 Of one source, the newest connection goes first: in a burst, the older ones are closer to their time
-limit, and might be served in vain.
+limit, and might be served in vain. The same holds among the sources when a whole fleet waits.
 """
 
 from __future__ import annotations
@@ -14,6 +14,8 @@ from typing import Generic, Protocol, TypeVar
 from tracker_raft.support.net.admission import ConnectionSlot
 
 RESERVED_IN_A_ROW = 3
+CROWD = 32
+"""The number of waiting sources above which the newest goes first, if it has one connection."""
 
 
 class Newcomer(Protocol):
@@ -59,7 +61,9 @@ class HandshakeQueue(Generic[One]):
         if not table:
             return None
         self._in_a_row = self._in_a_row + 1 if table is self._reserved else 0
-        source = next(iter(table))
+        source = next(reversed(table))
+        if not (self._newest_first and len(table) > CROWD and len(table[source]) == 1):
+            source = next(iter(table))
         own = table.pop(source)
         one = next(reversed(own) if self._newest_first else iter(own))
         del own[one]
