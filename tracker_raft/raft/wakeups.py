@@ -67,6 +67,9 @@ class StepScheduler:
         self._taker = taker
         self._requested = StepKind.NOTHING
         self._requested_s = 0.0
+        self._is_called_soon = False
+        """Whether the loop has a callback already. If each step that was taken early left one, they
+        would pile up during a long replay, and one turn of the loop would take dozens of steps."""
         self._full_due_s = self._log_due_s = math.inf
         self._timer: Handle | None = None
         self._timer_s = 0.0
@@ -80,8 +83,14 @@ class StepScheduler:
         if kind > self._requested and not self.stopped:
             if self._requested is StepKind.NOTHING:
                 self._requested_s = self._scheduler.time()
-                self._scheduler.call_soon(self.guarded, self._do_requested)
+                if not self._is_called_soon:
+                    self._is_called_soon = True
+                    self._scheduler.call_soon(self._called_soon)
             self._requested = kind
+
+    def _called_soon(self) -> None:
+        self._is_called_soon = False
+        self.guarded(self._do_requested)
 
     def kick(self) -> None:
         """Take a full step soon."""

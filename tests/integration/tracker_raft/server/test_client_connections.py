@@ -279,7 +279,7 @@ def test_an_overloaded_tracker_refuses_writes_and_answers_the_rest() -> None:
         big = 2**40
         client.send(
             {"id": 3, **publish, "session": 1, "seq": 1, "low": 1},
-            {"id": big, "op": "open_session"},
+            {"id": big, "op": "close_session"},
             {"id": 4, "op": "lookup", "name": "a"},
             {"id": 5, "op": ["publish"], "name": "a"},
         )
