@@ -97,6 +97,10 @@ class Host:
             return RETRY_S
         body = self._known.completed(body)
         self._known, found = KnownRows(body), placements._assignments(body)
+        if found.run != self.heartbeat.run:  # the lease had ended, and a plain report opened it
+            self._seen = ""
+            self.heartbeat.lost()
+            return None
         self._assigned(found)
         if found.revision == before:
             return max(0.0, now_s + assignments.GAP_S - self.world.loop.now_s())

@@ -43,13 +43,14 @@ class Heartbeat:
         self.loop = Repeat(world.loop, self._step)
         self._world, self._caller, self._peer, self._host = world, caller, peer, host
         self._progress, self._on_heard, self._on_reply = progress, on_heard, on_reply
+        self._is_lost = False
         self._until_s = self._took_s = self._sent_s = self._progress_s = 0.0
 
     def show_progress(self) -> None:
         self.loop.wake(self._news_s)
 
     def lost(self) -> None:
-        self.is_heard, self._until_s = False, 0.0
+        self.is_heard, self._until_s, self._is_lost = False, 0.0, True
         self.loop.wake(heartbeat.FAILURE_S)
 
     @property
@@ -57,7 +58,7 @@ class Heartbeat:
         return max(heartbeat.NEWS_S, heartbeat.NEWS_CALLS * self._took_s, self._progress_s)
 
     async def _step(self, now_s: float) -> float:
-        world, reports = self._world, self._progress()
+        world, reports, self._is_lost = self._world, self._progress(), False
         lease_ms = round(1000 * heartbeat.LEASE_S)
         fields = self._peer, self._host, LABELS, self.store_bytes, 0, lease_ms, reports
         is_sure = now_s + 2 * heartbeat.CALL_S < self._until_s
@@ -66,6 +67,8 @@ class Heartbeat:
             body = await self._caller.call(operation, heartbeat.CALL_S, is_background=True)
         except P2PError:
             return heartbeat.RETRY_S
+        if self._is_lost:  # while this report was on its way
+            return heartbeat.FAILURE_S
         world.registered += not self._sent_s
         world.confirmed += self._sent_s < world.fault_at_s <= now_s
         self._sent_s, self._until_s = now_s, now_s + heartbeat.LEASE_S

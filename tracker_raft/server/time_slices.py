@@ -34,7 +34,7 @@ from __future__ import annotations
 import time
 from collections import deque
 from collections.abc import Callable
-from heapq import heappop, heappush
+from heapq import heapify, heappop, heappush
 from itertools import count
 from typing import TYPE_CHECKING, Protocol
 
@@ -63,6 +63,9 @@ time costs a flood of requests up to 45 % more CPU per request."""
 MANY_WAITING = 16
 """While this many sources wait, they get as much time as the rest of the loop took, up to a round.
 Otherwise handshakes would starve them, and each client that gives up brings another handshake."""
+FLEET_WAITING, LEVEL_S = 512, 1.0
+"""While this many sources wait, their used time is forgiven at this interval. A host that is 10 ms
+ahead would otherwise wait until thousands of others have used as much, and lose its lease."""
 SHARED_FOR_S = 0.05
 """The tracker counts as shared if it has handled requests of two sources within this time."""
 FREE_SHARE = 0.25
@@ -168,6 +171,7 @@ class RoundBudget:
         self._rested: dict[str, float] = {}
         """Time used by sources without a connection, in case they connect again."""
         self._waiting: list[tuple[float, int, Share]] = []
+        self._levelled_s = -LEVEL_S
         self._flooding = 0
         """The number of sources that send more requests than fit their time slices."""
         self._left_over = 0
@@ -349,6 +353,8 @@ class RoundBudget:
         self._left = 0
         self._round_number += 1
         self._handled = None
+        if len(self._waiting) >= FLEET_WAITING and self._loop.time() >= self._levelled_s + LEVEL_S:
+            self._level()
         if self._waiting:
             self._ask()
             begun_s = time.thread_time()
@@ -358,6 +364,12 @@ class RoundBudget:
             self._over, self._left = False, 0
             self._ends_s = begun_s + ROUND_S
         self._left_over, self._first_new = len(self._waiting), next(_numbers)
+
+    def _level(self) -> None:
+        """Put the waiting sources in the order of their arrival."""
+        self._levelled_s, tag_s = self._loop.time(), self._now_s - CREDIT_S
+        self._waiting = [(tag_s, number, share) for _, number, share in self._waiting]
+        heapify(self._waiting)
 
     def _serve_waiting(self, begun_s: float) -> None:
         """Serve the waiting connections for their part of a round, and for at least one request."""
