@@ -195,7 +195,7 @@ def test_only_one_known_operation_comes_into_the_log(
     message = {"type": "forward", "batch": 4, "left_ms": 1000, "ops": (packed, OPEN)}
     office.forwarding.received("n2", message)
     assert len(office.queue.waiting) == 1, "the other operation of the batch is not held up"
-    (pending,) = office.queue.take(1000)
+    (pending,) = office.queue.take(100_000)
     pending.answer({"ok": {}}, (7, 0))
     ((node, answer),) = office.links.sent
     assert (node, answer["type"], answer["batch"]) == ("n2", "answered", 4)
@@ -210,7 +210,7 @@ def test_a_forwarded_batch_is_answered_once_all_of_it_is(office: Office) -> None
     office.version = OLDEST
     message = {"type": "forward", "batch": 9, "left_ms": 50, "ops": (OPEN, OPEN)}
     office.forwarding.received("n3", message)
-    first, second = office.queue.take(1000)
+    first, second = office.queue.take(100_000)
     assert first.deadline_s == pytest.approx(100.05)
     second.answer({"ok": 2}, (5, 1))
     assert office.links.sent == []
@@ -261,7 +261,7 @@ def test_an_older_release_is_answered_in_its_words(office: Office) -> None:
     refused = pack_operation(0, 0, 0, {"op": "from_the_future"})
     message = {"type": "forward", "batch": 9, "left_ms": 50, "ops": (OPEN, refused, OPEN)}
     office.forwarding.received("n2", message)
-    taken = office.queue.take(1000)
+    taken = office.queue.take(100_000)
     office.queue.committed(office.queue.proposed(taken), 5, [b"\x81\xa1a\x01", {"error": "x"}])
     ((_, answer),) = office.links.sent
     assert (answer["type"], answer["batch"]) == ("forwarded", 9)
@@ -282,7 +282,7 @@ def test_what_the_leader_packed_comes_to_the_client_as_it_is(office: Office) -> 
     runs = ((6, (0, 4), (b"\x80", conflict)), (0, (0,), (no_leader,)))
     office.forwarding.received("n2", {"type": "answered", "batch": message["batch"], "runs": runs})
     assert given == [("packed", b"\x80", (6, 0)), ("refused", conflict, (6, 4))]
-    assert [one.unknown for one in office.queue.take(1000)] == [False, True]
+    assert [one.unknown for one in office.queue.take(100_000)] == [False, True]
 
 
 @pytest.mark.parametrize("is_member", [True, False])
@@ -437,7 +437,7 @@ def test_what_was_asked_over_a_broken_link_is_not_answered(office: Office) -> No
     office.forwarding.received("n3", message)
     office.forwarding.link_lost("n2")
     office.barrier.waiting[0].answer(7)
-    for pending in office.queue.take(1000):
+    for pending in office.queue.take(100_000):
         office.queue.committed(office.queue.proposed([pending]), 8, [b"\x80"])
     assert [(node, sent["type"]) for node, sent in office.links.sent] == [("n3", "answered")]
 
