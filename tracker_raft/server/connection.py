@@ -33,7 +33,7 @@ from tracker_raft.protocol.envelope import check_hello, ids_of, number_of, reque
 from tracker_raft.raft.proposals.admission import STEERING
 from tracker_raft.raft.proposals.pending import NOWHERE, Position, Reply, ReplyCallback, opened
 from tracker_raft.server.buffers import LINGER_S, UNREAD_BYTES, Buffers
-from tracker_raft.server.time_slices import RoundBudget, Share
+from tracker_raft.server.time_slices import MANY_WAITING, RoundBudget, Share
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.net.admission import ConnectionSlot
 from tracker_raft.support.net.own_addresses import says_loopback
@@ -288,6 +288,9 @@ class ClientConnection(asyncio.BufferedProtocol):
         data = self._rounds.view[:nbytes]
         try:
             message = self._decoder.whole(data)
+            if message is None and self._takes_apart(nbytes):
+                self._take_apart(data)
+                return
             if message is None:
                 self._at_hand = self._decoder.feed(data)
             elif self._is_in_turn(message):
@@ -303,6 +306,24 @@ class ClientConnection(asyncio.BufferedProtocol):
             self._failed("frame", error)
             return
         self.handle()
+
+    def _takes_apart(self, nbytes: int) -> bool:
+        """Whether to treat a few short requests that came together like single ones. That matters
+        only while so many clients wait that a paused connection would seem dead."""
+        is_short = nbytes + self._decoder.waiting <= WHOLE_BYTES_MAX
+        is_crowded = self._rounds.backlog >= MANY_WAITING
+        return is_crowded and is_short and self.greeted and len(self._whole) < WHOLE_MAX
+
+    def _take_apart(self, data: memoryview) -> None:
+        begun_s, messages = self.read_s, [*self._decoder.feed(data)]
+        for message in messages:
+            if self._is_in_turn(message):
+                self._take(message)
+                begun_s = self._count(begun_s)
+            else:
+                self._whole.append(message)
+        if self._incoming or self._decoder.waiting:
+            self._charge_incoming(bool(messages))
 
     def _is_in_turn(self, message: wire.Message) -> bool:
         """Return whether to handle a request now. Otherwise :meth:`handle` will be called.

@@ -358,7 +358,8 @@ def test_members_are_told_unasked_to_who_takes_it_and_to_nobody_else(features: o
     with_clients(1, {}, story)
 
 
-def test_one_ping_overtakes_the_requests_that_wait_for_their_turn(monkeypatch):
+@pytest.mark.parametrize("together", [0, 3])
+def test_one_ping_overtakes_the_requests_that_wait_for_their_turn(monkeypatch, together):
     monkeypatch.setattr("tracker_raft.server.connection.PING_EVERY_S", WAIT_S)
 
     async def story():
@@ -370,10 +371,15 @@ def test_one_ping_overtakes_the_requests_that_wait_for_their_turn(monkeypatch):
             is_closing=bool, pause_reading=lambda: pauses.append(len(taken)), resume_reading=int
         )
         host.rounds.note_long()
+        if together:
+            host.rounds._left_over = time_slices.MANY_WAITING
+        data = b""
         for number, op in enumerate(["lookup", "ping", "ping", *["lookup"] * 9], 1):
-            frame = wire.encode({"id": number, "op": op}, MIB)
-            connection.get_buffer(-1)[: len(frame)] = frame
-            connection.buffer_updated(len(frame))
+            data += wire.encode({"id": number, "op": op}, MIB)
+            if number > together:
+                connection.get_buffer(-1)[: len(data)] = data
+                connection.buffer_updated(len(data))
+                data = b""
             if pauses:
                 break
         assert (taken, pauses, number) == ([2], [1], 10)
