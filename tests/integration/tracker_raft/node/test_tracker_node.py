@@ -84,6 +84,7 @@ def test_founders_elect_a_leader_which_hands_over_and_returns_with_its_data(make
 
 def test_a_founder_invites_trackers_and_users_and_all_start_again(make, tmp_path):
     (tmp_path / "file").write_text("text")
+    recorded = last_recorded()  # an earlier test of this process may have run 'up'
     with make(secure=True) as founder:
         line = founder.invite("tracker")
         with make("n2", join=line) as second:
@@ -92,7 +93,7 @@ def test_a_founder_invites_trackers_and_users_and_all_start_again(make, tmp_path
             with peer.share(tmp_path / "file", "f", trackers=founder):
                 copy = peer.fetch("f", tmp_path / "copy", trackers=second)
             assert copy.path.read_text() == "text"
-        assert not own_trackers() and not last_recorded()
+        assert not own_trackers() and last_recorded() == recorded
     with make(secure=True) as founder, make("n2", join=line) as second:
         second.wait_ready(LIMIT_S)
         assert second.client.lookup("f").size == 4
