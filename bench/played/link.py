@@ -54,7 +54,7 @@ class Link:
         self.shown: object = None
         """The session whose secret was sent on this connection."""
         self.lag_s = 0.0
-        """How long the tracker took to answer the last ping. Whoever reads it may reset it."""
+        """How long the tracker took to answer the last ping. The caller resets it after use."""
         self._world, self._loop, self._on_change = world, world.loop, on_change
         self._until_s = until_s
         self._openings: list[Wait[ConnectionLost | None]] = []

@@ -50,7 +50,7 @@ class EventLoop:
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self.now_s = clock
         self.late_s = 0.0
-        """The longest delay of a timer. Whoever reads it may reset it."""
+        """The longest delay of a timer since a caller last set this to 0."""
         self._poll = select.epoll()
         self._watched: dict[int, Callable[[], None]] = {}
         self._timers: list[tuple[float, int, Callable[[], None]]] = []

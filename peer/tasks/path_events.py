@@ -38,7 +38,7 @@ class Interest(NamedTuple):
     """The directory entry that they concern. Empty means the inode itself, and None means both it
     and every entry."""
     key: Hashable
-    """What the listener is told. None means that anything may have changed."""
+    """The value that the listener receives. None means that anything may have changed."""
 
 
 Listener = Callable[[set[Hashable]], object]

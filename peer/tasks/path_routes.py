@@ -2,8 +2,8 @@
 
 inotify watches inodes, not paths. A path also changes when a directory above it is renamed, or when
 a link on the way is replaced, as Kubernetes does it. So this module resolves a path as the kernel
-does, and watches each inode before it reads it. It asks a directory on the way only for its own
-fate, so that the traffic in ``/tmp`` wakes nobody.
+does, and watches each inode before it reads it. For a directory on the way, it watches only changes
+of that directory itself, so other files in ``/tmp`` wake no loop.
 """
 
 from __future__ import annotations

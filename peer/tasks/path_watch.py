@@ -23,7 +23,7 @@ Rules
 * Even a watch that sees misses writes through ``mmap``, and new rights of a directory on the way. A
   directory misses writes to its files through hard links elsewhere. So the loop still looks every
   :data:`SAFETY_S`.
-* Reads wake nobody, but this process's own writes do. So a step that finds nothing to do must write
+* Reads cause no event, but this process's own writes do. So a step with nothing to do must write
   nothing to what it covers, and must not open it for writing.
 
 All watches of a process share one descriptor and one thread (:mod:`peer.tasks.path_events`).

@@ -1,6 +1,6 @@
 """Learns from the system which files of large contents may have changed.
 
-It watches directories, because a user may have only so many watches. So it misses a write through a
+It watches directories, because Linux limits a user's watches. So it misses a write through a
 hard link elsewhere, and like any watch, one through a memory mapping.
 """
 

@@ -14,8 +14,8 @@ Rules
 * A tracker that accepts a connection and misses its handshake is *overloaded*. For a while, an
   attempt waits for a connection that is late, instead of dialling beside it.
 * A background call is patient, because thousands of hosts make the same one. It accepts a longer
-  silence, and waits for a slow handshake once its client has been served or has missed one. So
-  are an agent's calls about swarms. Where a job waits for those, its look-up has just been served.
+  silence, and waits for a slow handshake once its client has been served or has missed one. An
+  agent's calls about swarms are patient too, because a look-up has just found a live tracker.
 * A tracker that leaves a background call unanswered is *strained* for a while. The next calls
   begin with the patience that this one has reached, and an agent's calls get the time for that
   unless the tracker is silent. Otherwise a fleet would repeat its requests faster than a tracker
