@@ -193,8 +193,8 @@ class Caller:
                 now_s = self._now_s()
                 self._patience.note_unanswered(call, address, now_s, is_silent=link.is_doubted)
             return answer
-        if "error" in answer and limits.is_spent(self._now_s() - begun_s):
-            self._patience.note_unanswered(call, address, self._now_s())
+        now_s, ok = self._now_s(), "error" not in answer
+        self._patience.note_reply(call, address, limits, now_s - begun_s, now_s, ok=ok)
         if link.lag_s:
             self._patience.note_lag(link.lag_s, self._now_s())
             link.lag_s = 0.0

@@ -83,7 +83,8 @@ class Host:
         if not self.heartbeat.is_heard:
             return None
         wait_s, before = assignments.poll_s(self._found), self._seen
-        poll = AwaitAssignments(self.peer, before, round(1000 * wait_s), self._known.hashes)
+        known, wait_ms = self._known, round(1000 * wait_s)
+        poll = AwaitAssignments(self.peer, before, wait_ms, known.hashes, known.is_of(before))
         deadline_s = wait_s + self.world.config.deadline_s
         try:
             body = await self.caller.wait(poll, wait_s, deadline_s, placements.SILENCE_S)

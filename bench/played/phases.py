@@ -26,7 +26,7 @@ PLACED = f"{NAME}@{TAG}"
 SIZE_BYTES = 10**9
 AT_ONCE = "10%"
 LOOK_S = 0.1
-LIMIT_S = 300.0
+LIMIT_S = 600.0
 """The time after which a phase counts as unfinished."""
 SECONDS = {"idle": 60.0, "fetch": 30.0}
 """The phases that take a duration, and its default."""

@@ -99,7 +99,7 @@ class SwarmLease:
     def renewed(self, left_s: float, asked_s: float) -> None:
         """Record that a heartbeat has renewed this lease."""
         granted_s = max(left_s, lease.GRANTED_S_MIN)
-        self._covered_until_s = asked_s + min(lease.COVERED * granted_s, lease.RENEWAL_S_MAX)
+        self._covered_until_s = asked_s + lease.covered_s(granted_s, lease.LEASE_S)
 
     async def join(self, content: bytes, *, complete: bool) -> None:
         """Join a swarm now, or later if the trackers do not answer."""

@@ -35,7 +35,7 @@ LATER_FIELDS = {
     "tag": " gives_up=0 pointers=()",
     "publish_many": " meta=''",
     "bind_origin": " meta=''",
-    "assignments": " known=b''",
+    "assignments": " known=b'' patient=False",
     "rollout": " unless=''",
 }
 """In a write, trackers refuse or ignore any value but the default until the cluster version says

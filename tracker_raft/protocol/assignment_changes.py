@@ -15,6 +15,8 @@ from tracker_raft.protocol.fields import check_int
 
 HASH_BYTES: Final = 8
 LISTS: Final = ("assignments", "kept", "held")
+LATER: Final = "later"
+"""The key of a reply that tells a patient agent to go on with the assignments that it has."""
 Row = dict[str, Any]
 
 
@@ -36,11 +38,18 @@ class KnownRows:
     """The rows of one reply, as an agent keeps them for its next request."""
 
     def __init__(self, reply: dict[str, Any] | None = None) -> None:
-        self._rows: list[Row] = [row for key in LISTS for row in (reply or {}).get(key, ())]
+        self._reply = dict(reply or {})
+        self._rows: list[Row] = [row for key in LISTS for row in self._reply.get(key, ())]
         self.hashes = b"".join(map(_hash_of, self._rows))
+
+    def is_of(self, revision: str | None) -> bool:
+        """Return whether this is the reply with ``revision``, so that a request can be patient."""
+        return bool(revision) and self._reply.get("revision") == revision
 
     def completed(self, reply: dict[str, Any]) -> dict[str, Any]:
         """Return the whole reply to a request with :attr:`hashes`. Raises :class:`BadRequest`."""
+        if reply.get(LATER):
+            return dict(self._reply)
         lists = (key for key in LISTS if key in reply)
         return reply | {key: [*map(self._row, reply[key])] for key in lists}
 

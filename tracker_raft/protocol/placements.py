@@ -217,9 +217,13 @@ class AwaitAssignments(Operation):
     known: bytes = b""
     """The hashes of the rows that the agent has. The reply has numbers in their place
     (:mod:`tracker_raft.protocol.assignment_changes`). Trackers before 0.9.0 ignore them."""
+    patient: bool = False
+    """The agent still has the reply with ``revision``. A tracker that is behind may then answer
+    ``{"later": true}``, although it has news."""
 
     def __post_init__(self) -> None:
         check_peer(self.peer)
+        check_bool("patient", self.patient)
         if type(self.known) is not bytes or len(self.known) > KNOWN_BYTES_MAX:
             raise BadRequest(
                 f"known is {brief(self.known)}, expected {KNOWN_BYTES_MAX} bytes or fewer"

@@ -20,7 +20,7 @@ from typing import Any, Final, Protocol
 
 from tracker_raft.errors import NoLeader, P2PError
 from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol.assignment_changes import without_known
+from tracker_raft.protocol.assignment_changes import LATER, without_known
 from tracker_raft.protocol.commands import AwaitAssignments
 from tracker_raft.raft.interfaces import Scheduler
 from tracker_raft.raft.proposals.pending import Reply, opened
@@ -35,6 +35,7 @@ LEADERLESS_S: Final = 5.0
 TOLD_MAX: Final = 100
 TOLD_S: Final = 2.0
 """An agent that does not ask again counts towards :data:`TOLD_MAX` for this long."""
+PUT_OFF_S: Final = 60.0
 
 
 class AssignmentSource(Protocol):
@@ -57,7 +58,8 @@ class AssignmentBoard:
 
     Each agent that hears of a release sends a dozen requests. So the news waits while the tracker
     ``is_behind``, or while :data:`TOLD_MAX` agents have not yet asked again. A release thus reaches
-    a fleet as fast as the tracker can take it.
+    a fleet as fast as the tracker can take it. If a poll ends meanwhile, a patient agent is told to
+    ask again, and then waits behind the others.
     """
 
     def __init__(
@@ -73,6 +75,8 @@ class AssignmentBoard:
         self._is_behind = is_behind
         self._told: OrderedDict[str, float] = OrderedDict()
         """When each agent that has not asked again was answered, the earliest first."""
+        self._put_off: OrderedDict[str, float] = OrderedDict()
+        """The same for the agents whose reply has left out the news."""
         self._loop = loop
         self._source = source
         self._boundary = boundary
@@ -102,6 +106,7 @@ class AssignmentBoard:
         """
         self.polls.require_open()
         self._told.pop(wanted.peer, None)
+        was_put_off = self._put_off.pop(wanted.peer, None) is not None
         if wanted.known:
             answer = partial(_answer_changes, answer, wanted.known)
         now_s = self._loop.time()
@@ -112,12 +117,16 @@ class AssignmentBoard:
             self._changed()
             return
         found = self._read(wanted.peer)
-        if found["revision"] != wanted.revision or until_s <= now_s:
+        has_news = found["revision"] != wanted.revision
+        if (has_news and not (was_put_off and wanted.patient)) or until_s <= now_s:
             answer({"ok": found})
             return
         if not len(self.polls):
             self._source.machine.placements.take_affected()  # nobody waited for that
-        self.polls.wait(wanted.peer, until_s, owner, answer, source)
+        poll = self.polls.wait(wanted.peer, until_s, owner, answer, source)
+        poll.is_patient = wanted.patient
+        if has_news:
+            self.polls.join_wave(poll)
 
     def _read(self, peer: str) -> dict[str, Any]:
         placements = self._source.machine.placements
@@ -143,9 +152,10 @@ class AssignmentBoard:
         return len(self._told) >= TOLD_MAX or self._is_behind()
 
     def _forget_told(self) -> None:
-        told, before_s = self._told, self._loop.time() - TOLD_S
-        while told and next(iter(told.values())) <= before_s:
-            told.popitem(last=False)
+        for told, kept_s in (self._told, TOLD_S), (self._put_off, PUT_OFF_S):
+            before_s = self._loop.time() - kept_s
+            while told and next(iter(told.values())) <= before_s:
+                told.popitem(last=False)
 
     def _changed(self) -> None:
         if len(self.polls) and not self._scheduled:
@@ -173,6 +183,10 @@ class AssignmentBoard:
         try:
             if self._source.leader is None:
                 raise NoLeader("nothing has changed here, and this tracker can reach no leader")
+            if poll.is_patient and self.polls.has_waited_in_vain(poll):
+                self._put_off[poll.peer] = self._loop.time()
+                self.polls.settle(poll, {"ok": {LATER: True}})
+                return
             self.polls.settle(poll, {"ok": self._read(poll.peer)})
             self._told[poll.peer] = self._loop.time()
         except P2PError as error:

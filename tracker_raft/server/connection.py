@@ -213,8 +213,8 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._decoder = wire.FrameDecoder(HELLO_BYTES_MAX, wire.VALUES_MAX)
         self._at_hand: Iterator[wire.Message] | None = None
         """Requests received and not handled yet. Reading is paused until they are."""
-        self._whole: deque[wire.Message] = deque()
-        """Short requests that came one at a time, and wait before those. Reading goes on meanwhile,
+        self._whole: deque[tuple[wire.Message, float]] = deque()
+        """Short requests that wait before those, each with its time of arrival. Reading goes on,
         because a pause costs as much as a request, and would leave a ping unanswered."""
         self._pinged_s = -math.inf
         self._jobs: deque[Callable[[], None]] = deque()
@@ -294,11 +294,11 @@ class ClientConnection(asyncio.BufferedProtocol):
             if message is None:
                 self._at_hand = self._decoder.feed(data)
             elif self._is_in_turn(message):
-                self._take(message)
+                self._take(message, self.read_s)
                 self._rounds.used(self, self.server.loop.time() - self.read_s)
                 return
             elif nbytes <= WHOLE_BYTES_MAX and len(self._whole) < WHOLE_MAX:
-                self._whole.append(message)
+                self._whole.append((message, self.read_s))
                 return
             else:
                 self._at_hand = iter((message,))
@@ -312,16 +312,16 @@ class ClientConnection(asyncio.BufferedProtocol):
         only while so many clients wait that a paused connection would seem dead."""
         is_short = nbytes + self._decoder.waiting <= WHOLE_BYTES_MAX
         is_crowded = self._rounds.backlog >= MANY_WAITING
-        return is_crowded and is_short and self.greeted and len(self._whole) < WHOLE_MAX
+        return is_crowded and is_short and len(self._whole) < WHOLE_MAX
 
     def _take_apart(self, data: memoryview) -> None:
         begun_s, messages = self.read_s, [*self._decoder.feed(data)]
         for message in messages:
             if self._is_in_turn(message):
-                self._take(message)
+                self._take(message, self.read_s)
                 begun_s = self._count(begun_s)
             else:
-                self._whole.append(message)
+                self._whole.append((message, self.read_s))
         if self._incoming or self._decoder.waiting:
             self._charge_incoming(bool(messages))
 
@@ -350,7 +350,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         taken = False
         try:
             while self._whole and self._may_go() and self._rounds.may_handle(self):
-                self._take(self._whole.popleft())
+                self._take(*self._whole.popleft())
                 begun_s = self._count(begun_s)
             if self._at_hand is None or self._transport is None or self._transport.is_closing():
                 return
@@ -360,7 +360,7 @@ class ClientConnection(asyncio.BufferedProtocol):
                     self._at_hand = None
                     break
                 taken = True
-                self._take(message)
+                self._take(message, self.read_s)
                 begun_s = self._count(begun_s)
                 if self._transport is None or self._transport.is_closing():
                     return
@@ -419,8 +419,8 @@ class ClientConnection(asyncio.BufferedProtocol):
         others = (one for one in self.server.connections if one is not self)
         return [*{one.host for one in others if one.tls_context is None}][:HOSTS_SHOWN]
 
-    def _take(self, message: wire.Message) -> None:
-        """Handle one message. Raises errors that end the connection."""
+    def _take(self, message: wire.Message, read_s: float) -> None:
+        """Handle a message that arrived at ``read_s``. Raises errors that end the connection."""
         if WIRE_DEBUG:
             wire_log.debug("%s > %s", self.remote, wire.elide(message))
         if not self.greeted:
@@ -440,7 +440,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         if self._logs_requests:
             self._log_request(message)
         try:
-            self.server.request(message, self.read_s, partial(self._answer, number), self)
+            self.server.request(message, read_s, partial(self._answer, number), self)
         except Exception as error:  # noqa: BLE001 the boundary
             if not isinstance(error, P2PError):
                 where = op if type(op) is str and op in commands.BY_NAME else "request"

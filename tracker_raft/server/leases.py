@@ -106,9 +106,11 @@ class Leases:
         if self._replica.leader is None:
             raise NoLeader("this tracker can reach no leader, so a renewal would not be logged")
 
-    def log_batch(self) -> None:
+    def log_batch(self, *, is_overloaded: bool = False) -> None:
         """Log the renewals and the chosen progress since the last call. Call it every second."""
-        self._extend_after_outage()
+        if is_overloaded:
+            self._outage.overloaded(self._replica.time_ms())
+        self._extend()
         now_s = self._now_s()
         batch = [(RENEW_MANY, packed) for packed in self._renewals.operations()]
         batch += [(ReportAgent.op, packed) for packed in self._progress.batch(now_s)]
@@ -118,7 +120,7 @@ class Leases:
         except (Busy, ShuttingDown) as error:
             log.info("lease renewals were dropped; peers will renew again: %s", error)
 
-    def _extend_after_outage(self) -> None:
+    def _extend(self) -> None:
         replica, now_s = self._replica, self._now_s()
         if self._outage.look(has_leader=replica.leader is not None, now_s=now_s):
             replica.read(Level.LINEARIZABLE, 0, now_s + 1.0, self._caught_up, owner="", holder=self)

@@ -6,7 +6,7 @@ together would delay heartbeats and all other clients.
 
 from __future__ import annotations
 
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Callable, Hashable, Iterable
 from typing import Final, Generic, Protocol, TypeVar
 
@@ -21,6 +21,8 @@ WAVE: Final = 200
 """More polls than this that are due together are a *wave*. All others end before it."""
 HELD_S: Final = 0.005
 """The pause after which polls that are held back are tried again."""
+HELD_MAX_S: Final = 0.05
+"""A wave that is held back still ends one poll in this time."""
 
 
 class LongPoll(Hashable, Protocol):
@@ -35,7 +37,7 @@ Poll = TypeVar("Poll", bound=LongPoll)
 
 class LongPolls(Generic[Poll]):
     """The long polls of one kind on this tracker. ``end`` answers one, and calls :meth:`ended`.
-    While ``is_held()``, the polls of a wave wait, each until its time is over."""
+    While ``is_held()``, the polls of a wave end slowly, or when their time is over."""
 
     def __init__(
         self,
@@ -50,7 +52,8 @@ class LongPolls(Generic[Poll]):
         self._end = end
         self._by_tick: dict[int, dict[Poll, None]] = {}
         self._due: deque[Poll] = deque()
-        self._wave: deque[Poll] = deque()
+        self._wave: OrderedDict[Poll, None] = OrderedDict()
+        self._waved_s = loop.time()
         self._scheduled = False
 
     def begin(self, poll: Poll, until_s: float) -> None:
@@ -67,11 +70,26 @@ class LongPolls(Generic[Poll]):
         if poll.tick in self._by_tick:
             self._by_tick[poll.tick].pop(poll, None)
         poll.tick = None
+        self._wave.pop(poll, None)
 
     def due(self, polls: Iterable[Poll]) -> None:
         """Queue ``polls`` to be ended, starting with the next :meth:`end_some`."""
         found = [*polls]
-        (self._wave if len(found) > WAVE else self._due).extend(found)
+        if len(found) > WAVE:
+            self.join_wave(found)
+        else:
+            self._due.extend(found)
+
+    def join_wave(self, polls: Iterable[Poll]) -> None:
+        """Queue ``polls`` at the end of the wave."""
+        if not self._wave:
+            self._waved_s = self._loop.time()
+        self._wave.update(dict.fromkeys(polls))
+
+    def has_waited_in_vain(self, poll: Poll) -> bool:
+        """Return whether the time of ``poll`` is over before its wave has reached it."""
+        is_over = round(self._loop.time() * 1000) // TICK_MS >= (poll.tick or 0)
+        return is_over and poll in self._wave
 
     def _over(self, tick: int) -> None:
         self._due.extend(self._by_tick.pop(tick))
@@ -86,10 +104,14 @@ class LongPolls(Generic[Poll]):
         until_s = self._loop.time() + ITERATION_S
         is_held = False
         for _ in range(ANSWERS_PER_ITERATION):
-            is_held = not self._due and bool(self._wave) and self._is_held()
-            if is_held or not (queue := self._due or self._wave):
+            if self._due:
+                poll = self._due.popleft()
+            elif not self._wave or (
+                is_held := self._loop.time() < self._waved_s + HELD_MAX_S and self._is_held()
+            ):
                 break
-            poll = queue.popleft()
+            else:
+                poll, self._waved_s = self._wave.popitem(last=False)[0], self._loop.time()
             if poll.tick is not None:
                 self._boundary.guard("long poll", self._end, poll)
                 if self._loop.time() >= until_s:

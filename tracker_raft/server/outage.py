@@ -1,20 +1,25 @@
-"""Extends leases once after an outage of all trackers, so that a fleet has time to return. Pure.
+"""Extends leases once while the trackers may be the reason why hosts do not renew them. Pure.
 
 Logical time stands still without a leader, so a lease keeps the 40 to 60 s that it had left. But
-each host needs a new TLS handshake, and a tracker does some hundred a second.
+after an outage each host needs a new TLS handshake, and a tracker does some hundred a second. An
+overloaded tracker is as hard to reach.
 
 Rules
 -----
 * An *outage* ends when a tracker knows a leader after its start, or after :data:`LEADERLESS_S`
   without one. An ordinary failover is no outage.
-* The fleet then has one second for each :data:`RETURNS_PER_S` leases.
-* The leader renews each lease from before the outage that would end within that time, shortly
-  before it would. A renewed lease is no longer from before the outage, so this happens once.
+* The fleet then has one second for each :data:`RETURNS_PER_S` leases. After each second in which
+  the leader is overloaded, it has :data:`OVERLOAD_MS`.
+* The leader renews each lease that would end within that time, shortly before it would. It does
+  that once, until the holder has renewed the lease itself.
+* A lease that its holder has renewed since an outage needs no help, unless there is an overload. An
+  overload extends no lease that is shorter than :data:`OVERLOAD_MS`, such as an ending agent's.
 """
 
 from __future__ import annotations
 
 import math
+from collections import OrderedDict
 from typing import Final
 
 from tracker_raft.machine import TrackerMachine
@@ -24,17 +29,22 @@ RETURNS_PER_S: Final = 100
 LEADERLESS_S: Final = 5.0
 AHEAD_MS: Final = 8_000
 """How long before its end a lease is renewed."""
+OVERLOAD_MS: Final = 20_000
+KEPT_MS: Final = 600_000
+"""How long an extension is remembered."""
 EXTENDED_MAX: Final = 2_000
 """The most leases that one look extends."""
 
 
 class Outage:
-    """Notices the end of an outage. Call :meth:`look` every second."""
+    """Chooses the leases to extend. Call :meth:`look` every second."""
 
     def __init__(self) -> None:
         self._led_s = -math.inf
         self._is_over = False
-        self._ended_ms = self._until_ms = 0
+        self._ended_ms = self._until_ms = self._overloaded_until_ms = 0
+        self._extended: OrderedDict[str, int] = OrderedDict()
+        """When each lease was extended, the earliest first."""
 
     def look(self, *, has_leader: bool, now_s: float) -> bool:
         """Return whether an outage has ended, and :meth:`ended` has yet to be called."""
@@ -48,17 +58,37 @@ class Outage:
         ``time_ms`` is the logical time at which it ended."""
         leases = max(machine.counts()["leases"], machine.placements.progress.agents)
         self._is_over, self._ended_ms = False, time_ms
+        self._extended.clear()
         self._until_ms = time_ms + 1000 * leases // RETURNS_PER_S
+
+    def overloaded(self, now_ms: int) -> None:
+        """Record that so many clients wait here that some of them give up."""
+        self._overloaded_until_ms = now_ms + OVERLOAD_MS
 
     def to_extend(self, machine: TrackerMachine, now_ms: int) -> list[str]:
         """Return the peers whose leases the leader must renew now."""
-        if now_ms >= self._until_ms:
+        extended = self._extended
+        while extended and next(iter(extended.values())) < now_ms - KEPT_MS:
+            extended.popitem(last=False)
+        before_ms = self._ended_ms if now_ms < self._until_ms else -1
+        if now_ms < self._overloaded_until_ms:
+            before_ms = max(before_ms, now_ms - OVERLOAD_MS)
+        if before_ms < 0:
             return []
         peers = dict[str, None]()
-        ending = machine.leases_ending(now_ms, min(now_ms + AHEAD_MS, self._until_ms))
-        for peer, renewed_ms in ending:
-            if renewed_ms <= self._ended_ms:
+        until_ms = min(now_ms + AHEAD_MS, max(self._until_ms, self._overloaded_until_ms))
+        for peer, renewed_ms in machine.leases_ending(now_ms, until_ms):
+            if renewed_ms <= before_ms and not self._was_extension(peer, renewed_ms):
                 peers[peer] = None
                 if len(peers) == EXTENDED_MAX:
                     break
+        for peer in peers:
+            extended[peer] = now_ms
+            extended.move_to_end(peer)
         return [*peers]
+
+    def _was_extension(self, peer: str, renewed_ms: int) -> bool:
+        """Return whether an extension caused the renewal at ``renewed_ms``. One that the log has
+        dropped caused none, and is repeated."""
+        extended_ms = self._extended.get(peer)
+        return extended_ms is not None and abs(renewed_ms - extended_ms) <= AHEAD_MS

@@ -33,6 +33,8 @@ class PeerPoll:
     claim: Reservation
     tick: int | None = None
     """The timer tick at which the poll ends at the latest, or None once it has ended."""
+    is_patient: bool = False
+    """Whether the peer accepts a reply without the news."""
 
 
 class PeerPolls:
@@ -66,7 +68,7 @@ class PeerPolls:
 
     def wait(
         self, peer: str, until_s: float, owner: Hashable, answer: PollCallback, source: str
-    ) -> None:
+    ) -> PeerPoll:
         """Start a long poll for ``peer``, and call ``answer`` once when it ends. ``source`` is the
         connection's address. Raises :class:`Busy`, and then does not call ``answer``."""
 
@@ -78,6 +80,7 @@ class PeerPolls:
         self._polls.begin(poll, until_s)
         self._waiting.setdefault(peer, {})[poll] = None
         self._owned.setdefault(owner, {})[poll] = None
+        return poll
 
     @property
     def peers(self) -> Iterable[str]:
@@ -92,6 +95,14 @@ class PeerPolls:
         """End the requests of these peers, a few in each iteration of the event loop."""
         self._polls.due([poll for peer in peers for poll in self._waiting.get(peer, ())])
         self._polls.end_some()
+
+    def join_wave(self, poll: PeerPoll) -> None:
+        """End a request after those of the wave that is under way."""
+        self._polls.join_wave((poll,))
+        self._polls.end_some()
+
+    def has_waited_in_vain(self, poll: PeerPoll) -> bool:
+        return self._polls.has_waited_in_vain(poll)
 
     def settle(self, poll: PeerPoll, reply: Reply) -> None:
         """Answer a request, unless it was answered."""

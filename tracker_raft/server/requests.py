@@ -20,6 +20,8 @@ from tracker_raft.client.features import soaks_too_early
 from tracker_raft.config import Address, MachineLimits, WireLimits
 from tracker_raft.errors import (
     BadRequest,
+    Busy,
+    Conflict,
     Forbidden,
     LimitReached,
     NotFound,
@@ -46,6 +48,7 @@ from tracker_raft.protocol.signatures import (
 )
 from tracker_raft.protocol.turns import require_turns
 from tracker_raft.protocol.wide_tags import check_tags_allowed
+from tracker_raft.raft.proposals.admission import RETRY_MAX_S
 from tracker_raft.raft.proposals.pending import (
     NOWHERE,
     Position,
@@ -65,7 +68,7 @@ from tracker_raft.server.owners import User, admit, check_secret
 from tracker_raft.server.peer_polls import PollCallback
 from tracker_raft.server.reach import Reach
 from tracker_raft.server.read_extras import EXTENDED, with_extras
-from tracker_raft.server.time_slices import RoundBudget
+from tracker_raft.server.time_slices import FLEET_WAITING, RoundBudget
 from tracker_raft.server.watches import Watches
 from tracker_raft.server.write_queues import JOB_HOLD_S, WriteQueues
 from tracker_raft.support.boundary import Boundary
@@ -85,13 +88,20 @@ from tracker_raft.versions import (
 _BEYOND_ROW = (*META_FIELDS, *UNDO_FIELDS)
 """The fields of a publish that its short form in the log lacks."""
 
-_CHECKED_HERE = frozenset({"renew", "join", "join_many", "queue_write", "queue_job"})
+_CHECKED_HERE = frozenset(
+    {"renew", "join", "join_many", "queue_write", "queue_job", "set_identity", "obtain_identity"}
+)
 """The operations that a tracker may refuse by its own state, which may lag behind the log."""
+
+_RUN_LATE = frozenset({"ping", "renew", "report_agent", "register_agent"})
+"""The operations that are worth running after their deadline, because they show who is alive."""
 
 DEADLINE_DEFAULT_S = 10.0
 DEADLINE_DEFAULT_MS = round(DEADLINE_DEFAULT_S * 1000)
 BEHIND = 100
 """The number of waiting clients, or of writes under way, above which a release waits."""
+LATE_S = 1.0
+"""A request that has waited for less is run, however short its deadline."""
 SHORT_PAGE = 200
 """The most names in a page of a listing while clients wait for a time slice. A page of 1,000 takes
 longer than a round."""
@@ -226,10 +236,22 @@ class Requests:
                 check_signer(principal.key, request.message)
             if principal is not None and op in rights.AS_PEER:
                 rights.check_peer(principal, request.message.get("peer"))
+        if self._rounds.backlog >= FLEET_WAITING and op not in _RUN_LATE:
+            self._require_time_left(request)
         if op in _CHECKED_HERE:
             self._run_or_confirm(handler, request)
         else:
             handler(request)
+
+    def _require_time_left(self, request: ClientRequest) -> None:
+        """Raise :class:`Busy` for a request that has waited for its turn beyond its deadline."""
+        now_s = self._loop.time()
+        if now_s > max(self._deadline_s(request), request.read_s + LATE_S):
+            raise Busy(
+                f"the request waited for {now_s - request.read_s:.1f} s among those of "
+                f"{self._rounds.backlog} clients; not run",
+                retry_after_s=RETRY_MAX_S,
+            )
 
     def _run_or_confirm(
         self, handler: Callable[[ClientRequest], None], request: ClientRequest
@@ -238,29 +260,29 @@ class Requests:
         tracker that has just started knows nothing of recent leases and roles."""
         try:
             handler(request)
-        except (NotFound, Forbidden):
-            again = partial(self._run_confirmed, handler, request)
-            connection, deadline_s = request.connection, self._deadline_s(request)
-            again = partial(self._query_in_slice, again, connection)
-            level, owner = Level.LINEARIZABLE, connection.owner
-            self._replica.read(level, 0, deadline_s, again, owner=owner, holder=connection)
+        except (NotFound, Forbidden, Conflict):
+            self._when_current(request, partial(handler, request))
 
-    def _run_confirmed(
-        self,
-        handler: Callable[[ClientRequest], None],
-        request: ClientRequest,
-        error: P2PError | None,
+    def _when_current(self, request: ClientRequest, work: Callable[[], None]) -> None:
+        """Catch up with the log, and then let ``work`` answer ``request`` or raise a refusal."""
+        connection, deadline_s = request.connection, self._deadline_s(request)
+        go_on = partial(self._query_in_slice, partial(self._caught_up, request, work), connection)
+        level, owner = Level.LINEARIZABLE, connection.owner
+        self._replica.read(level, 0, deadline_s, go_on, owner=owner, holder=connection)
+
+    def _caught_up(
+        self, request: ClientRequest, work: Callable[[], None], error: P2PError | None
     ) -> None:
         if request.connection.is_closed:
             return
         try:
             if error is not None:
                 raise error
-            handler(request)
+            work()
         except P2PError as refusal:
             request.answer({**refusal.to_wire(), "request": request_of(request.message)}, NOWHERE)
         except Exception as failure:  # noqa: BLE001 the boundary: the replica's step calls this
-            request.answer(self._boundary.met("request", failure).to_wire(), NOWHERE)
+            request.answer(self._boundary.met(request.message["op"], failure).to_wire(), NOWHERE)
 
     def _check_rate(self, actor: Actor | None, op: str) -> None:
         """Raise :class:`Busy` if ``actor`` exceeds its quota of requests per second. Pings are
@@ -293,7 +315,7 @@ class Requests:
         self._job_queues.forget(connection)
 
     def each_second(self) -> None:
-        self.leases.log_batch()
+        self.leases.log_batch(is_overloaded=self._rounds.backlog >= FLEET_WAITING)
         self._assignments.look_after_long_polls()
 
     def _deadline_s(self, request: ClientRequest) -> float:
@@ -333,21 +355,12 @@ class Requests:
         operation, version = commands.parse(request.message), self._replica.machine.version
         if version >= NEWEST or not _needs_more_than(version, operation, request.message):
             self._write_parsed(request, operation)
-            return
-        go_on, connection = partial(self._version_confirmed, request, operation), request.connection
-        level, deadline_s = Level.LINEARIZABLE, self._deadline_s(request)
-        self._replica.read(level, 0, deadline_s, go_on, owner=connection.owner, holder=connection)
+        else:
+            self._when_current(request, partial(self._write_if_allowed, request, operation))
 
-    def _version_confirmed(
-        self, request: ClientRequest, operation: Operation, error: P2PError | None
-    ) -> None:
-        try:
-            if error is not None:
-                raise error
-            _check_fields_allowed(operation, self._replica.machine.version)
-            self._write_parsed(request, operation)
-        except P2PError as refused:
-            request.answer({**refused.to_wire(), "request": request_of(request.message)}, NOWHERE)
+    def _write_if_allowed(self, request: ClientRequest, operation: Operation) -> None:
+        _check_fields_allowed(operation, self._replica.machine.version)
+        self._write_parsed(request, operation)
 
     def _write_parsed(self, request: ClientRequest, operation: Operation) -> None:
         deadline_s = self._deadline_s(request)
@@ -395,32 +408,25 @@ class Requests:
         refuse. A role may be newer than the applied entries, so a linearizable read comes before a
         refusal.
         """
-        connection = request.connection
-        actor = connection.actor
+        actor = request.connection.actor
         if actor is None or self._replica.machine.refusal(actor, names) is None:
             self._submit_allowed(request, session, packed, deadline_s)
             return
         # Not a nested function: its variables would take time in the usual case as well.
-        go_on = partial(self._role_confirmed, request, session, packed, deadline_s, names)
-        level, owner = Level.LINEARIZABLE, connection.owner
-        self._replica.read(level, 0, deadline_s, go_on, owner=owner, holder=connection)
+        go_on = partial(self._submit_if_allowed, request, session, packed, deadline_s, names)
+        self._when_current(request, go_on)
 
-    def _role_confirmed(
+    def _submit_if_allowed(
         self,
         request: ClientRequest,
         session: int,
         packed: bytes,
         deadline_s: float,
         names: Sequence[str],
-        error: P2PError | None,
     ) -> None:
-        try:
-            error = error or self._replica.machine.refusal(request.connection.actor, names)
-            if error is not None:
-                raise error
-            self._submit_allowed(request, session, packed, deadline_s)
-        except P2PError as refused:
-            request.answer(error_reply(refused, packed), NOWHERE)
+        if refusal := self._replica.machine.refusal(request.connection.actor, names):
+            raise refusal
+        self._submit_allowed(request, session, packed, deadline_s)
 
     def _submit_allowed(
         self, request: ClientRequest, session: int, packed: bytes, deadline_s: float
@@ -669,32 +675,15 @@ class Requests:
 
     def _await_assignments(self, request: ClientRequest) -> None:
         wanted = commands.AwaitAssignments.from_wire(request.message)
-        deadline_s, connection = self._deadline_s(request), request.connection
-        go_on = partial(self._wait_for_assignments, request, wanted, deadline_s)
-        go_on = partial(self._query_in_slice, go_on, connection)
         # The reply must not be older than one that the agent has had from another tracker.
-        level, owner = Level.LINEARIZABLE, connection.owner
-        self._replica.read(level, 0, deadline_s, go_on, owner=owner, holder=connection)
+        self._when_current(request, partial(self._wait_for_assignments, request, wanted))
 
     def _wait_for_assignments(
-        self,
-        request: ClientRequest,
-        wanted: commands.AwaitAssignments,
-        deadline_s: float,
-        error: P2PError | None,
+        self, request: ClientRequest, wanted: commands.AwaitAssignments
     ) -> None:
-        connection = request.connection
-        if connection.is_closed:
-            return
-        try:
-            if error is not None:
-                raise error
-            with self._resting(request) as answer:
-                self._assignments.wait(wanted, deadline_s, connection, answer, connection.owner)
-        except P2PError as refusal:
-            request.answer(refusal.to_wire(), NOWHERE)
-        except Exception as failure:  # noqa: BLE001 the boundary: the replica's step calls this
-            request.answer(self._boundary.met(wanted.op, failure).to_wire(), NOWHERE)
+        deadline_s, connection = self._deadline_s(request), request.connection
+        with self._resting(request) as answer:
+            self._assignments.wait(wanted, deadline_s, connection, answer, connection.owner)
 
     @contextmanager
     def _resting(self, request: ClientRequest) -> Iterator[PollCallback]:

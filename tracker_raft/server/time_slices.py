@@ -64,8 +64,8 @@ MANY_WAITING = 16
 """While this many sources wait, they get as much time as the rest of the loop took, up to a round.
 Otherwise handshakes would starve them, and each client that gives up brings another handshake."""
 FLEET_WAITING, LEVEL_S = 512, 1.0
-"""While this many sources wait, their used time is forgiven at this interval. A host that is 10 ms
-ahead would otherwise wait until thousands of others have used as much, and lose its lease."""
+"""Among this many sources, those that wait have their used time forgiven at this interval. A client
+that is 10 ms ahead would otherwise wait until thousands of others have used as much."""
 SHARED_FOR_S = 0.05
 """The tracker counts as shared if it has handled requests of two sources within this time."""
 FREE_SHARE = 0.25
@@ -353,7 +353,7 @@ class RoundBudget:
         self._left = 0
         self._round_number += 1
         self._handled = None
-        if len(self._waiting) >= FLEET_WAITING and self._loop.time() >= self._levelled_s + LEVEL_S:
+        if len(self._shares) >= FLEET_WAITING and self._loop.time() >= self._levelled_s + LEVEL_S:
             self._level()
         if self._waiting:
             self._ask()

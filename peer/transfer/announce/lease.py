@@ -34,6 +34,8 @@ RENEWAL_S_MAX: Final = 60.0
 valid."""
 COVERED: Final = 0.6
 """The part of its lease for which a peer waits for the next heartbeat of its agent."""
+SPARE_S: Final = 6.0
+"""The time that a peer keeps for a renewal of its own, if the trackers have lost a heartbeat."""
 RETRY_S: Final = 1.0
 CALL_DEADLINE_S: Final = 5.0
 LEAVE_DEADLINE_S: Final = 1.0
@@ -45,6 +47,12 @@ JOINS_MAX: Final = JOINED_MAX
 """The most swarms that the peer joins again, or leaves, between two renewals of its lease."""
 
 _log = logging.getLogger(__name__)
+
+
+def covered_s(left_s: float, lease_s: float) -> float:
+    """Return how long a peer waits for the next heartbeat, if its lease had ``left_s`` left at the
+    last one. A renewal beside a late heartbeat would only add to the load that has delayed it."""
+    return min(max(COVERED * left_s, min(left_s - SPARE_S, COVERED * lease_s)), RENEWAL_S_MAX)
 
 
 class _Place(NamedTuple):
@@ -178,7 +186,7 @@ class PeerLease:
         ``left_s`` left. Any thread may call it."""
         with self._lock:
             self._granted(left_s, asked_s)
-            self._covered_until_s = asked_s + min(COVERED * self._granted_s, RENEWAL_S_MAX)
+            self._covered_until_s = asked_s + covered_s(self._granted_s, self._lease_s)
 
     def invite(self, peers: Sequence[str], token: bytes) -> None:
         """Ask peers that cannot be reached to connect to this one and to present ``token``.

@@ -366,7 +366,7 @@ class PlacementCalls:
         wait_ms = milliseconds("wait_s", wait_s)
         known = self._assigned
         operation = commands.AwaitAssignments(
-            peer, seen or "", wait_ms, known.hashes[:KNOWN_BYTES_MAX]
+            peer, seen or "", wait_ms, known.hashes[:KNOWN_BYTES_MAX], known.is_of(seen)
         )
         reply = self._requester.wait(
             operation,

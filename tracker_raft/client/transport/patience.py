@@ -19,7 +19,7 @@ Rules
 * A tracker that leaves a background call unanswered is *strained* for a while. The next calls
   begin with the patience that this one has reached, and an agent's calls get the time for that
   unless the tracker is silent. Otherwise a fleet would repeat its requests faster than a tracker
-  can answer them, for ever.
+  can answer them, for ever. It stays strained while its replies are slow.
 * A background write that finds the log busy pauses at its tracker. All trackers share that log, so
   moving on would only add a handshake. The client's other calls go on.
 * A short election time-out shortens the default silence, so that the client has reached another
@@ -59,8 +59,9 @@ LAGS: Final = 4.0
 LAG_KEPT_S: Final = 10.0
 OVERLOAD_S: Final = 8.0
 STRAINED_S: Final = 30.0
-STRAIN_MAX: Final = 3
-"""The most doublings of an attempt's time that a client remembers."""
+STRAIN_MAX, SILENT_STRAIN_MAX = 4, 3
+"""The most doublings of an attempt's time that a client remembers: of a tracker that has sent
+something meanwhile, and of one that may be frozen."""
 BUSY_FACTOR: Final = 2.5
 """A background write pauses this many times as long as a busy tracker asks, so users go first."""
 SPENT_SHARE: Final = 0.7
@@ -132,11 +133,25 @@ class Patience:
         ``is_silent`` says that it has sent nothing at all meanwhile."""
         self._silent = self._silent | {address} if is_silent else self._silent - {address}
         if call.is_background:
-            strain = min(self._strain(address, now_s) + 1, STRAIN_MAX)
-            recent = {one: held for one, held in self._strained.items() if now_s < held[1]}
-            self._strained = {**recent, address: (strain, now_s + STRAINED_S)}
+            most = SILENT_STRAIN_MAX if is_silent else STRAIN_MAX
+            self._set_strain(address, strain := min(self._strain(address, now_s) + 1, most), now_s)
             if strain == 1:  # a connection that stays silent is dead
                 self._overloaded = {**self._overloaded, address: now_s + OVERLOAD_S}
+
+    def note_reply(
+        self, call: Call, address: Address, limits: Limits, took_s: float, now_s: float, *, ok: bool
+    ) -> None:
+        """Record a reply that took ``took_s``. ``ok`` says that it is no error."""
+        if not ok and limits.is_spent(took_s):
+            self.note_unanswered(call, address, now_s)
+        elif self._strained and call.silence_s is None:
+            is_slow = took_s >= SPENT_SHARE * self._config.attempt_timeout_s
+            if is_slow and (strain := self._strain(address, now_s)):
+                self._set_strain(address, strain, now_s)
+
+    def _set_strain(self, address: Address, strain: int, now_s: float) -> None:
+        recent = {one: held for one, held in self._strained.items() if now_s < held[1]}
+        self._strained = {**recent, address: (strain, now_s + STRAINED_S)}
 
     def _strain(self, address: Address, now_s: float) -> int:
         strain, until_s = self._strained.get(address, (0, -math.inf))
@@ -213,7 +228,7 @@ class Patience:
         if lives and call.may_outlast_deadline and call.deadline.left_s() < attempt_s + usual_s:
             call.extend(attempt_s + usual_s)
         return limits._replace(
-            silence_s=max(limits.silence_s, slow_s / 2),
+            silence_s=max(limits.silence_s, usual_s * 2 ** min(strain, SILENT_STRAIN_MAX) / 2),
             attempt_s=attempt_s,
             reply_s=max(limits.reply_s, attempt_s + usual_s),
         )

@@ -545,8 +545,8 @@ class Requester:
             if lag_s := connection.lag_s:
                 connection.lag_s = 0.0
                 self._patience.note_lag(lag_s, self._clock())
-            if "error" in answer and limits.is_spent(self._clock() - begun_s):
-                self._patience.note_unanswered(call, connection.address, self._clock())
+            at, now_s, ok = connection.address, self._clock(), "error" not in answer
+            self._patience.note_reply(call, at, limits, now_s - begun_s, now_s, ok=ok)
             if shows and ("ok" in answer or "at" in answer):  # the tracker has checked the secret
                 connection.shown = session
             if "error" in answer and str(answer.get("message")).endswith(CONNECT_AGAIN):

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 from replica_driver import LIMITS
 
+from tracker_raft.client.transport.connection import HELLO
 from tracker_raft.config import MIB, PROTOCOL_VERSION
 from tracker_raft.protocol import commands, wire
 from tracker_raft.server import time_slices
@@ -364,7 +365,13 @@ def test_one_ping_overtakes_the_requests_that_wait_for_their_turn(monkeypatch, t
 
     async def story():
         host, taken, pauses = Host(), [], []
-        host.request = lambda message, *_: taken.append(message["id"])
+        arrived, counted = {}, {}
+
+        def request(message, read_s, *_):
+            taken.append(message["id"])
+            counted[message["id"]] = read_s
+
+        host.request = request
         connection = ClientConnection(host)
         connection.share, connection.greeted = host.rounds.share_of("a"), True
         connection._transport = SimpleNamespace(
@@ -380,11 +387,33 @@ def test_one_ping_overtakes_the_requests_that_wait_for_their_turn(monkeypatch, t
                 connection.get_buffer(-1)[: len(data)] = data
                 connection.buffer_updated(len(data))
                 data = b""
+                arrived |= dict.fromkeys(range(len(arrived) + 1, number + 1), connection.read_s)
             if pauses:
                 break
         assert (taken, pauses, number) == ([2], [1], 10)
         while len(taken) < number:  # noqa: ASYNC110 no event exists
             await asyncio.sleep(0)
         assert taken == [2, 1, *range(3, 11)]
+        assert counted == arrived  # later data does not prolong a deadline
 
     asyncio.run(asyncio.wait_for(story(), WAIT_S))
+
+
+def test_a_hello_does_not_wait_behind_a_crowd_if_a_request_comes_with_it():
+    """Broken: a busy tracker pays for a handshake, and closes the connection for a late hello."""
+
+    async def story():
+        host = Host()
+        connection = ClientConnection(host)
+        connection.share = host.rounds.share_of("a")
+        connection._transport = SimpleNamespace(is_closing=bool, write=len, pause_reading=int)
+        host.rounds.note_long()
+        host.rounds._left_over = time_slices.MANY_WAITING
+        data = b"".join(wire.encode(one, MIB) for one in (HELLO, lookups("a")[0]))
+        connection.get_buffer(-1)[: len(data)] = data
+        connection.buffer_updated(len(data))
+        assert connection.greeted
+        assert len(connection._whole) == 1
+        connection._transport = None
+
+    asyncio.run(story())

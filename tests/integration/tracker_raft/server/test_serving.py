@@ -156,6 +156,7 @@ GOOD: Final[dict[str, Any]] = {
     "requests_s": 0,
     "revision": "",
     "known": b"",
+    "patient": False,
     "unless": "",
     "role": "reader",
     "room_bytes": 0,

@@ -114,17 +114,22 @@ def test_an_agent_stays_patient_with_a_tracker_that_is_behind():
     patience.note_unanswered(Call(lookup, Deadline(5)), slow, 0.0)
     assert times(report) == (1.5, 5), "a user's call teaches nothing"
     found = []
-    for _ in range(4):
+    for _ in range(5):
         patience.note_unanswered(Call(report, Deadline(5)), slow, 0.0)
         found.append(times(report))
-    assert found == [(3, 5), (6, 7.5), (12, 13.5), (12, 13.5)]
+    assert found == [(3, 5), (6, 7.5), (12, 13.5), (24, 25.5), (24, 25.5)]
     assert times(lookup)[1] == 5, "a user's deadline stays"
     assert times(report, other) == times(report, now_s=31.0) == (1.5, 5)
     urgent = Call(report, Deadline(2, float))
     patience.limits(urgent, slow, 0.0, is_only=False)
     assert urgent.deadline.left_s() == 2, "a short deadline stays"
     patience.note_unanswered(Call(report, Deadline(5)), slow, 0.0, is_silent=True)
-    assert times(report)[1] == 5, "a frozen tracker keeps no agent longer"
+    assert times(report) == (12, 5), "a frozen tracker keeps no agent longer"
+    for now_s, took_s in (20.0, 4.0), (40.0, 4.0), (60.0, 0.1):
+        call = Call(report, Deadline(5))
+        limits = patience.limits(call, slow, now_s, is_only=False)
+        patience.note_reply(call, slow, limits, took_s, now_s, ok=True)
+    assert [times(report, now_s=one)[0] for one in (69, 71)] == [12, 1.5], "slow replies count"
 
 
 def test_only_an_agent_is_patient_when_it_asks_for_peers():

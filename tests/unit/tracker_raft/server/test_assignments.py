@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import Any
 
 import pytest
@@ -10,6 +11,7 @@ from manual_loop import Loop
 
 from tracker_raft.errors import NotFound, ShuttingDown
 from tracker_raft.machine import TrackerMachine
+from tracker_raft.protocol.assignment_changes import KnownRows
 from tracker_raft.protocol.commands import AwaitAssignments
 from tracker_raft.server.assignments import AssignmentBoard
 from tracker_raft.support.boundary import Boundary
@@ -31,12 +33,12 @@ class World:
         self.board = AssignmentBoard(self.loop, self, 10, Boundary())
         self.answers: list[tuple[str, dict[str, Any]]] = []
 
-    def wait(self, peer: str, *, revision: str | None = None) -> None:
+    def wait(self, peer: str, *, revision: str | None = None, patient: bool = False) -> None:
         """With the present revision, unless another one is given."""
         if revision is None:
             revision = self.machine.placements.assignments(peer)["revision"]
         self.board.wait(
-            AwaitAssignments(peer, revision),
+            AwaitAssignments(peer, revision, patient=patient),
             self.loop.time() + 60,
             peer,
             lambda reply: self.answers.append((peer, reply)),  # type: ignore[arg-type]
@@ -132,7 +134,8 @@ def test_a_stopping_tracker_sends_them_away(world: World) -> None:
 
 
 @pytest.mark.parametrize("catches_up", [True, False])
-def test_a_release_to_many_waits_while_the_tracker_is_behind(world, catches_up):
+def test_a_release_to_many_waits_while_the_tracker_is_behind(world, catches_up, monkeypatch):
+    monkeypatch.setattr("tracker_raft.server.long_polls.HELD_MAX_S", 1000)
     is_behind, peers = [True], [f"h{number}" for number in range(201)]
     for peer in peers:
         world.driver.ok({"op": "report_agent", "peer": peer, "host": peer})
@@ -163,6 +166,37 @@ def test_a_release_to_many_waits_while_the_tracker_is_behind(world, catches_up):
         world.loop.reach(5)
         told += world.told()
     assert sorted(told) == sorted((peer, [("m", 2)]) for peer in peers)
+
+
+def test_a_release_goes_on_slowly_and_ended_polls_bring_no_burst(world):
+    """Broken: all hosts that a slow tracker has not reached learn of the release in one moment."""
+    peers = [f"h{number}" for number in range(1000)]
+    for peer in peers:
+        world.driver.ok({"op": "report_agent", "peer": peer, "host": peer})
+    world.driver.ok({"op": "place", "name": "m"})
+    world.board = AssignmentBoard(world.loop, world, 1000, Boundary(), lambda: True)
+    known = {peer: KnownRows(world.machine.placements.assignments(peer)) for peer in peers}
+    revisions = {peer: world.machine.placements.assignments(peer)["revision"] for peer in peers}
+    for peer in peers:
+        assert known[peer].is_of(revisions[peer])
+        world.wait(peer, patient=True)
+    world.driver.ok(publish("m", "two", replace=True))
+    told, put_off = Counter(), 0
+    for step in range(1, 7000):
+        world.loop.reach(step / 100)
+        world.loop.iterate()
+        answers, world.answers = world.answers, []
+        for peer, reply in answers:
+            body = known[peer].completed(reply["ok"])
+            if body["revision"] == revisions[peer]:
+                assert body["assignments"][0]["file"]["version"] == 1
+                put_off += 1
+                world.wait(peer, revision=revisions[peer], patient=True)
+            else:
+                told[step // 100] += 1
+    assert told.total() == 1000
+    assert max(told.values()) <= 20
+    assert put_off > 300
 
 
 @pytest.mark.parametrize("event", ["nothing", "rights", "no leader"])

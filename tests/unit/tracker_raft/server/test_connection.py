@@ -384,17 +384,20 @@ def test_many_waiting_clients_get_as_much_time_as_the_handshakes(monkeypatch):
     assert 70 <= len(clock.served) <= 90
 
 
-def test_a_host_that_has_used_more_time_does_not_starve_behind_a_fleet(monkeypatch):
+@pytest.mark.parametrize("waiting", [100, 1000])
+def test_a_host_that_has_used_more_time_does_not_starve_behind_a_fleet(monkeypatch, waiting):
     clock = Clock(monkeypatch)
     fleet = [Handled(clock.rounds.share_of(str(n)), clock, 0.0003) for n in range(1000)]
     (unlucky := fleet[0]).share.used_s = 0.05
-    for one in fleet:
+    resting = fleet[waiting:]
+    for one in fleet[:waiting]:
         one.asked = 1
         clock.rounds.handle_later(one)
     while not unlucky.handled:
         clock.next_round()
-        for one in clock.served:
-            one.asked = 1
+        for served in clock.served:
+            resting.append(served)
+            (one := resting.pop(0)).asked = 1
             clock.rounds.handle_later(one)
         clock.served.clear()
         assert clock.wall_s < 50 + 2 * time_slices.LEVEL_S

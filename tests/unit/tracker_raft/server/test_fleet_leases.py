@@ -14,6 +14,7 @@ from tracker_raft.protocol.commands import Level, ReadAgents, ReadRollout
 from tracker_raft.protocol.entries import unpack_operation
 from tracker_raft.server import outage, progress
 from tracker_raft.server.server import Server
+from tracker_raft.server.time_slices import FLEET_WAITING
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.versions import NEWEST
 
@@ -83,7 +84,7 @@ class Tracker:
 
     def second(self):
         self.now_s += 1
-        self.server.requests.leases.log_batch()
+        self.server.requests.each_second()
         self.driver.entry(at_ms=self.time_ms())
 
     def rows(self, name="m"):
@@ -216,6 +217,35 @@ def test_leases_are_extended_once_while_a_fleet_returns(monkeypatch, is_restart)
     for _ in range(40):
         tracker.second()
     assert tracker.live() == {"h0001"}
+
+
+def test_an_overloaded_leader_extends_each_lease_once_until_its_holder_renews_it():
+    tracker, live = Tracker(3), {}
+    tracker.server.rounds._left_over = FLEET_WAITING
+    tracker.beat("h0002", lease_ms=5_000)
+    for second in range(1, 200):
+        tracker.second()
+        if second == 80:
+            tracker.beat("h0001")
+        live |= dict.fromkeys(tracker.live(), second)
+    assert live == {"h0000": 111, "h0001": 192, "h0002": 4}
+
+
+def test_a_lease_ends_on_time_once_an_overload_is_over():
+    tracker = Tracker(1)
+    for second in range(61):
+        tracker.server.rounds._left_over = FLEET_WAITING if second < 30 else 0
+        tracker.second()
+    assert not tracker.live()
+
+
+def test_an_overloaded_tracker_refuses_a_late_request_as_busy_but_takes_a_late_heartbeat():
+    tracker = Tracker(1)
+    tracker.now_s, tracker.server.rounds._left_over = 11.0, FLEET_WAITING
+    with pytest.raises(Busy, match=f"waited for 11.0 s among those of {FLEET_WAITING} clients"):
+        tracker.ask("leave", "h0000", content=content("one"))
+    assert "error" not in tracker.ask("leave", "h0000", content=content("one"), deadline_ms=12_000)
+    assert tracker.beat("h0000")["lease_ms"] == 60_000
 
 
 def test_a_small_fleet_needs_no_more_time():

@@ -15,12 +15,20 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tracker_raft.config import Address, Member, NodeConfig
-from tracker_raft.errors import BadRequest, Forbidden, NoLeader, P2PError, UnknownOperation
+from tracker_raft.errors import (
+    BadRequest,
+    Conflict,
+    Forbidden,
+    NoLeader,
+    P2PError,
+    UnknownOperation,
+)
 from tracker_raft.machine.operations import parse
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import INTEGER_MAX, Level, check_int
 from tracker_raft.protocol.entries import ROWS_SINCE, unpack_operation
 from tracker_raft.protocol.signatures import SIGNER_BYTES, Signature
+from tracker_raft.raft.proposals.pending import NOWHERE
 from tracker_raft.server.connection import OPENING_MAX
 from tracker_raft.server.requests import SHORT_PAGE
 from tracker_raft.server.server import Server
@@ -92,6 +100,7 @@ class Asked:
         self.connection = SimpleNamespace(
             owner="10.0.0.1", sessions=0, opening=0, proven={}, actor=None, tls_context=None
         )
+        self.connection.is_closed, self.connection.do = False, lambda job: job()
 
     async def _make(self) -> Server:
         address = Address("127.0.0.1", 1)
@@ -364,3 +373,23 @@ def test_a_page_of_a_listing_is_short_while_clients_wait(
         asked.request({"id": 1, "op": "list", "limit": 7, "level": level})
     assert [len(reply["ok"]["files"]) for reply, _ in asked.answers] == [names, 7] * 2
     assert len(long) == 2, "others wait after a page, not after a few names"
+
+
+@pytest.mark.parametrize(
+    "operation", [commands.SetIdentity("required"), commands.ObtainIdentity("")]
+)
+@pytest.mark.parametrize("is_stale", [True, False])
+def test_a_step_towards_identity_is_refused_only_by_current_state(operation, is_stale) -> None:
+    """Broken: a tracker that still replays its log says that it has no certificate."""
+    asked, levels, refusal = Asked(NEWEST), [], Conflict("tracker n1 has no certificate")
+
+    def admin(operation, deadline_s, answer, connection):
+        if not (is_stale and levels):
+            raise refusal
+        answer({"ok": {}}, NOWHERE)
+
+    asked.replica.read = lambda level, _, __, done, **more: (levels.append(level), done(None))
+    asked.server.requests._admin = admin
+    reply = asked.outcome({"id": 1, **operation.to_wire()})
+    assert levels == [Level.LINEARIZABLE]
+    assert reply == ({"ok": {}} if is_stale else {**refusal.to_wire(), "request": "1"})
