@@ -46,8 +46,8 @@ from tracker_raft.support.output.units import size
 from tracker_raft.support.system.stopping import stopped_by_signals
 
 WATCH_CURE = (
-    "Your files are unchanged. Share them under another name, or look at the name with "
-    "'p2p-cluster ls' before you take it back with --replace"
+    "Your files are unchanged. If somebody else has taken the name, share them under another name, "
+    "or look at it with 'p2p-cluster ls' before you take it back with --replace"
 )
 
 

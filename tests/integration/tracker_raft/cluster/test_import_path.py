@@ -1,5 +1,6 @@
 """A child imports the same libraries as its starter, wherever that has found them."""
 
+import marshal
 import os
 import re
 import subprocess
@@ -8,6 +9,8 @@ import sysconfig
 import tomllib
 import venv
 import zipfile
+from importlib.machinery import SourceFileLoader
+from importlib.util import MAGIC_NUMBER
 from pathlib import Path
 
 import click
@@ -49,12 +52,20 @@ def run(tmp_path):
     return run
 
 
+def bytecode_of(path):
+    """Without it, each process would compile every module of a zip file twice."""
+    code = SourceFileLoader(path.stem, str(path)).get_code(path.stem)
+    unchecked = (1).to_bytes(4, "little") + bytes(8)
+    return MAGIC_NUMBER + unchecked + marshal.dumps(code)
+
+
 @pytest.mark.full
 def test_a_cluster_starts_from_a_zip_file_and_the_packages_of_another_python(tmp_path, run):
     """Broken: Cluster.up fails in a zipapp, under shiv or in a notebook."""
     with zipfile.ZipFile(tmp_path / "app.pyz", "w") as archive:
         for path in (*ROOT.glob("tracker_raft/**/*.py"), *ROOT.glob("peer/**/*.py")):
             archive.write(path, path.relative_to(ROOT))
+            archive.writestr(f"{path.relative_to(ROOT)}c", bytecode_of(path))
     said = run(
         f"import sys; sys.path += ['../app.pyz', {str(SITE)!r}]\n"
         "from tracker_raft.testing import ChaosCluster\n"
