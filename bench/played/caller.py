@@ -41,7 +41,7 @@ class Caller:
     def __init__(self, world: World, source: str, context: ssl.SSLContext) -> None:
         self._world, self._now_s, self._config = world, world.loop.now_s, world.config
         self._rotation = rotation = Rotation(world.trackers, world.config, world.draws)
-        self._patience, self._pacing = Patience(world.config), Pacing(world.draws)
+        self._patience, self.pacing = Patience(world.config), Pacing(world.draws)
         self._links = Links(world, source, context, lambda: rotation.in_use)
         self._session: RequestSession | None = None
         self._seen = 0
@@ -90,18 +90,29 @@ class Caller:
     async def _carry(self, call: Call) -> Body:
         config, backoff = self._config, None
         while (body := await self._round(call)) is None:
-            self._pacing.round_failed(now_s := self._now_s())
+            self.pacing.round_failed(now_s := self._now_s())
             backoff = backoff or JitteredBackoff(
                 config.backoff_min_s, config.backoff_max_s, self._world.draws
             )
             pause_s = max(backoff.next_s(), self._rotation.wake_in_s(now_s), call.rest_s)
             if call.is_background:
-                pause_s = max(pause_s, self._pacing.pause_s(now_s))
+                pause_s = max(pause_s, self.pacing.pause_s(now_s))
             await self._world.loop.sleep(min(pause_s, call.deadline.left_s()))
             if call.is_over(LAST_ATTEMPT_S):
                 self._world.counts[tally.GIVEN_UP] += 1
+                if call.is_background:
+                    await self._sit_out_pause()
                 raise call.failure(self._rotation.addresses)
         return body
+
+    async def _sit_out_pause(self) -> None:
+        """Sleep while no tracker may be dialled. A real host's loops fail without a packet
+        meanwhile, which thousands of hosts could not do on one core."""
+        addresses = self._world.trackers
+        if not any(self._links.find(Lane(one)) for one in addresses):
+            left_s = min(map(self.pacing.held_until_s, addresses)) - self._now_s()
+            if left_s > 0:
+                await self._world.loop.sleep(left_s)
 
     async def _round(self, call: Call) -> Body | None:
         rotation, tried = self._rotation, list[Address]()
@@ -110,7 +121,7 @@ class Caller:
             if (choice := rotation.choose(tried, self._now_s())) is None:
                 break
             tried.append(address := choice.address)
-            is_held = call.is_background and self._pacing.held(address, self._now_s())
+            is_held = call.is_background and self.pacing.held(address, self._now_s())
             if is_held and self._links.find(Lane(address)) is None:
                 rotation.abandoned(choice)
                 continue
@@ -168,7 +179,7 @@ class Caller:
             await self._world.loop.sleep(min(limits.silence_s / 4, waiting.left_s()))
         opened = await self._links.connect(lane, waiting)
         if isinstance(opened, ConnectionLost):
-            self._pacing.dial_failed(lane.address, str(opened), self._now_s())
+            self.pacing.dial_failed(lane.address, str(opened), self._now_s())
             if opened.silent:
                 self._patience.note_missed_handshake(lane.address, self._now_s())
                 call.silences += 1
@@ -212,7 +223,7 @@ class Caller:
         error = from_wire(answer)
         self._world.counts[f"({error.code})"] += 1
         if answer["id"] == 0:
-            self._pacing.dial_failed(choice.address, error.code, self._now_s())
+            self.pacing.dial_failed(choice.address, error.code, self._now_s())
         elif not isinstance(error, Unavailable | OutcomeUnknown):
             self._served(choice)
             raise error
@@ -228,5 +239,5 @@ class Caller:
 
     def _served(self, choice: Choice) -> None:
         self._rotation.answered(choice)
-        self._pacing.served()
+        self.pacing.served()
         self._patience.note_served()

@@ -98,6 +98,7 @@ class Host:
             return RETRY_S
         body = self._known.completed(body)
         self._known, found = KnownRows(body), placements._assignments(body)
+        self.caller.pacing.note_fleet(body.get("fleet", 0))
         if found.run != self.heartbeat.run:  # the lease had ended, and a plain report opened it
             self._seen = ""
             self.heartbeat.lost()

@@ -65,7 +65,7 @@ class Link:
         self._heard_s: float | None = None
         self._unread, self._unsent, self._hello = b"", b"", _frame(HELLO)
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
-        self._tls = context.wrap_bio(self._incoming, self._outgoing)
+        self._context = context
         self._alarm = Alarm(self._loop, self._check)
         self._socket = socket.socket(socket.AF_INET, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -133,7 +133,8 @@ class Link:
         self.is_open, self.is_closed = False, True
         self._loop.forget(self._socket.fileno())
         self._socket.close()
-        del self._tls, self._incoming, self._outgoing  # a timer may keep this object for long
+        for name in "_tls", "_incoming", "_outgoing":  # a timer may keep this object for long
+            vars(self).pop(name, None)
         self._end_openings(ConnectionLost(why, silent=silent))
         self._fail([*self._asked], ConnectionLost(why, sent=True, stale=self.has_answered))
         self._on_change()
@@ -176,9 +177,20 @@ class Link:
             return
         if self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
             self.close("refused the connection")
+        elif self._is_turned_away():
+            self.close()
         else:
             self._loop.watch(self._socket.fileno(), self._readable, select.EPOLLIN)
+            self._tls = self._context.wrap_bio(self._incoming, self._outgoing)
             self._shake()
+
+    def _is_turned_away(self) -> bool:
+        """Return whether the tracker has closed the connection already. That saves the keys for a
+        handshake, which cost a millisecond."""
+        try:
+            return not self._socket.recv(1, socket.MSG_PEEK)
+        except OSError as error:
+            return not isinstance(error, BlockingIOError)
 
     def _shake(self) -> None:
         try:
@@ -199,6 +211,8 @@ class Link:
             return
         try:
             data = self._socket.recv(RECEIVE_BYTES)
+        except BlockingIOError:
+            return
         except OSError:
             data = b""
         self._world.counts[tally.BYTES_RECEIVED] += len(data)
@@ -246,6 +260,8 @@ class Link:
 
     def _check(self) -> None:
         """End the requests whose time is over, and ping a silent tracker."""
+        if self.is_open and self._loop.is_late:  # a real host would have read its reply by now
+            self._readable()
         if self.is_closed:
             return
         now_s = self._loop.now_s()

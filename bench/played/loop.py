@@ -1,8 +1,8 @@
 """An event loop for thousands of played hosts. asyncio's tasks, futures and timers would take more
 time than the requests.
 
-A turn reads all ready sockets before it runs the timers that were due when it began. So a driver
-that runs late does not mistake an unread reply for silence.
+A turn reads all ready sockets before it runs the timers that were due when it began. Under load a
+turn takes long, so :attr:`EventLoop.is_late` tells a timer that replies may lie unread.
 """
 
 from __future__ import annotations
@@ -19,6 +19,9 @@ from typing import Any, Generic, TypeVar
 T = TypeVar("T")
 Task = Coroutine[Any, Any, None]
 EVENTS_MAX = 20_000
+LATE_S = 0.05
+TIMERS_S = 0.1
+"""The time for timers after which the sockets are read again, so that handshakes can end."""
 
 
 class Wait(Generic[T]):
@@ -51,12 +54,16 @@ class EventLoop:
         self.now_s = clock
         self.late_s = 0.0
         """The longest delay of a timer since a caller last set this to 0."""
-        self._poll = select.epoll()
+        self._poll, self._polled_s = select.epoll(), clock()
         self._watched: dict[int, Callable[[], None]] = {}
         self._timers: list[tuple[float, int, Callable[[], None]]] = []
         self._order = itertools.count()
         self._ready: deque[Task] = deque()
         self.spawn: Callable[[Task], None] = self._ready.append
+
+    @property
+    def is_late(self) -> bool:
+        return self.now_s() > self._polled_s + LATE_S
 
     def at(self, at_s: float, callback: Callable[[], None]) -> None:
         heapq.heappush(self._timers, (at_s, next(self._order), callback))
@@ -83,11 +90,14 @@ class EventLoop:
         elif timers:
             wait_s = max(0.0, min(wait_s, timers[0][0] - begun_s))
         events = self._poll.poll(wait_s, min(EVENTS_MAX, len(self._watched) + 1))
+        self._polled_s = self.now_s()
         # The callbacks are chosen first, because a task may reuse a closed descriptor's number.
         for callback in [self._watched[descriptor] for descriptor, _ in events]:
             callback()
             self._run_ready()
-        while timers and timers[0][0] <= begun_s:
+        now_s = self.now_s()
+        until_s = now_s + max(TIMERS_S, (now_s - self._polled_s) / 4)
+        while timers and timers[0][0] <= begun_s and self.now_s() <= until_s:
             at_s, _, callback = heapq.heappop(timers)
             self.late_s = max(self.late_s, self.now_s() - at_s)
             callback()

@@ -27,10 +27,10 @@ class PlayedFleet:
 
     def measure(self, folder: Path, scale: Scale) -> Iterator[Figure]:
         timed = (f"{name}:{seconds * min(scale.share, 1)}" for name, seconds in SECONDS.items())
-        faults = ("restart", "leader") if self.trackers > 1 else ("restart",)
+        last = ("leader",) if self.trackers > 1 else ()
         phases = {}
         with played(folder, scale.of(self.hosts), self.trackers) as fleet:
-            for phase in fleet.play(["start", *timed, "release", "turns", *faults]):
+            for phase in fleet.play(["start", "restart", *timed, "release", "turns", *last]):
                 click.echo("\n".join(phase.lines()), err=True)
                 if not phase.is_finished:
                     raise RuntimeError(f"the phase {phase.name} did not end in time")
