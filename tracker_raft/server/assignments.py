@@ -131,8 +131,8 @@ class AssignmentBoard:
     def _read(self, peer: str) -> dict[str, Any]:
         placements = self._source.machine.placements
         found = placements.assignments(peer)
-        is_large = placements.progress.agents > LARGE_FLEET
-        return {**found, "wait_ms": LONG_WAIT_MS} if is_large else found
+        hosts = placements.progress.agents
+        return {**found, "wait_ms": LONG_WAIT_MS, "fleet": hosts} if hosts > LARGE_FLEET else found
 
     def look_after_long_polls(self) -> None:
         """End a large fleet's polls if they may have missed something. Call it every second."""

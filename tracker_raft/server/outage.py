@@ -1,4 +1,4 @@
-"""Extends leases once while the trackers may be the reason why hosts do not renew them. Pure.
+"""Extends leases while the trackers may be the reason why hosts do not renew them. Pure.
 
 Logical time stands still without a leader, so a lease keeps the 40 to 60 s that it had left. But
 after an outage each host needs a new TLS handshake, and a tracker does some hundred a second. An
@@ -10,10 +10,10 @@ Rules
   without one. An ordinary failover is no outage.
 * The fleet then has one second for each :data:`RETURNS_PER_S` leases. After each second in which
   the leader is overloaded, it has :data:`OVERLOAD_MS`.
-* The leader renews each lease that would end within that time, shortly before it would. It does
-  that once, until the holder has renewed the lease itself.
-* A lease that its holder has renewed since an outage needs no help, unless there is an overload. An
-  overload extends no lease that is shorter than :data:`OVERLOAD_MS`, such as an ending agent's.
+* The leader renews each lease that would end within that time, shortly before it would.
+* An outage concerns only the leases that their holders have not renewed since.
+* An overload extends a lease once, until its holder has renewed it. It extends none that is shorter
+  than :data:`OVERLOAD_MS`, such as an ending agent's.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from typing import Final
 
 from tracker_raft.machine import TrackerMachine
 
-RETURNS_PER_S: Final = 100
+RETURNS_PER_S: Final = 50
 """The hosts that one slow tracker admits in a second, while it serves those that are back."""
 LEADERLESS_S: Final = 5.0
 AHEAD_MS: Final = 8_000
@@ -70,15 +70,11 @@ class Outage:
         extended = self._extended
         while extended and next(iter(extended.values())) < now_ms - KEPT_MS:
             extended.popitem(last=False)
-        before_ms = self._ended_ms if now_ms < self._until_ms else -1
-        if now_ms < self._overloaded_until_ms:
-            before_ms = max(before_ms, now_ms - OVERLOAD_MS)
-        if before_ms < 0:
+        if now_ms >= (until_ms := max(self._until_ms, self._overloaded_until_ms)):
             return []
         peers = dict[str, None]()
-        until_ms = min(now_ms + AHEAD_MS, max(self._until_ms, self._overloaded_until_ms))
-        for peer, renewed_ms in machine.leases_ending(now_ms, until_ms):
-            if renewed_ms <= before_ms and not self._was_extension(peer, renewed_ms):
+        for peer, renewed_ms in machine.leases_ending(now_ms, min(now_ms + AHEAD_MS, until_ms)):
+            if self._needs_more_time(peer, renewed_ms, now_ms):
                 peers[peer] = None
                 if len(peers) == EXTENDED_MAX:
                     break
@@ -86,6 +82,13 @@ class Outage:
             extended[peer] = now_ms
             extended.move_to_end(peer)
         return [*peers]
+
+    def _needs_more_time(self, peer: str, renewed_ms: int, now_ms: int) -> bool:
+        was_extension = self._was_extension(peer, renewed_ms)
+        if now_ms < self._until_ms and (was_extension or renewed_ms <= self._ended_ms):
+            return True
+        is_overloaded = now_ms < self._overloaded_until_ms
+        return is_overloaded and not was_extension and renewed_ms <= now_ms - OVERLOAD_MS
 
     def _was_extension(self, peer: str, renewed_ms: int) -> bool:
         """Return whether an extension caused the renewal at ``renewed_ms``. One that the log has

@@ -378,6 +378,7 @@ class PlacementCalls:
         def read(body: dict[str, Any]) -> Assignments:
             body = known.completed(body)
             self._assigned = KnownRows(body)
+            self._requester.note_fleet(_optional(body, "fleet"))
             for key in body.keys() & {"assignments", "kept"}:
                 body[key] = [
                     row | {"file": self._described(row["file"])} if "short" in row else row

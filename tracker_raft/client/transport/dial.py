@@ -53,8 +53,11 @@ class ConnectionLost(Exception):
         silent: bool = False,
         forbidden: bool = False,
         outdated: bool = False,
+        unreached: bool = False,
     ) -> None:
         super().__init__(what)
+        self.unreached = unreached
+        """Whether not even the tracker's machine has answered, as when this one is cut off."""
         self.forbidden = forbidden
         """Whether one side did not accept the other's identity. No request was run then."""
         self.outdated = outdated
@@ -133,18 +136,18 @@ def _connect(address: Address, deadline: Deadline, accept_s: float = math.inf) -
     try:
         found = dialling.places(address, deadline.left_s(), interrupting())
     except OSError as error:
-        raise ConnectionLost(f"has no known address ({error})") from error
+        raise ConnectionLost(f"has no known address ({error})", unreached=True) from error
     limit_s = min(deadline.left_s(), accept_s + dialling.STAGGER_S * (len(found) - 1))
     try:
         return dialling.connect_first(
             found, limit_s, lambda sock, place: tcp.prompt(sock), interrupting()
         )
     except TimeoutError as error:
-        raise ConnectionLost("accepted no connection in time") from error
+        raise ConnectionLost("accepted no connection in time", unreached=True) from error
     except ConnectionRefusedError as error:
         raise ConnectionLost("refused the connection") from error
     except OSError as error:
-        raise ConnectionLost(f"was not reached ({error})") from error
+        raise ConnectionLost(f"was not reached ({error})", unreached=True) from error
 
 
 class TlsClient:

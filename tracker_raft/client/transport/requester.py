@@ -191,6 +191,10 @@ class Requester:
             session = self._session_for(operation, deadline, expired=session)
             return self._write(operation, deadline, session)
 
+    def note_fleet(self, hosts: int) -> None:
+        """Record the size of the fleet, which decides how often an outage is probed."""
+        self._pacing.note_fleet(hosts)
+
     def wait(
         self, operation: Operation, deadline: Deadline, *, attempt_s: float, silence_s: float
     ) -> Reply:
@@ -509,7 +513,8 @@ class Requester:
                 )
         except ConnectionLost as lost:
             if not (lost.forbidden or self._ended()):
-                self._pacing.dial_failed(lane.address, str(lost), self._clock())
+                at, now_s = lane.address, self._clock()
+                self._pacing.dial_failed(at, str(lost), now_s, unreached=lost.unreached)
                 if lost.silent:
                     self._patience.note_missed_handshake(lane.address, self._clock())
             self.has_reached |= lost.silent

@@ -59,6 +59,17 @@ def test_the_pause_grows_with_the_outage_and_ends_with_it():
     assert (pacing.pause_s(100), pacing.held(TRACKERS[0], 100)) == (0, "")
 
 
+@pytest.mark.parametrize(("unreached", "mean_s"), [(False, 25), (True, 5)])
+def test_a_large_fleet_dials_less_often_unless_the_host_may_be_cut_off(unreached, mean_s):
+    pacing, pauses = Pacing(random.Random(1)), []
+    pacing.note_fleet(10_000)
+    for now_s in range(200):
+        pacing.round_failed(now_s)
+        pacing.dial_failed(TRACKERS[0], "refused", now_s, unreached=unreached)
+        pauses.append(pacing.pause_s(now_s))
+    assert mean_s / 2 <= min(pauses[20:]) < mean_s < max(pauses) <= 1.5 * mean_s
+
+
 def test_in_an_outage_loops_dial_rarely_and_a_user_dials_at_once(monkeypatch):
     now_s, dials = 0.0, []
 

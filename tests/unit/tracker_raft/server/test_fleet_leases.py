@@ -196,25 +196,25 @@ def test_a_tracker_that_lags_refuses_no_valid_lease():
 
 
 @pytest.mark.parametrize("is_restart", [True, False])
-def test_leases_are_extended_once_while_a_fleet_returns(monkeypatch, is_restart):
-    monkeypatch.setattr(outage, "RETURNS_PER_S", 1)
-    tracker = Tracker(300)
+def test_leases_last_for_the_time_that_a_fleet_needs_to_return(monkeypatch, is_restart):
+    monkeypatch.setattr(outage, "RETURNS_PER_S", 0.2)
+    tracker = Tracker(30)
     tracker.second()
     for _ in range(400):
         for peer in tracker.peers if tracker.now_s % 20 == 1 else ():
             tracker.beat(peer)
         tracker.second()
-        if tracker.now_s > 310:
+        if tracker.now_s > 160:
             break
     tracker.driver.ok(join("h0007", "one", lease_ms=60_000))
     if is_restart:
         tracker.start()
-    for _ in range(90):
+    for _ in range(149):
         tracker.second()
-    assert len(tracker.live()) == (300 if is_restart else 0)
+    assert len(tracker.live()) == (30 if is_restart else 0)
     assert (tracker.machine.lease_left_ms("h0007") is not None) == is_restart
     tracker.beat("h0001")
-    for _ in range(40):
+    for _ in range(59):
         tracker.second()
     assert tracker.live() == {"h0001"}
 
