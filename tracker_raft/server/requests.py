@@ -315,7 +315,7 @@ class Requests:
         self._job_queues.forget(connection)
 
     def each_second(self) -> None:
-        self.leases.log_batch(is_overloaded=self._rounds.backlog >= FLEET_WAITING)
+        self.leases.log_batch(is_overloaded=self._is_overloaded())
         self._assignments.look_after_long_polls()
 
     def _deadline_s(self, request: ClientRequest) -> float:
@@ -627,6 +627,13 @@ class Requests:
 
     def _is_behind(self) -> bool:
         return self._rounds.backlog > BEHIND or self._replica.admission.under_way > BEHIND
+
+    def _is_overloaded(self) -> bool:
+        """Return whether hundreds of a large fleet's hosts wait, for their turn or for the log."""
+        if self._rounds.backlog >= FLEET_WAITING:
+            return True
+        is_large = self._replica.machine.placements.progress.agents >= FLEET_WAITING
+        return is_large and self._replica.admission.under_way >= FLEET_WAITING
 
     def _has_lease(self, peer: str) -> bool:
         return self._replica.machine.lease_left_ms(peer) is not None

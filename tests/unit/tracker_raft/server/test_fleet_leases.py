@@ -3,6 +3,7 @@
 import asyncio
 from collections import Counter
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from machine_driver import Driver, content, join, publish
@@ -42,6 +43,7 @@ class Tracker:
         self.sessions, self.seq = {peer: self.driver.open() for peer in self.peers}, 0
         for peer in self.peers:
             self.driver.ok({"op": "report_agent", "peer": peer, "host": peer})
+        self.admission = SimpleNamespace(under_way=0)
         self.start()
 
     def start(self):
@@ -229,6 +231,16 @@ def test_an_overloaded_leader_extends_each_lease_once_until_its_holder_renews_it
             tracker.beat("h0001")
         live |= dict.fromkeys(tracker.live(), second)
     assert live == {"h0000": 111, "h0001": 192, "h0002": 4}
+
+
+@pytest.mark.parametrize(("hosts", "live"), [(3, 0), (4, 4)])
+def test_a_log_that_is_behind_extends_only_the_leases_of_a_large_fleet(monkeypatch, hosts, live):
+    monkeypatch.setattr("tracker_raft.server.requests.FLEET_WAITING", 4)
+    tracker = Tracker(hosts)
+    tracker.admission.under_way = 4
+    for _ in range(61):
+        tracker.second()
+    assert len(tracker.live()) == live
 
 
 def test_a_lease_ends_on_time_once_an_overload_is_over():
