@@ -75,8 +75,8 @@ class AssignmentBoard:
         self._is_behind = is_behind
         self._told: OrderedDict[str, float] = OrderedDict()
         """When each agent that has not asked again was answered, the earliest first."""
-        self._put_off: OrderedDict[str, float] = OrderedDict()
-        """The same for the agents whose reply has left out the news."""
+        self._put_off: OrderedDict[str, tuple[float, str]] = OrderedDict()
+        """The same for the agents whose reply has left out the news, with that news' revision."""
         self._loop = loop
         self._source = source
         self._boundary = boundary
@@ -106,7 +106,7 @@ class AssignmentBoard:
         """
         self.polls.require_open()
         self._told.pop(wanted.peer, None)
-        was_put_off = self._put_off.pop(wanted.peer, None) is not None
+        _, withheld = self._put_off.pop(wanted.peer, (0.0, None))
         if wanted.known:
             answer = partial(_answer_changes, answer, wanted.known)
         now_s = self._loop.time()
@@ -118,7 +118,8 @@ class AssignmentBoard:
             return
         found = self._read(wanted.peer)
         has_news = found["revision"] != wanted.revision
-        if (has_news and not (was_put_off and wanted.patient)) or until_s <= now_s:
+        may_wait = wanted.patient and found["revision"] == withheld
+        if (has_news and not may_wait) or until_s <= now_s:
             answer({"ok": found})
             return
         if not len(self.polls):
@@ -152,10 +153,11 @@ class AssignmentBoard:
         return len(self._told) >= TOLD_MAX or self._is_behind()
 
     def _forget_told(self) -> None:
-        for told, kept_s in (self._told, TOLD_S), (self._put_off, PUT_OFF_S):
-            before_s = self._loop.time() - kept_s
-            while told and next(iter(told.values())) <= before_s:
-                told.popitem(last=False)
+        told, put_off, now_s = self._told, self._put_off, self._loop.time()
+        while told and next(iter(told.values())) <= now_s - TOLD_S:
+            told.popitem(last=False)
+        while put_off and next(iter(put_off.values()))[0] <= now_s - PUT_OFF_S:
+            put_off.popitem(last=False)
 
     def _changed(self) -> None:
         if len(self.polls) and not self._scheduled:
@@ -183,11 +185,12 @@ class AssignmentBoard:
         try:
             if self._source.leader is None:
                 raise NoLeader("nothing has changed here, and this tracker can reach no leader")
+            found = self._read(poll.peer)
             if poll.is_patient and self.polls.has_waited_in_vain(poll):
-                self._put_off[poll.peer] = self._loop.time()
+                self._put_off[poll.peer] = self._loop.time(), found["revision"]
                 self.polls.settle(poll, {"ok": {LATER: True}})
                 return
-            self.polls.settle(poll, {"ok": self._read(poll.peer)})
+            self.polls.settle(poll, {"ok": found})
             self._told[poll.peer] = self._loop.time()
         except P2PError as error:
             self.polls.settle(poll, error.to_wire())

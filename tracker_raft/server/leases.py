@@ -32,7 +32,7 @@ class Leases:
         self._replica, self._reach, self._now_s = replica, reach, now_s
         self._renewals = Renewals()
         self._progress = progress.ProgressBudget()
-        self._outage = Outage()
+        self._outage = Outage(replica.term)
 
     def renew(self, peer: str, connection: ClientConnection) -> int:
         """Renew a peer's lease in the swarms, and return the time that it had left. Raises
@@ -122,9 +122,10 @@ class Leases:
 
     def _extend(self) -> None:
         replica, now_s = self._replica, self._now_s()
-        if self._outage.look(has_leader=replica.leader is not None, now_s=now_s):
+        has_leader, leads = replica.leader is not None, replica.leads
+        if self._outage.look(has_leader=has_leader, leads=leads, term=replica.term, now_s=now_s):
             replica.read(Level.LINEARIZABLE, 0, now_s + 1.0, self._caught_up, owner="", holder=self)
-        if replica.leads:
+        if leads:
             for peer in self._outage.to_extend(replica.machine, replica.time_ms()):
                 self._renewals.add(peer)
 

@@ -52,7 +52,8 @@ class LongPolls(Generic[Poll]):
         self._end = end
         self._by_tick: dict[int, dict[Poll, None]] = {}
         self._due: deque[Poll] = deque()
-        self._wave: OrderedDict[Poll, None] = OrderedDict()
+        self._wave: OrderedDict[Poll, bool] = OrderedDict()
+        """Whether each poll may wait beyond its time."""
         self._waved_s = loop.time()
         self._scheduled = False
 
@@ -73,23 +74,32 @@ class LongPolls(Generic[Poll]):
         self._wave.pop(poll, None)
 
     def due(self, polls: Iterable[Poll]) -> None:
-        """Queue ``polls`` to be ended, starting with the next :meth:`end_some`."""
+        """Queue ``polls`` to be ended, starting with the next :meth:`end_some`.
+
+        A wave goes before one that is under way. Those who are only in the new one have acted on
+        the earlier news, which a rollback has just taken back.
+        """
         found = [*polls]
-        if len(found) > WAVE:
+        if len(found) <= WAVE:
+            self._due.extend(found)
+        elif not self._wave:
             self.join_wave(found)
         else:
-            self._due.extend(found)
+            for poll in reversed([one for one in found if one not in self._wave]):
+                self._wave[poll] = False
+                self._wave.move_to_end(poll, last=False)
 
     def join_wave(self, polls: Iterable[Poll]) -> None:
         """Queue ``polls`` at the end of the wave."""
         if not self._wave:
             self._waved_s = self._loop.time()
-        self._wave.update(dict.fromkeys(polls))
+        self._wave.update(dict.fromkeys(polls, True))
 
     def has_waited_in_vain(self, poll: Poll) -> bool:
-        """Return whether the time of ``poll`` is over before its wave has reached it."""
+        """Return whether the time of ``poll`` is over before its wave has reached it, and its
+        news may wait for longer."""
         is_over = round(self._loop.time() * 1000) // TICK_MS >= (poll.tick or 0)
-        return is_over and poll in self._wave
+        return is_over and self._wave.get(poll, False)
 
     def _over(self, tick: int) -> None:
         self._due.extend(self._by_tick.pop(tick))

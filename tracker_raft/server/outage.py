@@ -6,14 +6,14 @@ overloaded tracker is as hard to reach.
 
 Rules
 -----
-* An *outage* ends when a tracker knows a leader after its start, or after :data:`LEADERLESS_S`
-  without one. An ordinary failover is no outage.
+* An *outage* ends when a tracker knows a newly elected leader after its start, or after
+  :data:`LEADERLESS_S` without one. An ordinary failover or a rolling restart is no outage.
 * The fleet then has one second for each :data:`RETURNS_PER_S` leases. After each second in which
   the leader is overloaded, it has :data:`OVERLOAD_MS`.
 * The leader renews each lease that would end within that time, shortly before it would.
-* An outage concerns only the leases that their holders have not renewed since.
-* An overload extends a lease once, until its holder has renewed it. It extends none that is shorter
-  than :data:`OVERLOAD_MS`, such as an ending agent's.
+* An overload extends a lease once, until its holder has renewed it.
+* A lease that is shorter than :data:`OVERLOAD_MS`, such as an ending agent's, is extended only if
+  it is from before an outage.
 """
 
 from __future__ import annotations
@@ -39,18 +39,19 @@ EXTENDED_MAX: Final = 2_000
 class Outage:
     """Chooses the leases to extend. Call :meth:`look` every second."""
 
-    def __init__(self) -> None:
-        self._led_s = -math.inf
+    def __init__(self, term: int) -> None:
+        self._led_s, self._term = -math.inf, term
         self._is_over = False
         self._ended_ms = self._until_ms = self._overloaded_until_ms = 0
         self._extended: OrderedDict[str, int] = OrderedDict()
         """When each lease was extended, the earliest first."""
 
-    def look(self, *, has_leader: bool, now_s: float) -> bool:
+    def look(self, *, has_leader: bool, leads: bool, term: int, now_s: float) -> bool:
         """Return whether an outage has ended, and :meth:`ended` has yet to be called."""
         if has_leader:
-            self._is_over |= now_s - self._led_s > LEADERLESS_S
-            self._led_s = now_s
+            is_new = leads or term != self._term
+            self._is_over |= is_new and now_s - self._led_s > LEADERLESS_S
+            self._led_s, self._term = now_s, term
         return has_leader and self._is_over
 
     def ended(self, machine: TrackerMachine, time_ms: int) -> None:
@@ -84,11 +85,10 @@ class Outage:
         return [*peers]
 
     def _needs_more_time(self, peer: str, renewed_ms: int, now_ms: int) -> bool:
-        was_extension = self._was_extension(peer, renewed_ms)
-        if now_ms < self._until_ms and (was_extension or renewed_ms <= self._ended_ms):
-            return True
-        is_overloaded = now_ms < self._overloaded_until_ms
-        return is_overloaded and not was_extension and renewed_ms <= now_ms - OVERLOAD_MS
+        is_long = renewed_ms <= now_ms - OVERLOAD_MS
+        if now_ms < self._until_ms:  # another leader may have extended it
+            return is_long or renewed_ms <= self._ended_ms
+        return is_long and not self._was_extension(peer, renewed_ms)
 
     def _was_extension(self, peer: str, renewed_ms: int) -> bool:
         """Return whether an extension caused the renewal at ``renewed_ms``. One that the log has

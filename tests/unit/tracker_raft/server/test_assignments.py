@@ -168,13 +168,50 @@ def test_a_release_to_many_waits_while_the_tracker_is_behind(world, catches_up, 
     assert sorted(told) == sorted((peer, [("m", 2)]) for peer in peers)
 
 
-def test_a_release_goes_on_slowly_and_ended_polls_bring_no_burst(world):
-    """Broken: all hosts that a slow tracker has not reached learn of the release in one moment."""
+def behind_with_1000_hosts(world):
     peers = [f"h{number}" for number in range(1000)]
     for peer in peers:
         world.driver.ok({"op": "report_agent", "peer": peer, "host": peer})
     world.driver.ok({"op": "place", "name": "m"})
     world.board = AssignmentBoard(world.loop, world, 1000, Boundary(), lambda: True)
+    return peers
+
+
+def run_until(world, end_s):
+    while world.loop.time() < end_s:
+        world.loop.reach(world.loop.time() + 0.01)
+        world.loop.iterate()
+    answers, world.answers = world.answers, []
+    return {peer: reply["ok"] for peer, reply in answers}
+
+
+def test_hosts_that_have_a_bad_release_hear_first_of_the_next(world):
+    for peer in behind_with_1000_hosts(world):
+        world.wait(peer, patient=True)
+    world.driver.ok(publish("m", "two", replace=True))
+    for peer in (first := run_until(world, 15)):
+        world.wait(peer, patient=True)
+    world.driver.ok(publish("m", "three", replace=True))
+    assert len(first) > 200
+    assert first.keys() <= run_until(world, 31).keys()
+
+
+def test_news_for_a_host_that_was_put_off_does_not_wait(world):
+    peers = behind_with_1000_hosts(world)
+    old = world.machine.placements.assignments("h999")["revision"]
+    for peer in peers:
+        world.wait(peer, patient=True)
+    world.driver.ok(publish("m", "two", replace=True))
+    later = [peer for peer, reply in run_until(world, 31).items() if reply == {"later": True}]
+    world.driver.ok({"op": "place", "name": "m@v1", "on": f"host={later[-1]}"})
+    for peer in later:
+        world.wait(peer, revision=old, patient=True)
+    assert world.told() == [(later[-1], [("m", 2), ("m@v1", 1)])]
+
+
+def test_a_release_goes_on_slowly_and_ended_polls_bring_no_burst(world):
+    """Broken: all hosts that a slow tracker has not reached learn of the release in one moment."""
+    peers = behind_with_1000_hosts(world)
     known = {peer: KnownRows(world.machine.placements.assignments(peer)) for peer in peers}
     revisions = {peer: world.machine.placements.assignments(peer)["revision"] for peer in peers}
     for peer in peers:

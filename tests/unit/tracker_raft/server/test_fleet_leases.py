@@ -33,7 +33,7 @@ class Connection:
 class Tracker:
     """A server whose replica applies each operation at once, in virtual time."""
 
-    leader, leads, error = "n1", True, None
+    leader, leads, error, term = "n1", True, None, 1
 
     def __init__(self, hosts):
         self.driver, self.now_s, self.logged = Driver(), 0.0, Counter()
@@ -219,6 +219,23 @@ def test_leases_last_for_the_time_that_a_fleet_needs_to_return(monkeypatch, is_r
     for _ in range(59):
         tracker.second()
     assert tracker.live() == {"h0001"}
+
+
+@pytest.mark.parametrize(("was_elected", "live"), [(True, 30), (False, 0)])
+def test_a_follower_that_takes_over_knows_an_outage_from_its_own_restart(
+    monkeypatch, was_elected, live
+):
+    monkeypatch.setattr(outage, "RETURNS_PER_S", 0.2)
+    tracker = Tracker(30)
+    tracker.leads = False
+    tracker.term += was_elected
+    for second in range(149):
+        if second == 52:  # as the leader's extension does
+            for peer in tracker.peers:
+                tracker.beat(peer)
+        tracker.leads = second > 60
+        tracker.second()
+    assert len(tracker.live()) == live
 
 
 def test_an_overloaded_leader_extends_each_lease_once_until_its_holder_renews_it():

@@ -92,6 +92,7 @@ class Asked:
         self.replica = SimpleNamespace(
             machine=machine,
             submit=self._submit,
+            term=1,
             read=lambda level, seen, deadline_s, done, **more: done(None),
             take_requested_step=lambda: None,
             time_ms=lambda: 0,
