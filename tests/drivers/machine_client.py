@@ -35,7 +35,7 @@ class MachineClient(TrackerClient):
     def __init__(self, limits: MachineLimits | None = None, *, version: int = NEWEST) -> None:
         self.config = ClientConfig()
         self._signed = self._push_signer = self._renewal = None
-        self._requester = SimpleNamespace(wait=self._poll, pause=time.sleep)
+        self._requester = SimpleNamespace(wait=self._poll, pause=time.sleep, note_fleet=int)
         self._lock = threading.Condition()
         self._away = False
         self._clock: Callable[[], float] = time.monotonic

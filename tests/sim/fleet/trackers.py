@@ -149,6 +149,9 @@ class Client(TrackerClient):
 
     has_reached = True
 
+    def note_fleet(self, hosts):
+        """This client dials nobody."""
+
     @property
     def unanswered_s(self):
         return self._trackers._now_s() - self._unanswered_at_s

@@ -56,8 +56,8 @@ def test_a_peer_renews_its_lease_itself_only_when_heartbeats_stop():
         lease.renewed(41.0, last_s := scope.now_s())
         runner.advance(20)
     assert (renewed_s, lease.problem()) == ([], "")
-    runner.advance(10)
-    assert [round(one - last_s) for one in renewed_s] == [25]
+    runner.advance(20)
+    assert [round(one - last_s) for one in renewed_s] == [35]
     lease.renewed(41.0, scope.now_s())
     lease.renew_soon()
     runner.advance(1)
