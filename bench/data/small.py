@@ -26,14 +26,13 @@ from bench.data.swarms import RIVAL, Shape
 from bench.harness import measure
 from bench.harness.isolation import own_network
 from bench.harness.measure import MIB
-from bench.harness.memory import WarmMemory
+from bench.harness.memory import TMPFS, WarmMemory
 from bench.rivals import commands as rival_commands
 from bench.rivals.commands import RIVALS, Rival, serving
 from tracker_raft.cluster import Cluster
 
 ONE_TO_ONE = Shape(1, 1)
 EXTRA_BYTES = 512 * MIB
-TMPFS = Path("/dev/shm")
 FILES_PER_DIRECTORY = 100
 RSYNC = next(one for one in RIVALS if one.name == "rsync")
 

@@ -25,6 +25,7 @@ TICK_S = 0.02
 SHARE_MAX = 0.5
 """Of the memory that is available; the rest is for the run."""
 PAGE_BYTES = mmap.PAGESIZE
+TMPFS = Path("/dev/shm")
 
 
 class WarmMemory:

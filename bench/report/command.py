@@ -13,6 +13,7 @@ from subprocess import SubprocessError
 import click
 
 from bench.harness import measure
+from bench.harness.memory import TMPFS
 from bench.report import (
     busy,
     costs,
@@ -78,12 +79,23 @@ CASES: dict[str, Case] = {
     ),
     **{name: played.measure for name, played in thousands.FLEETS.items()},
 }
+ROUNDS = 3
+LONG = frozenset(
+    {*fleet.SHAPES, *crowds.CROWDS, "zones-trunk", "lock-shard", "image-fleet"} - {"model-5-core"}
+)
+"""A round of these cases takes a minute or more, so they have one unless ``--runs`` is given."""
+IN_MEMORY = frozenset({*crowds.CROWDS, "image-fleet"})
+"""The hosts of these cases keep their files in memory, or the one disk would set their pace."""
 MACHINE = "{cores} cores ({cpu}), Linux {kernel}, Python {python}"
 
 
 @click.command()
 @click.option("--case", "chosen", multiple=True, type=click.Choice(tuple(CASES)))
-@click.option("--runs", default=5, show_default=True, type=click.IntRange(1))
+@click.option(
+    "--runs",
+    type=click.IntRange(1),
+    help=f"Rounds of each case. The default is {ROUNDS}, and 1 for the long cases.",
+)
 @click.option(
     "--scale",
     default=1.0,
@@ -93,7 +105,7 @@ MACHINE = "{cores} cores ({cpu}), Linux {kernel}, Python {python}"
 @click.option("--write", is_flag=True, help="Replace these cases' rows in the documentation.")
 @measure.common_options
 def report(
-    chosen: tuple[str, ...], runs: int, scale: float, write: bool, as_json: bool, out: Path
+    chosen: tuple[str, ...], runs: int | None, scale: float, write: bool, as_json: bool, out: Path
 ) -> None:
     """What users get: default settings, between hosts, beside rivals. Needs root."""
     if write and scale != 1:
@@ -104,9 +116,11 @@ def report(
     cases: dict[str, Measured] = {}
     for name in chosen or CASES:
         rows, begun_s = [], time.monotonic()
-        with tempfile.TemporaryDirectory(prefix="bench-") as folder:
+        rounds = runs or (1 if name in LONG else ROUNDS)
+        parent = TMPFS if name in IN_MEMORY else None
+        with tempfile.TemporaryDirectory(prefix="bench-", dir=parent) as folder:
             try:
-                for figure in CASES[name](Path(folder), transfers.Scale(runs, scale)):
+                for figure in CASES[name](Path(folder), transfers.Scale(rounds, scale)):
                     rows.append(row := figure.row())
                     click.echo(page.line(row), err=True)
                     result.figures[figure.case] = {**asdict(figure), "ratio": row.ratio}
