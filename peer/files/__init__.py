@@ -1,16 +1,16 @@
 """Reads the files that a peer shares, and writes those that it fetches.
 
 Other peers may send wrong bytes, and a fetch may be killed at any moment. So a piece is verified in
-:meth:`.store.Store.put`, which writes it only if its SHA-256 matches the manifest. A content gets
-its final name only in :meth:`.store.Store.finish`, when it is complete.
+:meth:`.store.PieceFiles.put`, which writes it only if its SHA-256 matches the manifest. A content
+gets its final name only in :meth:`.store.PieceFiles.finish`, when it is complete.
 
 Terms
 -----
 * A *scan* walks a path and hashes its files, which gives a manifest (:mod:`peer.content`).
 * The *destination* is the path at which a fetched content is to appear.
 * The *partial* is the hidden file or directory beside it that holds the pieces until then.
-* A :class:`.store.Store` takes the pieces of one fetch. It is not the store of a host, which keeps
-  whole contents and is in :mod:`peer.store`.
+* :class:`.store.PieceFiles` takes the pieces of one fetch. It is not the store of a host, which
+  keeps whole contents and is in :mod:`peer.store`.
 
 Modules, in reading order
 -------------------------
@@ -28,7 +28,8 @@ These modules fetch:
 4. :mod:`.delivery` syncs the content, and :mod:`.kept_rights` gives it the destination's rights.
 5. :mod:`.final_name` moves the content to its destination, and :mod:`.merging` moves a selected
    part of it. :mod:`.deletions` reports what an update deletes. :mod:`.keeping` moves it for a
-   follower, which replaces only the files that :mod:`.written` recognises.
+   follower, which replaces only the files that :mod:`.written` recognises. :mod:`.read_gate`
+   pauses uploads during the move.
 
 These modules share:
 

@@ -75,6 +75,15 @@ class OpenFiles:
             for key in [key for key in self._idle if matches(key)]:
                 self._close(self._idle.pop(key))
 
+    def flush(self) -> None:
+        """Close the idle descriptors, and a duplicate of each one in use. At every close, a network
+        volume sends its delayed writes and reports their failure. Raises :class:`OSError`."""
+        with self._lock:
+            while self._idle:
+                self._close(self._idle.popitem()[1])
+            for fd, _ in self._used.values():
+                os.close(os.dup(fd))
+
     def close(self) -> None:
         """Close idle descriptors now, and those in use when their use ends."""
         with self._lock:

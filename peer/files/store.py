@@ -22,7 +22,7 @@ import hashlib
 import os
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from functools import partial
 from itertools import chain
 from pathlib import Path
@@ -54,6 +54,7 @@ from peer.files.leftovers import (
 )
 from peer.files.open_files import OpenFiles, fill, write_all
 from peer.files.partial import Partial, PartialChanged, allocated_bytes
+from peer.files.read_gate import ReadGate
 from peer.files.resume import (
     LocalPieces,
     PossiblePiece,
@@ -160,6 +161,8 @@ class PieceFiles:
         if not volume.writes_in_place:
             self._partial = staged_partial(destination, content, manifest, self.selected)
         self._is_staged = self._partial is not self._target
+        is_moved_remotely = self._tree and not volume.is_plain and not self._is_staged
+        self._gate = ReadGate() if is_moved_remotely else None
         self.part = self._partial.path
         self._prefix = f"{self.part}/" if self._tree else str(self.part)
         self.bytes_at_start = 0
@@ -333,17 +336,18 @@ class PieceFiles:
 
         Raises :class:`Damaged` if the file is gone.
         """
-        entry = self.manifest.files[file]
-        is_moving = self._is_sealed and self._finished_ns is None
-        if entry.size > self.manifest.piece_bytes and not self._is_beside(file) and not is_moving:
-            with self._files.use(file, lambda: self._open_to_read(file)) as fd:
+        is_large = self.manifest.files[file].size > self.manifest.piece_bytes
+        with self._gate or nullcontext():
+            is_moving = self._is_sealed and self._finished_ns is None
+            if is_large and not self._is_beside(file) and not is_moving:
+                with self._files.use(file, lambda: self._open_to_read(file)) as fd:
+                    yield fd
+                return
+            fd = self._open_beside(file) if self._is_beside(file) else self._open_to_read(file)
+            try:
                 yield fd
-            return
-        fd = self._open_beside(file) if self._is_beside(file) else self._open_to_read(file)
-        try:
-            yield fd
-        finally:
-            os.close(fd)
+            finally:
+                os.close(fd)
 
     def read(self, span: Span, view: memoryview) -> None:
         """Fill ``view`` with a present piece. Raises :class:`Damaged`, :class:`LocalError`."""
@@ -412,7 +416,10 @@ class PieceFiles:
         """Close the files. A network volume may report a failed write only then, and may not move
         a directory with open files. Raises :class:`OSError`."""
         self._is_sealed = True
-        self._files.forget(lambda _: True)
+        try:
+            self._files.flush()
+        except OSError as error:
+            self._close_error = error
         if self._close_error is not None:
             self._unwritable = self._close_error.errno in NO_ROOM and not self._repairs
             raise self._close_error
@@ -442,10 +449,12 @@ class PieceFiles:
         self._target.add_empty_files_and_links()
         failpoints.reach("finish.links")
         self._delivery.prepare(confirm)
-        with self._lock:
-            self._delivery.move()
-            self._prefix = f"{self.destination}/" if self._tree else str(self.destination)
-            self._finished_ns = time.time_ns()
+        with self._gate.closed() if self._gate else nullcontext():
+            self._end_writing()  # for the files that uploads were reading
+            with self._lock:
+                self._delivery.move()
+                self._prefix = f"{self.destination}/" if self._tree else str(self.destination)
+                self._finished_ns = time.time_ns()
         self._delivery.settle()
         if self._is_staged:
             self._partial.remove()

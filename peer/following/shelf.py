@@ -273,7 +273,15 @@ def _directory_for(dest: Path | None) -> Path:
             near = dest / ".versions" if dest.is_dir() and not beside.exists() else beside
         if state is None or volume_at(near.parent).is_plain or not _is_writable(state):
             return near
-        return state / "loaded" / key_of(ascii(str(dest)))
+        private = state / "loaded" / key_of(ascii(str(dest)))
+        if os.path.lexists(near):
+            LOG.warning(
+                "follow keeps its versions in %s, because other users may be able to change %s. "
+                "Remove the latter once no older release uses it",
+                private,
+                near,
+            )
+        return private
     if state is None:
         raise LocalError("this user has no home directory; give follow() a destination")
     return state / "loaded"

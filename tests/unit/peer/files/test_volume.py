@@ -7,12 +7,14 @@ import fcntl
 import itertools
 import os
 import stat
-from contextlib import closing
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, nullcontext, suppress
 from pathlib import Path
 
 import pytest
 from destinations import copy, download, interrupted, version
 from store_driver import PIECE, fill, listing, make_tree, store_for
+from waiting import LIMIT_S, wait_until
 
 from peer.files.destination import check_destination, explained, part_path
 from peer.files.leftovers import existing_partial, pass_on, remove_leftovers
@@ -148,7 +150,10 @@ def test_inode_numbers_may_change_at_every_look(tmp_path, remote, monkeypatch, b
     assert updates(bring, tmp_path, remote)
 
 
-def test_a_write_that_fails_only_at_the_close_fails_the_fetch(tmp_path, remote, monkeypatch):
+@pytest.mark.parametrize("uploads", [False, True])
+def test_a_write_that_fails_only_at_the_close_fails_the_fetch(
+    tmp_path, remote, monkeypatch, uploads
+):
     scanned, real = large_file(tmp_path), os.close
 
     def close(fd):
@@ -160,9 +165,54 @@ def test_a_write_that_fails_only_at_the_close_fails_the_fetch(tmp_path, remote, 
     with closing(store_for(scanned, remote / "copy")) as store:
         fill(store, scanned)
         monkeypatch.setattr(os, "close", close)
-        with pytest.raises(LocalError, match="quota"):
+        with store.open(0) if uploads else nullcontext(), pytest.raises(LocalError, match="quota"):
             store.finish()
     assert listing(remote) == []
+
+
+@pytest.fixture
+def tree_on_a_share(tmp_path, remote, monkeypatch):
+    """The fetch of a directory, with all its pieces."""
+    monkeypatch.setattr(os, "fchmod", failing(errno.EPERM))
+    (tmp_path / "tree").mkdir()
+    large_file(tmp_path / "tree")
+    scanned = scan(tmp_path / "tree", piece_bytes=PIECE)
+    with closing(store_for(scanned, remote / "copy")) as store:
+        fill(store, scanned)
+        yield store
+
+
+def has_open_file(directory, *_):
+    for link in Path("/proc/self/fd").iterdir():
+        with suppress(OSError):
+            if Path(directory) in link.readlink().parents and is_no_probe(directory):
+                return True
+    return False
+
+
+def test_a_directory_on_a_share_is_renamed_between_two_uploads(tree_on_a_share, monkeypatch):
+    store = tree_on_a_share
+    monkeypatch.setattr("peer.files.read_gate.WAIT_S", LIMIT_S)
+    monkeypatch.setattr(os, "rename", failing(errno.EACCES, os.rename, has_open_file))
+
+    def upload():
+        with store.open(0) as fd:
+            return path_of(fd)
+
+    with ThreadPoolExecutor() as pool:
+        with store.open(0):
+            end = pool.submit(store.finish)
+            wait_until(lambda: end.done() or not store._gate._is_open, "the fetch waits")
+            later = pool.submit(upload)
+        end.result()
+        assert later.result() == store.destination / "large"
+
+
+def test_a_stalled_upload_does_not_stop_a_fetch(tree_on_a_share, monkeypatch):
+    monkeypatch.setattr("peer.files.read_gate.WAIT_S", 0.0)
+    with tree_on_a_share.open(0):
+        tree_on_a_share.finish()
+    assert listing(tree_on_a_share.destination) == ["large"]
 
 
 def test_the_mandatory_lock_of_smb_does_not_stop_the_fetch_itself(tmp_path, remote, monkeypatch):
@@ -263,6 +313,16 @@ def test_versions_to_load_stay_off_a_volume_that_keeps_no_modes(remote, monkeypa
     assert _directory_for(remote / "model").parent == remote
     monkeypatch.setattr(os, "fchmod", failing(errno.EPERM))
     assert not _directory_for(remote / "model").is_relative_to(remote)
+
+
+def test_versions_that_an_older_release_kept_on_a_share_are_named(remote, monkeypatch, caplog):
+    old = _directory_for(remote / "model")
+    monkeypatch.setattr(os, "fchmod", failing(errno.EPERM))
+    new = _directory_for(remote / "model")
+    assert not caplog.text
+    old.mkdir()
+    assert _directory_for(remote / "model") == new
+    assert str(old) in caplog.text and old.exists()
 
 
 def test_a_mount_that_has_died_is_explained(remote, monkeypatch):
