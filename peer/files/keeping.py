@@ -77,7 +77,7 @@ def recover(destination: Path, manifest: Manifest, written: WrittenVersions) -> 
     switch = _Switch(destination, written, manifest)
     switch.recover()
     if len(written.manifests) > 1:
-        switch.prune_lacking("")
+        switch.prune_lacking()
     written.keep_only(manifest)
 
 
@@ -147,14 +147,18 @@ class _Switch:
         if is_directory(source) and is_directory(target):
             make_writable(target)
             names = sorted(one.name for one in source.iterdir())
-            for name in names:
-                self.merge(source / name, _join(path, name), by_file)
             listed = {one.name for one in target.iterdir()}
-            # A volume that ignores case may list a new entry in the spelling of the old one.
-            unlisted = {_folded(name) for name in names if name not in listed}
-            for name in listed.difference(names):
-                if _folded(name) not in unlisted:
-                    self._prune(target / name, _join(path, name))
+            lacking = listed.difference(names)
+            spellings = {_folded(name): name for name in lacking}
+            for name in names:
+                old = spellings.get(_folded(name))
+                if old and name not in listed and exists(target / name):  # the volume ignores case
+                    # FUSE caches each spelling by itself, so the removal must use the new one.
+                    self._prune(target / name, _join(path, old))
+                    lacking.discard(old)
+                self.merge(source / name, _join(path, name), by_file)
+            for name in lacking:
+                self._prune(target / name, _join(path, name))
             self.changed.add(target)
             return
         if not is_directory(source) and self._known.has(path, target):
@@ -166,14 +170,27 @@ class _Switch:
             give_name(source, target, update=False, by_file=by_file)
         failpoints.reach("merge.moved")
 
-    def prune_lacking(self, path: str) -> None:
-        """Remove the entries that the follower wrote and that the new version lacks."""
-        place = self._top / path
-        if not self._is_needed(path):
-            self._prune(place, path)
-        elif is_directory(place):
-            for one in [*place.iterdir()]:
-                self.prune_lacking(_join(path, one.name))
+    def prune_lacking(self) -> None:
+        """Remove the entries that the follower wrote and that the new version lacks. A volume that
+        ignores case may list a needed entry in the spelling of an earlier version."""
+        needed = (*self._new_directories, *self._new_links, *(one.path for one in self._new.files))
+        names = {_folded(path): path.rpartition("/")[2] for path in needed}
+
+        def visit(as_listed: str, as_needed: str) -> None:
+            place = self._top / as_listed
+            if not self._is_needed(as_needed):
+                for path in {as_listed, as_needed}:
+                    self._prune(place, path)
+            elif is_directory(place):
+                listed = {one.name for one in place.iterdir()}
+                for name in listed:
+                    path = _join(as_needed, name)
+                    other = names.get(_folded(path), name)
+                    if other not in listed and not self._is_needed(path):
+                        path = _join(as_needed, other)
+                    visit(_join(as_listed, name), path)
+
+        visit("", "")
 
     def _is_needed(self, path: str) -> bool:
         if path in self._new_directories or path in self._new_links:
@@ -234,8 +251,8 @@ def _join(directory: str, name: str) -> str:
     return f"{directory}/{name}" if directory else name
 
 
-def _folded(name: str) -> str:
-    return unicodedata.normalize("NFD", name).casefold()
+def _folded(path: str) -> str:
+    return unicodedata.normalize("NFD", path).casefold()
 
 
 def _shortened(name: str) -> str:

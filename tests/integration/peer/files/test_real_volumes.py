@@ -16,6 +16,7 @@ from peer.content.manifest import content_id
 from peer.fetching.left_partials import clear_left_partials
 from peer.files.delivery import whole_file
 from peer.files.destination import part_path
+from peer.files.keeping import recover
 from peer.files.leftovers import remove_leftovers
 from peer.files.local_copy import LocalCopy
 from peer.files.partial import BeingFetched, is_held
@@ -116,6 +117,34 @@ def test_a_name_that_changes_only_its_case_keeps_its_files(folder, tmp_path, bri
     found = {path.lower(): data for path, data in held(folder / "copy").items()}
     assert found.pop("other")
     assert found == {"data": True, "data/x": b"same", "readme": b"same"}
+
+
+@on("ignores case")
+@each_way
+@pytest.mark.parametrize("own", [{}, {"data/notes": b"mine"}], ids=["alone", "beside a file"])
+def test_follow_leaves_no_old_file_in_a_directory_that_changes_its_case(
+    folder, tmp_path, bring, own
+):
+    written = WrittenVersions(top := folder / "copy")
+    bring(version(tmp_path, "one", "Data/x", "Data/old", "README"), top, written=written)
+    for data in own.values():
+        (top / "Data/notes").write_bytes(data)
+    bring(version(tmp_path, "two", "data/x", "readme"), top, written=written)
+    found = {path.lower(): data for path, data in held(top).items()}
+    assert found == {"data": True, "data/x": b"twodata/x", "readme": b"tworeadme", **own}
+
+
+@on("ignores case", "plain")
+def test_follow_keeps_files_that_are_already_there_in_another_case(folder, tmp_path):
+    written = WrittenVersions(top := folder / "copy")
+    download(version(tmp_path, "one", "Data/X", "Data/old"), top, written=written)
+    for tree in tmp_path / "two", top:
+        if not (file := tree / "data/x").exists():
+            file.parent.mkdir(parents=True)
+            file.write_text("oneData/X")
+    recover(top, scan(tmp_path / "two").manifest, written)
+    found = sorted((path.lower(), data) for path, data in held(top).items())
+    assert found == [("data", True), ("data/x", b"oneData/X")]
 
 
 @on(*KINDS)
