@@ -88,12 +88,12 @@ def follow(
     as_json: bool,
     **settings: Any,
 ) -> None:
-    if not offline:  # that ends by itself, so its output is a result
-        outputs.serve(as_json=as_json)
     with (
         stopped_by_signals(),
         make_peer(trackers, **settings) as peer,
     ):
+        if not peer.is_offline(fresh, offline):  # that ends by itself, so its output is a result
+            outputs.serve(as_json=as_json)
         bar = ExitStack()  # the bar and the row in `downloads`, only while a version arrives
         displays: list[Callable[[Progress], None]] = []
 

@@ -239,9 +239,13 @@ def test_the_real_commands_work_on_a_full_disk(own_machine: Path) -> None:
             process.send_signal(signal.SIGTERM)
         assert [process.wait(LIMIT_S) for process in (share, follow)] == [0, 0]
 
-        # These two end by themselves, so their output is a result.
-        offline = "follow", "n", "-o", copy, "--offline"
-        for words in offline, ("share", source, "--name", "other", "--copies", 1):
+        # These end by themselves, so their output is a result.
+        for words, variables in (
+            (("follow", "n", "-o", copy, "--offline"), {}),
+            (("follow", "n", "-o", copy), {"P2P_OFFLINE": "1"}),
+            (("share", source, "--name", "other", "--copies", 1), {}),
+        ):
             command = [sys.executable, "-m", "peer", *map(str, words), *trackers]
-            done = subprocess.run(command, stdout=fd, stderr=subprocess.PIPE, timeout=LIMIT_S)
+            options = {"stdout": fd, "stderr": subprocess.PIPE, "env": os.environ | variables}
+            done = subprocess.run(command, timeout=LIMIT_S, **options)
             assert done.returncode == 1 and b"No space left on device" in done.stderr

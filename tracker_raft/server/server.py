@@ -247,8 +247,8 @@ class Server:
         principal = connection.principal
         if principal is not None and self._is_revoked(principal.key):
             raise Forbidden(
-                f"the certificate of {principal} was revoked. An operator can give you a line for "
-                f"'p2p-cluster join --replace TOKEN'"
+                f"the certificate of {principal} was revoked. An operator can give you a join "
+                f"token for 'p2p-cluster join --replace TOKEN'"
             )
 
     def explained(self, reply: dict[str, Any]) -> dict[str, Any]:
