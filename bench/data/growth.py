@@ -23,9 +23,9 @@ from pathlib import Path
 import click
 
 from bench.data.rollout import idle
-from bench.data.small import TMPFS
 from bench.harness import fleets, measure
 from bench.harness.children import End
+from bench.harness.memory import TMPFS
 from bench.harness.waiting import wait_quiet, wait_until
 from peer import Peer
 from peer.content.manifest import content_id

@@ -83,7 +83,7 @@ ROUNDS = 3
 LONG = frozenset(
     {*fleet.SHAPES, *crowds.CROWDS, "zones-trunk", "lock-shard", "image-fleet"} - {"model-5-core"}
 )
-"""A round of these cases takes a minute or more, so they have one unless ``--runs`` is given."""
+"""A round of these cases can take minutes, so they have one unless ``--runs`` is given."""
 IN_MEMORY = frozenset({*crowds.CROWDS, "image-fleet"})
 """The hosts of these cases keep their files in memory, or the one disk would set their pace."""
 MACHINE = "{cores} cores ({cpu}), Linux {kernel}, Python {python}"
