@@ -19,10 +19,10 @@ from pathlib import Path
 import click
 import psutil
 
-from bench.data.small import TMPFS
 from bench.harness import measure
 from bench.harness.children import End
 from bench.harness.hosts import FRAME_OVERHEAD, Host, hosts
+from bench.harness.memory import TMPFS
 from bench.rivals.commands import RIVALS
 from peer.gateways.hub.options import DEFAULT_BIND
 

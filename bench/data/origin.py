@@ -28,10 +28,10 @@ from typing import Any
 import click
 import psutil
 
-from bench.data.small import TMPFS
 from bench.harness import measure
 from bench.harness.children import End
 from bench.harness.fleets import OurFleet
+from bench.harness.memory import TMPFS
 from peer.support.throttle import Throttle
 from tracker_raft import TrackerClient
 from tracker_raft.cluster.ports import HOST

@@ -18,10 +18,10 @@ from pathlib import Path
 
 import click
 
-from bench.data.small import TMPFS
 from bench.harness import measure
 from bench.harness.children import End
 from bench.harness.fleets import OurFleet
+from bench.harness.memory import TMPFS
 from peer import Peer
 from tracker_raft.protocol.placements import RolloutState
 

@@ -18,9 +18,9 @@ from pathlib import Path
 import click
 
 from bench.data.mirror import NGINX_PORT, peak_mib
-from bench.data.small import TMPFS
 from bench.harness import measure
 from bench.harness.hosts import Host, hosts
+from bench.harness.memory import TMPFS
 from bench.rivals.commands import RIVALS
 from peer.gateways.s3.options import BUCKET, DEFAULT_BIND
 
