@@ -6,6 +6,8 @@ import socket
 from collections import deque
 from contextlib import suppress
 
+from tracker_raft.config import HTTP_PORT_OFFSET
+
 HELD_MAX = 256
 """More than one test uses; the oldest is given back then."""
 _held: deque[socket.socket] = deque()
@@ -15,19 +17,26 @@ def free_port() -> int:
     """A port of 127.0.0.1 that the system gives to nobody else.
 
     A socket that does not listen keeps it. Trackers can listen there all the same, as both sides
-    set ``SO_REUSEADDR``; until one does, connections are refused.
+    set ``SO_REUSEADDR``; until one does, connections are refused. A tracker's default HTTP port is
+    kept too, because the tracker would take it even from another test.
     """
-    return _hold(0)
+    return _hold_with(HTTP_PORT_OFFSET)
 
 
 def free_pair() -> int:
     """A port as of :func:`free_port`, whose successor is kept too."""
+    return _hold_with(1, HTTP_PORT_OFFSET)
+
+
+def _hold_with(*offsets: int) -> int:
     while True:
-        port = free_port()
+        port = _hold(0)
         with suppress(OSError, OverflowError):
-            with socket.socket() as probe:  # without SO_REUSEADDR, it meets every other holder
-                probe.bind(("127.0.0.1", port + 1))
-            return _hold(port + 1) - 1
+            for offset in offsets:
+                with socket.socket() as probe:  # without SO_REUSEADDR, it meets every other holder
+                    probe.bind(("127.0.0.1", port + offset))
+                _hold(port + offset)
+            return port
 
 
 def _hold(port: int) -> int:

@@ -101,11 +101,11 @@ class NodeOptions:
             *(self.advertise, cluster, self.insecure, self.secure, line),
         )
         port = config.client_bind.port
-        config = replace(
-            config,
-            timing=RaftTiming(election_timeout_s=self.election_timeout_s),
-            http=http_config(self.http, self.http_open, port, self.http_cert, self.http_key),
-        )
+        http = http_config(self.http, self.http_open, port, self.http_cert, self.http_key)
+        if http is not None and http.is_default and http.bind.port == config.raft_bind.port:
+            http = replace(http, bind=Address(http.bind.host, 0))  # HTTP would take the port first
+        timing = RaftTiming(election_timeout_s=self.election_timeout_s)
+        config = replace(config, timing=timing, http=http)
         trackers: Sequence[Address] = ()
         if self.join is not None:
             trackers = addresses_of(self.join) if line is None else line.trackers

@@ -185,6 +185,14 @@ def test_the_guards_of_the_command_hold_and_name_arguments(make, tmp_path):
         TrackerNode("n9", data_dir=tmp_path / "n1", listen=f"127.0.0.1:{ports.free_pair()}").start()
 
 
+def test_the_default_http_port_gives_way_to_the_raft_port(make):
+    port = ports.free_port()
+    listen, raft = f"127.0.0.1:{port}", f"127.0.0.1:{port + 80}"
+    with make(listen=listen, raft_listen=raft, http=None) as node:
+        node.wait_ready(LIMIT_S)
+        assert node.client.status()["http"] not in ("", raft)
+
+
 def test_it_joins_the_cluster_of_the_fixture(make, tracker_cluster):
     with (
         TrackerClient(deadline_s=LIMIT_S) as client,
