@@ -79,8 +79,7 @@ class OpenFiles:
         """Close the idle descriptors, and a duplicate of each one in use. At every close, a network
         volume sends its delayed writes and reports their failure. Raises :class:`OSError`."""
         with self._lock:
-            while self._idle:
-                self._close(self._idle.popitem()[1])
+            self._close_idle()
             for fd, _ in self._used.values():
                 os.close(os.dup(fd))
 
@@ -88,8 +87,11 @@ class OpenFiles:
         """Close idle descriptors now, and those in use when their use ends."""
         with self._lock:
             self._closed = True
-            while self._idle:
-                self._close(self._idle.popitem()[1])
+            self._close_idle()
+
+    def _close_idle(self) -> None:
+        while self._idle:
+            self._close(self._idle.popitem()[1])
 
     def __repr__(self) -> str:
         return f"<OpenFiles idle={len(self._idle)} used={len(self._used)} max={self._max}>"
