@@ -24,7 +24,7 @@ from peer.cli.status_files import StatusFile, place_of
 from peer.progress import Progress
 from peer.transfer.download.latest_version import check_followed
 from tracker_raft.cli.common import check_no_path, downloads_dir, emit_json, error_text, json_option
-from tracker_raft.cli.selection import trackers_option
+from tracker_raft.cli.selection import settings_given, trackers_option
 from tracker_raft.cli.value_types import time_option
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import FileRecord
@@ -88,12 +88,13 @@ def follow(
     as_json: bool,
     **settings: Any,
 ) -> None:
+    is_offline = settings_given().offline and not fresh if offline is None else offline
+    if not is_offline:  # that ends by itself, so its output is a result
+        outputs.serve(as_json=as_json)
     with (
         stopped_by_signals(),
         make_peer(trackers, **settings) as peer,
     ):
-        if not peer.is_offline(fresh, offline):  # that ends by itself, so its output is a result
-            outputs.serve(as_json=as_json)
         bar = ExitStack()  # the bar and the row in `downloads`, only while a version arrives
         displays: list[Callable[[Progress], None]] = []
 

@@ -13,6 +13,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import pytest
+from ports import free_port
 from waiting import LIMIT_S, bytes_at, wait_until
 
 from tracker_raft import Cluster
@@ -213,6 +214,19 @@ def test_dropped_lines_are_counted_in_the_log_and_in_a_metric(tmp_path) -> None:
 def test_a_warning_of_the_library_waits_for_no_reader(tmp_path) -> None:
     with broken("unread", tmp_path) as fd, running(tmp_path, "-c", LIBRARY, stderr=fd) as process:
         assert process.wait(LIMIT_S) == 0
+
+
+def test_follow_starts_with_a_log_that_is_already_full(own_machine: Path, monkeypatch) -> None:
+    source, copy = own_machine / "source", own_machine / "copy"
+    source.write_bytes(b"first")
+    with Cluster.up(1, data_dir=own_machine / "trackers") as cluster, ExitStack() as ends:
+        monkeypatch.setenv("P2P_TRACKERS", ",".join(cluster.endpoints))
+        fd = ends.enter_context(broken("unread", own_machine))
+        for words in ("share", source, "--name", "n"), ("follow", "n", "-o", copy):
+            metrics = "--http", f"127.0.0.1:{free_port()}"  # the first line names this address
+            command = running(own_machine, "-m", "peer", *words, *metrics, stdout=fd, stderr=fd)
+            ends.enter_context(command)
+        wait_until(lambda: bytes_at(copy) == b"first", "the first version")
 
 
 def test_the_real_commands_work_on_a_full_disk(own_machine: Path) -> None:

@@ -106,12 +106,13 @@ def backup(
     if every_s is not None and force:
         raise click.UsageError("--every replaces no file, so it takes no --force")
     show = _show_json if as_json else _show
+    if every_s is not None:
+        outputs.serve(as_json=as_json)
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         if every_s is None:
             show(take_backup(client, file, overwrite=force, deadline_s=deadline_s))
         else:
             keep = keep or KEEP_DEFAULT
-            outputs.serve(as_json=as_json)
             _take_regularly(client, file, every_s, keep, deadline_s, authorities_from, show)
 
 
