@@ -1,4 +1,4 @@
-"""Pauses the uploads from a directory while it is renamed.
+"""Pauses the reads of a directory while it is renamed.
 
 A Windows share refuses to rename a directory that has an open file.
 """
@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 WAIT_S = 10.0
-"""How long a rename waits for running reads. A peer that has stalled must not stop the fetch."""
+"""How long a rename waits for running reads. They wait for the volume, never for a peer."""
 
 
 class ReadGate:

@@ -66,6 +66,15 @@ class Unstored(ABC):
         :class:`LocalError`."""
 
 
+class Movable(ABC):
+    """The base of a :class:`Content` whose files get their final names while it is served."""
+
+    @property
+    @abstractmethod
+    def waits_for_readers(self) -> bool:
+        """Whether an open file would delay that move, so that none may stay open for a peer."""
+
+
 class SharedFiles:
     """A complete content, served from its original files. Nothing is copied.
 

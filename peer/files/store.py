@@ -67,6 +67,7 @@ from peer.files.resume import (
     pieces_in_partial,
 )
 from peer.files.scan import Scanned, SourceFile
+from peer.files.shared_files import Movable
 from peer.files.staging import copy_staged, staged_partial
 from peer.files.touches import Touches, has_coarse_time
 from peer.files.verification import count_damaged
@@ -81,7 +82,7 @@ FEW_FILES = 1000
 """The most files whose status :meth:`PieceFiles.scanned` checks right at the end of a fetch."""
 
 
-class PieceFiles:
+class PieceFiles(Movable):
     """Verifies, writes and serves the pieces of one download. Any thread may use it.
 
     Use :meth:`finish` and then :meth:`close` at the end. Without :meth:`finish`, :meth:`close`
@@ -317,6 +318,10 @@ class PieceFiles:
     def complete(self) -> bool:
         """Whether every piece of the content is present, including unwanted ones."""
         return self._have.count == self.manifest.pieces.count
+
+    @property
+    def waits_for_readers(self) -> bool:
+        return self._gate is not None and self._finished_ns is None
 
     def check(self, file: int) -> None:
         """Raise :class:`Damaged` if a file has changed since it got its final name."""

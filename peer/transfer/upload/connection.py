@@ -16,7 +16,7 @@ from collections import deque
 from collections.abc import Mapping, Sequence
 
 from peer.content.pieces import Run, Span, joined
-from peer.files.shared_files import Content, Unstored
+from peer.files.shared_files import Content, Movable, Unstored
 from peer.limits import DELTA_BYTES_MAX, PEER_PROTOCOL_VERSION, RUN_BYTES_MAX
 from peer.support.boundary import BOUNDARY
 from peer.transfer.delta.base import Base
@@ -488,7 +488,7 @@ class UploadConnection:
             self._throttled(data, more=bool(payload))
             self._throttled(payload)
 
-    def _throttled(self, data: bytes, *, more: bool = False) -> None:
+    def _throttled(self, data: bytes | memoryview, *, more: bool = False) -> None:
         up, view = self._host.up, memoryview(data)
         for start in range(0, len(view), up.slice_bytes):
             part = view[start : start + up.slice_bytes]
@@ -695,8 +695,7 @@ class UploadConnection:
                         self._channel.send(buffer[:filled], more=True)
                         filled = 0
                     if large:
-                        with content.open(span.file) as fd:
-                            self._send_file(fd, span)
+                        self._send_large(content, span)
                         continue
                     if up.limited:
                         up.wait(span.length, self._host.pause)
@@ -709,6 +708,15 @@ class UploadConnection:
                 raise
             if filled:
                 self._channel.send(buffer[:filled])
+
+    def _send_large(self, content: Content, span: Span) -> None:
+        if isinstance(content, Movable) and content.waits_for_readers:
+            content.read(span, piece := memoryview(bytearray(span.length)))
+            self.bytes_sent += span.length
+            self._throttled(piece)
+        else:
+            with content.open(span.file) as fd:
+                self._send_file(fd, span)
 
     def _send_file(self, fd: int, span: Span) -> None:
         offset, end = span.offset, span.offset + span.length

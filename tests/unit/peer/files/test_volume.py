@@ -208,7 +208,7 @@ def test_a_directory_on_a_share_is_renamed_between_two_uploads(tree_on_a_share, 
         assert later.result() == store.destination / "large"
 
 
-def test_a_stalled_upload_does_not_stop_a_fetch(tree_on_a_share, monkeypatch):
+def test_a_stalled_read_does_not_stop_a_fetch(tree_on_a_share, monkeypatch):
     monkeypatch.setattr("peer.files.read_gate.WAIT_S", 0.0)
     with tree_on_a_share.open(0):
         tree_on_a_share.finish()
