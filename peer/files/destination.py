@@ -28,13 +28,12 @@ import re
 import shlex
 import stat
 import sys
-import tempfile
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
 from peer.content.manifest import Manifest, parents_of
 from peer.files.mounts import is_mount_point, keeps_modes, keeps_names, mount_below, type_name
-from peer.files.volume import takes_files
+from peer.files.volume import ignores_case, takes_files
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.protocol.commands import FileRecord, parse_content_hex, split_reference
 from tracker_raft.support.system.streams import UTF8_HINT, names_are_utf8
@@ -448,13 +447,8 @@ def case_collision(paths: Iterable[str]) -> tuple[str, str] | None:
 
 def _folds_case(directory: Path) -> bool:
     """Return whether the file system of ``directory`` ignores case in names, by trying it."""
-    with (
-        explained(f"write to {directory}"),
-        tempfile.NamedTemporaryFile(dir=directory, prefix=".P2P-", suffix=".part") as probe,
-    ):
-        return Path(probe.name.swapcase()).name != Path(probe.name).name and exists(
-            directory / Path(probe.name).name.swapcase()
-        )
+    with explained(f"write to {directory}"):
+        return ignores_case(directory)
 
 
 def is_directory(path: Path) -> bool:

@@ -16,7 +16,6 @@ from __future__ import annotations
 import itertools
 import logging
 import os
-import unicodedata
 from contextlib import suppress
 from pathlib import Path
 
@@ -35,7 +34,7 @@ from peer.files.open_files import sync_name, sync_path
 from peer.files.partial import is_held
 from peer.files.removal import make_writable, writable
 from peer.files.volume import volume_at
-from peer.files.written import KnownFiles, WrittenVersions
+from peer.files.written import KnownFiles, WrittenVersions, folded
 from tracker_raft.support.output.last_resort import always_heard
 from tracker_raft.support.system import syscalls
 
@@ -149,13 +148,14 @@ class _Switch:
             names = sorted(one.name for one in source.iterdir())
             listed = {one.name for one in target.iterdir()}
             lacking = listed.difference(names)
-            spellings = {_folded(name): name for name in lacking}
+            spellings = {folded(name): name for name in lacking}
             for name in names:
-                old = spellings.get(_folded(name))
+                old = spellings.get(folded(name))
                 if old and name not in listed and exists(target / name):  # the volume ignores case
-                    # FUSE caches each spelling by itself, so the removal must use the new one.
-                    self._prune(target / name, _join(path, old))
                     lacking.discard(old)
+                    if not is_directory(target / name):  # a directory keeps its spelling
+                        # FUSE caches each spelling by itself, so the removal must use the new one.
+                        self._prune(target / name, _join(path, old))
                 self.merge(source / name, _join(path, name), by_file)
             for name in lacking:
                 self._prune(target / name, _join(path, name))
@@ -174,18 +174,17 @@ class _Switch:
         """Remove the entries that the follower wrote and that the new version lacks. A volume that
         ignores case may list a needed entry in the spelling of an earlier version."""
         needed = (*self._new_directories, *self._new_links, *(one.path for one in self._new.files))
-        names = {_folded(path): path.rpartition("/")[2] for path in needed}
+        names = {folded(path): path.rpartition("/")[2] for path in needed}
 
         def visit(as_listed: str, as_needed: str) -> None:
             place = self._top / as_listed
             if not self._is_needed(as_needed):
-                for path in {as_listed, as_needed}:
-                    self._prune(place, path)
+                self._prune(place, as_listed)
             elif is_directory(place):
                 listed = {one.name for one in place.iterdir()}
                 for name in listed:
                     path = _join(as_needed, name)
-                    other = names.get(_folded(path), name)
+                    other = names.get(folded(path), name)
                     if other not in listed and not self._is_needed(path):
                         path = _join(as_needed, other)
                     visit(_join(as_listed, name), path)
@@ -201,7 +200,7 @@ class _Switch:
         place = self._top / path
         if not is_directory(place):
             return self._known.has(path, place)
-        if path not in self._known.directories or os.path.ismount(place):
+        if not self._known.has_directory(path, place) or os.path.ismount(place):
             return False
         try:
             return all(self._is_all_known(_join(path, one.name)) for one in place.iterdir())
@@ -213,7 +212,7 @@ class _Switch:
         if not is_directory(place):
             if self._known.has(path, place):
                 place.unlink(missing_ok=True)
-        elif path in self._known.directories and not is_partial(place.name):
+        elif self._known.has_directory(path, place) and not is_partial(place.name):
             with writable(place):
                 for one in [*place.iterdir()]:
                     self._prune(one, _join(path, one.name))
@@ -249,10 +248,6 @@ class _Switch:
 
 def _join(directory: str, name: str) -> str:
     return f"{directory}/{name}" if directory else name
-
-
-def _folded(path: str) -> str:
-    return unicodedata.normalize("NFD", path).casefold()
 
 
 def _shortened(name: str) -> str:

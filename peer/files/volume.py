@@ -92,6 +92,13 @@ def takes_locks(directory: Path) -> bool:
     return False
 
 
+def ignores_case(directory: Path) -> bool:
+    """Return whether a new file in ``directory`` is found in another case too. Raises
+    :class:`OSError`."""
+    with _new_file(directory) as (_, path):
+        return os.path.lexists(path.with_name(path.name.upper()))
+
+
 @contextmanager
 def _new_file(directory: Path) -> Iterator[tuple[int, Path]]:
     path = _probe_in(directory)

@@ -14,8 +14,10 @@ import os
 import shutil
 import stat
 import time
+import unicodedata
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from functools import cached_property
 from pathlib import Path
 from typing import Final
 
@@ -120,7 +122,11 @@ class WrittenVersions:
 
 
 class KnownFiles:
-    """Tells whether an entry on disk is what one of ``manifests`` has at its path."""
+    """Tells whether an entry on disk is what one of ``manifests`` has at its path.
+
+    A volume that ignores case may list an entry in the spelling of a much earlier version. There,
+    each spelling of a path counts.
+    """
 
     def __init__(self, manifests: Iterable[Manifest]) -> None:
         self._manifests = [*manifests]
@@ -130,10 +136,34 @@ class KnownFiles:
             paths = [one.path for one in each.files] + [one.path for one in each.links]
             self.directories.update(parents_of([*paths, *each.directories]), each.directories)
         self._verified: dict[str, tuple[int, ...]] = {}
+        self._ignores_case: dict[Path, bool] = {}
 
     def has(self, path: str, place: Path) -> bool:
         """Return whether the file or link at ``place`` equals the entry ``path`` of a known
         version. An unchanged file is hashed only once."""
+        return any(self._equals(one, place) for one in self._spellings(path, place))
+
+    def has_directory(self, path: str, place: Path) -> bool:
+        """Return whether a known version has the directory ``path``, which lies at ``place``."""
+        return any(one in self.directories for one in self._spellings(path, place))
+
+    def _spellings(self, path: str, place: Path) -> Iterator[str]:
+        yield path
+        if os.path.lexists(place) and (others := self._by_folded.get(folded(path), set()) - {path}):
+            if place.parent not in self._ignores_case:
+                self._ignores_case[place.parent] = _has_other_spellings(place)
+            if self._ignores_case[place.parent]:
+                yield from others
+
+    @cached_property
+    def _by_folded(self) -> dict[str, set[str]]:
+        found: dict[str, set[str]] = {}
+        files = (one.path for each in self._manifests for one in each.files)
+        for path in (*self.directories, *files, *(path for path, _ in self._links)):
+            found.setdefault(folded(path), set()).add(path)
+        return found
+
+    def _equals(self, path: str, place: Path) -> bool:
         try:
             status = place.lstat()
             if stat.S_ISLNK(status.st_mode):
@@ -148,6 +178,20 @@ class KnownFiles:
         except OSError:
             return False
         return True
+
+
+def folded(path: str) -> str:
+    """Return the form that all spellings of ``path`` share on a volume that ignores case."""
+    return unicodedata.normalize("NFD", path).casefold()
+
+
+def _has_other_spellings(place: Path) -> bool:
+    """Return whether the volume finds the existing entry ``place`` in another case too."""
+    with suppress(OSError):
+        for one in (place, *place.parents):
+            if (other := one.with_name(one.name.swapcase()) if one.name else one) != one:
+                return os.path.lexists(other) and not {one, other} <= {*one.parent.iterdir()}
+    return False
 
 
 def _holds(place: Path, status: os.stat_result, manifest: Manifest, path: str) -> bool:

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import os
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
+from threading import Event
 from types import SimpleNamespace
 
 import pytest
 from destinations import ANN, BOB, TEAM, as_user, copy, download, mode, open_directory, version
 from odd_volumes import mounted
+from peer_world import world_in
 from store_driver import PIECE, fill, listing, make_tree, store_for
+from waiting import LIMIT_S
 
 from peer.content.manifest import content_id
 from peer.fetching.left_partials import clear_left_partials
@@ -135,6 +139,49 @@ def test_follow_leaves_no_old_file_in_a_directory_that_changes_its_case(
 
 
 @on("ignores case", "plain")
+@pytest.mark.parametrize("last", ["Data/x", "data/y", "other"])
+def test_follow_knows_its_files_long_after_a_change_of_case(folder, tmp_path, last, caplog):
+    written = WrittenVersions(top := folder / "copy")
+    download(version(tmp_path, "one", "Data/x"), top, written=written)
+    (top / "Data/notes").write_text("mine")
+    download(version(tmp_path, "two", "data/x", "data/new", "data/1/2"), top, written=written)
+    download(version(tmp_path, "end", last), top, written=written)
+    found = {path.lower(): data for path, data in held(on_disk(top)).items()}
+    assert found == {"data": True, "data/notes": b"mine", last.lower(): f"end{last}".encode()}
+    assert "did not write" not in caplog.text
+
+
+@on("ignores case")
+def test_a_directory_that_changes_its_case_has_its_files_at_each_step(
+    folder, tmp_path, monkeypatch
+):
+    written, seen = WrittenVersions(top := folder / "copy"), set()
+    download(version(tmp_path, "one", "Data/a", "Data/b", "Data/c"), top, written=written)
+    monkeypatch.setattr(
+        "peer.files.failpoints.reach", lambda *_: seen.add(tuple(listing(on_disk(top) / "Data")))
+    )
+    download(version(tmp_path, "two", "data/a", "data/b", "data/c"), top, written=written)
+    assert seen == {("a", "b", "c")}
+
+
+@on("ignores case")
+@each_way
+def test_names_that_differ_only_in_case_are_refused_at_the_start(folder, tmp_path, bring):
+    with pytest.raises(LocalError, match="case"):
+        bring(version(tmp_path, "one", "README", "readme"), folder / "copy")
+    assert listing(folder) == listing(on_disk(folder)) == []
+
+
+@on("plain")
+def test_an_equal_copy_in_another_case_is_foreign_where_case_matters(folder, tmp_path):
+    written = WrittenVersions(top := folder / "copy")
+    download(version(tmp_path, "one", "readme"), top, written=written)
+    (top / "README").write_text("onereadme")
+    download(version(tmp_path, "two", "other"), top, written=written)
+    assert held(top) == {"README": b"onereadme", "other": b"twoother"}
+
+
+@on("ignores case", "plain")
 def test_follow_keeps_files_that_are_already_there_in_another_case(folder, tmp_path):
     written = WrittenVersions(top := folder / "copy")
     download(version(tmp_path, "one", "Data/X", "Data/old"), top, written=written)
@@ -179,6 +226,36 @@ def test_bytes_without_a_manifest_replace_a_file(folder):
         with whole_file(folder / "file") as file:
             file.write(text)
     assert held(folder) == {"file": b"two"}
+
+
+@on("share")
+def test_a_peer_that_stalls_does_not_delay_the_delivery(folder, tmp_path, monkeypatch):
+    """A version that is undone during such a delay would be delivered all the same."""
+    (source := tmp_path / "tree").mkdir()
+    (source / "large").write_bytes(os.urandom(32 * PIECE))
+    scanned, stalled, resumed = scan(source, piece_bytes=8 * PIECE), Event(), Event()
+
+    def wait(size, _pause):
+        if size > PIECE:
+            stalled.set()
+            resumed.wait()
+
+    monkeypatch.setattr("peer.files.read_gate.WAIT_S", 2 * LIMIT_S)
+    with (
+        closing(store_for(scanned, folder / "copy")) as store,
+        world_in(tmp_path) as world,
+        ThreadPoolExecutor() as pool,
+    ):
+        fill(store, scanned)
+        content = world.seed(source, wrap=lambda _: store)
+        monkeypatch.setattr(world.seeders["seeder"].up, "wait", wait)
+        fetch = pool.submit(world.fetch, content)
+        try:
+            assert stalled.wait(LIMIT_S)
+            pool.submit(store.finish).result(LIMIT_S)
+        finally:
+            resumed.set()
+        assert held(fetch.result().path) == held(folder / "copy") == held(source)
 
 
 @on("share")
