@@ -18,8 +18,8 @@ Modules, in reading order
 * :mod:`fetch_plan` decides which version of the trackers is fetched, and is pure. :mod:`versions`
   carries that out with :mod:`looks`, and :mod:`lasting` starts it again after an outage.
 * :mod:`catching_up` decides when a fetch is given up, and :mod:`superseded` asks for the facts.
-* :mod:`shelf` keeps the files for a program that loads. :mod:`replaced` is the destination that
-  each version replaces.
+* :mod:`shelf` keeps the files for a program that loads, and :mod:`loaded_copy` copies them to its
+  destination. :mod:`replaced` is the destination that each version replaces.
 * :mod:`kept` records the version with which a restart begins, for each of the :mod:`programs`.
 * :mod:`blocking` has :func:`follow`, which the command runs in its own thread.
 """

@@ -19,33 +19,33 @@ from __future__ import annotations
 import fcntl
 import os
 import re
+import threading
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from peer.content.manifest import Kind, Manifest, content_id, decode
+from peer.content.manifest import Manifest, content_id, decode
 from peer.fetching.fetcher import Fetcher
 from peer.fetching.followed import files_at, intact, unmoved
 from peer.files.destination import explained, place_for
-from peer.files.leftovers import owner_of, remove_leftovers
+from peer.files.leftovers import owner_of
 from peer.files.removal import remove
 from peer.files.scan import Scanned, scan
 from peer.files.volume import takes_files, volume_at
-from peer.files.written import WrittenVersions
 from peer.following.kept import KeptFile, KeptVersion, key_of
+from peer.following.loaded_copy import LoadedCopy
 from peer.following.options import LOG, FollowOptions
 from peer.following.programs import Program
 from peer.progress import Fetched, Progress
-from peer.store.copying import copy_out
 from peer.store.local.links import VERSIONS
 from peer.store.local.versions import VersionPaths
 from peer.support.agent_socket.location import paths_for_workers
 from peer.tasks import Cancel
 from peer.transfer.download.downloader import DownloadOptions
 from peer.transfer.download.request import FetchRequest
-from tracker_raft.errors import LocalError, NotFound, P2PError, Unavailable
+from tracker_raft.errors import LocalError, NotFound, Unavailable
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.support.system import forks
 from tracker_raft.support.system.locks import lock_within
@@ -79,6 +79,8 @@ class Shelf:
         self._shown = paths_for_workers(fetcher.sources.settings.agent)
         self._held: dict[Path, _Held] = {}
         self._loaded: Path | None = None
+        self._copying = ExitStack()
+        self._turn = threading.Lock()  # under gevent, a wait in flock would also stop the holder
 
     def _kept_in(self, file: Path, files: Sequence[str] = ()) -> KeptFile:
         return KeptFile(file, self._options.name, self._host.cluster(), files)
@@ -208,28 +210,19 @@ class Shelf:
     def accept(self, fetched: Fetched) -> None:
         """Record that the program has loaded a version, and copy it to the destination. Requests
         may still read the version before, so its slot stays until the next one is fetched."""
+        self._copying.close()
         self._loaded = fetched.path
         self.kept.write(fetched)
         self._release_others()
-        try:
-            if fetched.binding_age_s is None:
+        if fetched.binding_age_s is None:
+            with suppress(OSError):
                 for mark in self._directory.glob(f"loading-{self._program}-*"):
                     remove(mark)
-            if self._dest is not None:
-                with self._alone():
-                    files = self._held[fetched.path].files or scan(fetched.path)
-                    self._copy(files, self._dest)
-        except (OSError, P2PError) as error:
-            LOG.warning("v%d is loaded, but %s lacks it: %s", fetched.version, self._dest, error)
-
-    def _copy(self, files: Scanned, dest: Path) -> None:
-        if files.manifest.kind is Kind.FILE and dest.is_dir():
-            dest /= self._leaf
-        (written := WrittenVersions(dest)).load()
-        is_known = [*written.manifests.values()] == [files.manifest]
-        if not (is_known and intact(files.manifest, dest, lambda: False)):
-            copy_out(files, dest, update=True, link=self._options.link, written=written)
-            remove_leftovers(dest)
+        if self._dest is not None:
+            files, link = self._held[fetched.path].files, self._options.link
+            copy = LoadedCopy(fetched, files, self._dest, self._leaf, self._alone, link=link)
+            self._copying.callback(copy.close)
+            copy.start()
 
     # -- making room ------------------------------------------------------------------------------
 
@@ -250,11 +243,12 @@ class Shelf:
     @contextmanager
     def _alone(self) -> Iterator[None]:
         make_directories(self._directory)
-        with _opened(self._directory / "lock") as lock:
+        with self._turn, _opened(self._directory / "lock") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
             yield
 
     def close(self) -> None:
+        self._copying.close()
         self._loaded = None
         self._release_others()
 
