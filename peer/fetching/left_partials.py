@@ -19,6 +19,7 @@ from typing import Final
 from peer.files.destination import is_left_by_fetch, part_path, partials_of_others
 from peer.files.leftovers import existing_partial
 from peer.files.partial import is_held, remove_left
+from peer.files.volume import volume_at
 from peer.progress import Fetched
 from peer.trackers import Trackers
 from peer.transfer.download.request import FetchRequest
@@ -48,7 +49,8 @@ def clear_left_partials(trackers: Trackers, request: FetchRequest, fetched: Fetc
         if left in superseded():
             remove_left(left)
         if os.path.lexists(left) and not is_held(left):
-            _log.warning("%s: left by an interrupted fetch; you can delete it", left)
+            unless = "" if volume_at(left.parent).is_plain else ", unless another host is fetching"
+            _log.warning("%s: left by an interrupted fetch; you can delete it%s", left, unless)
 
 
 def _is_readable(part: Path) -> bool:

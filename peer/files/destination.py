@@ -28,6 +28,7 @@ import re
 import shlex
 import stat
 import sys
+import unicodedata
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
@@ -443,6 +444,11 @@ def case_collision(paths: Iterable[str]) -> tuple[str, str] | None:
         if other != path:
             return other, path
     return None
+
+
+def folded(path: str) -> str:
+    """Return the form that all spellings of ``path`` share on a volume that ignores case."""
+    return unicodedata.normalize("NFD", path).casefold()
 
 
 def _folds_case(directory: Path) -> bool:

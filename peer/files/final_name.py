@@ -8,10 +8,19 @@ from __future__ import annotations
 import errno
 import os
 import stat
-from collections.abc import Iterable
+from collections.abc import Collection
+from contextlib import suppress
 from pathlib import Path
 
-from peer.files.destination import exists, is_directory, is_filled, is_partial, is_vacant, must_stay
+from peer.files.destination import (
+    exists,
+    folded,
+    is_directory,
+    is_filled,
+    is_partial,
+    is_vacant,
+    must_stay,
+)
 from peer.files.removal import make_writable, remove
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system import syscalls
@@ -86,7 +95,7 @@ def _move_files(part: Path, destination: Path, *, update: bool) -> None:
             destination.unlink()
     destination.mkdir(stat.S_IMODE(part.stat().st_mode), exist_ok=True)
     new = set(os.listdir(part))  # noqa: PTH208
-    removes_first = update and is_respelled(destination, new, os.listdir(destination))  # noqa: PTH208
+    removes_first = update and clear_respelled(destination, new, os.listdir(destination))  # noqa: PTH208
     if removes_first:
         _remove_others(destination, new)
     for name in sorted(new):
@@ -96,11 +105,21 @@ def _move_files(part: Path, destination: Path, *, update: bool) -> None:
     os.rmdir(part)  # noqa: PTH106
 
 
-def is_respelled(directory: Path, new: Iterable[str], listed: Iterable[str]) -> bool:
+def clear_respelled(directory: Path, new: Collection[str], listed: Collection[str]) -> bool:
     """Return whether ``directory`` has one of the ``new`` paths, although that is not among the
     ``listed`` ones. A volume that ignores case does so for ``data`` if it lists ``Data``. The old
-    entries must then go before the new ones arrive, or their removal would hit the new ones."""
-    return any(exists(directory / path) for path in set(new).difference(listed))
+    entries must then go before the new ones arrive, or their removal would hit the new ones.
+
+    This removes such an entry itself, under its new spelling. FUSE caches each spelling apart, and
+    would go on showing the old entry there.
+    """
+    found = {folded(path): path for path in {*new}.difference(listed) if exists(directory / path)}
+    for old in {*listed}.difference(new) if found else ():
+        if path := found.get(folded(old)):
+            with suppress(OSError):
+                if os.path.samestat(os.lstat(directory / old), os.lstat(directory / path)):
+                    remove(directory / path)
+    return bool(found)
 
 
 def _remove_others(directory: Path, needed: set[str]) -> None:

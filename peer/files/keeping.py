@@ -24,6 +24,7 @@ from peer.files import failpoints
 from peer.files.destination import (
     PART_NAME_BYTES_MAX,
     exists,
+    folded,
     is_directory,
     is_partial,
     must_stay,
@@ -34,7 +35,7 @@ from peer.files.open_files import sync_name, sync_path
 from peer.files.partial import is_held
 from peer.files.removal import make_writable, writable
 from peer.files.volume import volume_at
-from peer.files.written import KnownFiles, WrittenVersions, folded
+from peer.files.written import KnownFiles, WrittenVersions
 from tracker_raft.support.output.last_resort import always_heard
 from tracker_raft.support.system import syscalls
 

@@ -25,7 +25,7 @@ from peer.files.destination import FreeBytes, partials_at, space_of
 from peer.files.final_name import move_to_new
 from peer.files.partial import allocated_bytes, if_abandoned, is_held, remove_left
 from peer.files.removal import remove
-from peer.files.volume import Volume, volume_at
+from peer.files.volume import Volume, lacks_inodes, volume_at
 from tracker_raft.errors import LocalError
 from tracker_raft.support.output.units import first_few
 from tracker_raft.support.system import syscalls
@@ -121,8 +121,8 @@ def make_room(destination: Path, part: Path, size: int, entries: int, free: Free
     def is_tight() -> bool:
         if (disk := space_of(directory)) is None:
             return False
-        lacks_inodes = disk.f_files > 0 and disk.f_favail < entries
-        return lacks_inodes or free(directory) < size + entries * disk.f_frsize
+        lacks_bytes = free(directory) < size + entries * disk.f_frsize
+        return lacks_bytes or lacks_inodes(directory, disk, entries)
 
     if is_tight():
         sizes = {left: allocated_bytes(left) for left in _abandoned(destination) if left != part}

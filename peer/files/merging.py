@@ -20,7 +20,7 @@ from peer.content.file_filter import split_patterns
 from peer.files import failpoints
 from peer.files.deletions import announce, deleted_by
 from peer.files.destination import exists, is_directory, is_partial
-from peer.files.final_name import KEPT, give_name, is_respelled
+from peer.files.final_name import KEPT, clear_respelled, give_name
 from peer.files.open_files import sync_path
 from peer.files.removal import make_writable, remove, writable
 from peer.files.selection import Selection
@@ -57,7 +57,7 @@ def deliver(
     with contextlib.ExitStack() as modes:
         for directory in sorted(changed):
             modes.enter_context(writable(directory))
-        if is_respelled(destination, new, old):
+        if clear_respelled(destination, new, old):
             _remove_all(destination, gone)
             gone = set()
         _exchange(part, destination, selection, new, by_file)

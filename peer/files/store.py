@@ -544,10 +544,11 @@ class PieceFiles(Movable):
         have = make_room(held.final, held.path, need, held.entries, free)
         if have < need:
             more = f", {need} of them are still needed" if allocated or self.zeros else ""
+            cure = "name another path" if held is self._target else "set XDG_CACHE_HOME elsewhere"
             raise NoSpace(
                 f"{NO_SPACE} for {self.destination}: it has {self.selected.size} bytes{more}, "
                 f"{have} are free in {held.path.parent}; nothing was fetched. Free some space, or "
-                f"name another path{room_taken(held.final, held.path)}"
+                f"{cure}{room_taken(held.final, held.path)}"
             )
 
     # -- what is here already ---------------------------------------------------------------------

@@ -77,8 +77,18 @@ def volume_at(directory: Path) -> Volume:
 def takes_files(directory: Path) -> bool:
     """Return whether this process can create a file in ``directory``. If ``access`` says no, this
     tries it, because that call knows neither a server's rules nor the process's capabilities."""
-    if os.access(directory, os.W_OK | os.X_OK):
-        return True
+    return os.access(directory, os.W_OK | os.X_OK) or _makes_a_file(directory)
+
+
+def lacks_inodes(directory: Path, disk: os.statvfs_result, needed: int) -> bool:
+    """Return whether ``disk``, which has ``directory``, has fewer free inodes than ``needed``.
+    rclone always reports none, and still takes files."""
+    if disk.f_files == 0 or disk.f_favail >= needed:
+        return False
+    return disk.f_favail > 0 or not _makes_a_file(directory)
+
+
+def _makes_a_file(directory: Path) -> bool:
     with suppress(OSError, ValueError), _new_file(directory):
         return True
     return False

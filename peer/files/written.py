@@ -14,7 +14,6 @@ import os
 import shutil
 import stat
 import time
-import unicodedata
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from functools import cached_property
@@ -22,6 +21,7 @@ from pathlib import Path
 from typing import Final
 
 from peer.content.manifest import FileEntry, Manifest, content_id, decode, parents_of
+from peer.files.destination import folded
 from tracker_raft.errors import P2PError
 from tracker_raft.support.system import forks
 from tracker_raft.support.system.own_files import write_whole
@@ -178,11 +178,6 @@ class KnownFiles:
         except OSError:
             return False
         return True
-
-
-def folded(path: str) -> str:
-    """Return the form that all spellings of ``path`` share on a volume that ignores case."""
-    return unicodedata.normalize("NFD", path).casefold()
 
 
 def _has_other_spellings(place: Path) -> bool:

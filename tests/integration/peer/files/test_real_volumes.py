@@ -172,6 +172,34 @@ def test_names_that_differ_only_in_case_are_refused_at_the_start(folder, tmp_pat
     assert listing(folder) == listing(on_disk(folder)) == []
 
 
+@on("ignores case")
+@each_way
+@pytest.mark.parametrize("include", [[], ["LICENSE", "license"]], ids=["whole", "some files"])
+@pytest.mark.parametrize(("old", "new"), [("LICENSE", "license/mit"), ("license/mit", "LICENSE")])
+def test_an_entry_changes_its_case_and_its_kind(folder, tmp_path, bring, include, old, new):
+    bring(version(tmp_path, "one", old, "w"), top := folder / "copy")
+    bring(version(tmp_path, "two", new, "w"), top, include=include)
+    found = {path: data for path, data in held(on_disk(top)).items() if data is not True}
+    assert found == {new: f"two{new}".encode(), "w": b"onew" if include else b"twow"}
+
+
+@on(*KINDS)
+@each_way
+def test_a_fetch_with_enough_room_leaves_the_partial_of_another_host(folder, tmp_path, bring):
+    (other := part_path(folder / "copy", b"else")).mkdir()  # its lock does not reach this host
+    bring(version(tmp_path, "one", "a"), folder / "copy")
+    assert other.exists()
+
+
+@on("rclone without a cache")
+def test_a_full_cache_names_its_own_remedy(folder, tmp_path):
+    def free(directory):
+        return PIECE if directory == folder else 0
+
+    with pytest.raises(LocalError, match=r"free in .*staged.* XDG_CACHE_HOME"):
+        store_for(version(tmp_path, "one"), folder / "copy", free=free)
+
+
 @on("plain")
 def test_an_equal_copy_in_another_case_is_foreign_where_case_matters(folder, tmp_path):
     written = WrittenVersions(top := folder / "copy")
