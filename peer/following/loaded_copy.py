@@ -1,4 +1,9 @@
-"""Copies the version that a program has loaded to its destination, and retries if that fails."""
+"""Copies the version that a program has loaded to its destination, and retries if that fails.
+
+The workers of a program may be at different versions. The one that was loaded last belongs at the
+destination, also after a rollback. An empty file on the shelf has its content id in its name, so
+that a full disk can still record it.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +30,7 @@ RETRY_MAX_S: Final = 60.0
 
 class LoadedCopy:
     """The copy of one version to ``dest``. A single file gets the name ``leaf`` if that is a
-    directory. The program's workers take turns through ``alone``."""
+    directory. The program's workers take turns through ``alone``, which gives their shelf."""
 
     def __init__(
         self,
@@ -33,20 +38,21 @@ class LoadedCopy:
         files: Scanned | None,
         dest: Path,
         leaf: str,
-        alone: Callable[[], AbstractContextManager[None]],
+        alone: Callable[[], AbstractContextManager[Path]],
         *,
         link: bool,
     ) -> None:
         self._fetched, self._files, self._dest, self._leaf = fetched, files, dest, leaf
         self._alone, self._link = alone, link
         self._scope, self._process, self._pause_s = Scope(), os.getpid(), RETRY_S
-        self._found: set[bytes] | None = None
-        """The versions that the first attempt found at the destination."""
+        self._mark = f"wanted-{fetched.content.hex()[:32]}"
 
     def start(self) -> None:
         """Make the first attempt in this thread, and any others in the background."""
         try:
-            self._attempt()
+            with self._alone() as shelf:
+                self._claim(shelf)
+                self._attempt()
         except (OSError, P2PError) as error:
             text = "v%d is loaded, but %s lacks it: %s. The subscriber keeps trying"
             LOG.warning(text, self._fetched.version, self._dest, error)
@@ -59,33 +65,34 @@ class LoadedCopy:
 
     def _retry(self, _now_s: float) -> float | None:
         try:
-            self._check_wanted()
-            self._attempt()
+            self._check_open()
+            with self._alone() as shelf:
+                if all(mark.name == self._mark for mark in shelf.glob("wanted-*")):
+                    self._attempt()
         except (OSError, P2PError):
             self._pause_s = min(2 * self._pause_s, RETRY_MAX_S)
             return self._pause_s
         return None
 
+    def _claim(self, shelf: Path) -> None:
+        with suppress(OSError):
+            for mark in [*shelf.glob("wanted-*")]:
+                if mark.name != self._mark:
+                    mark.replace(shelf / self._mark)
+            (shelf / self._mark).touch(0o600)
+
     def _attempt(self) -> None:
-        with self._alone():
-            files = self._files = self._files or scan(self._fetched.path)
-            dest = self._dest
-            if files.manifest.kind is Kind.FILE and dest.is_dir():
-                dest /= self._leaf
-            (written := WrittenVersions(dest)).load()
-            if self._found is None:
-                self._found = {*written.manifests}
-            later = written.manifests.keys() - self._found
-            if any(written.manifests[one] != files.manifest for one in later):
-                return  # another worker has moved on
-            is_known = [*written.manifests.values()] == [files.manifest]
-            if is_known and intact(files.manifest, dest, self._scope.cancel.is_set):
-                return
-            check = self._check_wanted
+        files = self._files = self._files or scan(self._fetched.path)
+        dest, check = self._dest, self._check_open
+        if files.manifest.kind is Kind.FILE and dest.is_dir():
+            dest /= self._leaf
+        (written := WrittenVersions(dest)).load()
+        is_known = [*written.manifests.values()] == [files.manifest]
+        if not (is_known and intact(files.manifest, dest, self._scope.cancel.is_set)):
             copy_out(files, dest, update=True, link=self._link, written=written, progress=check)
             remove_leftovers(dest)
 
-    def _check_wanted(self, *_: int) -> None:
+    def _check_open(self, *_: int) -> None:
         if self._process != os.getpid():  # gevent's threads survive a fork
             Cancel().wait()
         if self._scope.cancel.is_set():

@@ -6,6 +6,7 @@ directory that the program's workers share::
     SHELF/lock                    is held while slots come and go
     SHELF/kept-PROGRAM            the last version that this program has loaded
     SHELF/loading-PROGRAM-SLOT    a byte for each attempt to load that has not ended
+    SHELF/wanted-SLOT             names the version that belongs at the destination
     SHELF/SLOT/.lock              is shared by all workers that use the slot
     SHELF/SLOT/.manifest
     SHELF/SLOT/NAME               the version's file or directory
@@ -241,11 +242,11 @@ class Shelf:
                             remove(slot)
 
     @contextmanager
-    def _alone(self) -> Iterator[None]:
+    def _alone(self) -> Iterator[Path]:
         make_directories(self._directory)
         with self._turn, _opened(self._directory / "lock") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
-            yield
+            yield self._directory
 
     def close(self) -> None:
         self._copying.close()

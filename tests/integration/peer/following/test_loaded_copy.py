@@ -43,7 +43,10 @@ def test_a_destination_catches_up_once_it_has_room(publisher, tmp_path, without_
     assert (tmp_path / "d/weights").read_text() == "two"
 
 
-def test_a_late_copy_does_not_replace_a_newer_one(publisher, tmp_path, without_room, monkeypatch):
+@pytest.mark.parametrize("last", ["one", "three"], ids=["earlier content", "new content"])
+def test_the_version_that_was_loaded_last_wins(
+    publisher, tmp_path, without_room, monkeypatch, last
+):
     def start(program):
         return peer.follow("m", tmp_path / "d", load=program.load)
 
@@ -51,13 +54,18 @@ def test_a_late_copy_does_not_replace_a_newer_one(publisher, tmp_path, without_r
         pauses.append(pause_s := real(copy, now_s))
         return pause_s
 
-    pauses = []
+    pauses, stuck = [], Program()
     monkeypatch.setattr(loaded_copy.LoadedCopy, "_retry", retry)
-    without_room.add("one")
-    with publisher.share("one"), start(Program("two")) as behind:
-        next(behind)
-        with publisher.share("two"), start(Program()) as ahead:
-            assert next(ahead).version == 2
-        without_room.clear()
-        wait_until(lambda: None in pauses, "the attempts end")
-    assert (tmp_path / "d/weights").read_text() == "two"
+    without_room.update(["two", "three"])
+    with start(stuck) as behind:
+        for text in "one", "two":
+            publisher.share(text)
+            next(behind)
+        stuck.refused.add(last)
+        with publisher.share(last), start(Program()) as ahead:
+            assert next(ahead).version == 3
+            without_room.remove("two")
+            wait_until(lambda: None in pauses, "the attempts of the stuck worker end")
+            assert (tmp_path / "d/weights").read_text() == "one"
+            without_room.clear()
+            wait_until(lambda: bytes_at(tmp_path / "d/weights") == last.encode(), "the copy")
