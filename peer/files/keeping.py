@@ -154,9 +154,9 @@ class _Switch:
                 old = spellings.get(folded(name))
                 if old and name not in listed and exists(target / name):  # the volume ignores case
                     lacking.discard(old)
-                    if not is_directory(target / name):  # a directory keeps its spelling
-                        # FUSE caches each spelling by itself, so the removal must use the new one.
-                        self._prune(target / name, _join(path, old))
+                    if not (is_directory(source / name) and is_directory(target / name)):
+                        self._displace(source / name, _join(path, name), _join(path, old), by_file)
+                        continue
                 self.merge(source / name, _join(path, name), by_file)
             for name in lacking:
                 self._prune(target / name, _join(path, name))
@@ -164,11 +164,17 @@ class _Switch:
             return
         if not is_directory(source) and self._known.has(path, target):
             source.replace(target)
+            failpoints.reach("merge.moved")
         else:
-            self._prune(target, path)
-            if exists(target):
-                self._keep_aside(target, path)
-            give_name(source, target, update=False, by_file=by_file)
+            self._displace(source, path, path, by_file)
+
+    def _displace(self, source: Path, path: str, as_listed: str, by_file: bool) -> None:
+        """Free ``path``, and move ``source`` there. FUSE caches each spelling by itself, so a
+        removal must use the new one. But rclone renames only the listed one properly."""
+        self._prune(target := self._top / path, as_listed)
+        if exists(target):
+            self._keep_aside(self._top / as_listed, path)
+        give_name(source, target, update=False, by_file=by_file)
         failpoints.reach("merge.moved")
 
     def prune_lacking(self) -> None:

@@ -184,7 +184,9 @@ def _has_other_spellings(place: Path) -> bool:
     """Return whether the volume finds the existing entry ``place`` in another case too."""
     with suppress(OSError):
         for one in (place, *place.parents):
-            if (other := one.with_name(one.name.swapcase()) if one.name else one) != one:
+            # A letter such as "ß" has no capital that leads back to it.
+            name = "".join(c.swapcase() if c.swapcase().swapcase() == c else c for c in one.name)
+            if (other := one.parent / name) != one:
                 return os.path.lexists(other) and not {one, other} <= {*one.parent.iterdir()}
     return False
 

@@ -200,6 +200,23 @@ def test_a_full_cache_names_its_own_remedy(folder, tmp_path):
         store_for(version(tmp_path, "one"), folder / "copy", free=free)
 
 
+@on("ignores case")
+def test_follow_knows_a_file_with_a_letter_that_has_no_capital(folder, tmp_path):
+    written = WrittenVersions(top := folder / "copy")
+    for text, path in ("one", "Data/Größe"), ("two", "data/Größe"):
+        download(version(tmp_path, text, path), top, written=written)
+    assert held(on_disk(top)) == {"Data": True, "Data/Größe": "twodata/Größe".encode()}
+
+
+@on("ignores case")
+def test_follow_keeps_an_edited_file_whose_name_changes_its_case(folder, tmp_path):
+    written = WrittenVersions(top := folder / "copy")
+    download(version(tmp_path, "one", "README"), top, written=written)
+    (top / "README").write_text("mine")
+    download(version(tmp_path, "two", "readme"), top, written=written)
+    assert held(on_disk(top)) == {"readme": b"tworeadme", "readme.kept": b"mine"}
+
+
 @on("plain")
 def test_an_equal_copy_in_another_case_is_foreign_where_case_matters(folder, tmp_path):
     written = WrittenVersions(top := folder / "copy")
