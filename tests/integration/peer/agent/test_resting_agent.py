@@ -183,7 +183,13 @@ def test_a_new_rule_for_signers_is_reported(tmp_path, rest):
         wait_until(lambda: said[-1] == {"signers": "cluster"}, "the new rule counts")
 
 
-def test_a_worker_hears_when_its_placement_ends_and_begins(trackers, running, placed):
+def test_a_worker_hears_when_its_placement_ends_and_begins(trackers, running, placed, monkeypatch):
+    def obey(order):
+        if order.record is not None:  # a switch keeps the link until its workers have answered
+            LocalAgent(running.socket).report(order, "")
+        return order
+
+    monkeypatch.setattr("peer.agent.workers.GATHER_S", 0.0)
     cancel, cluster = Cancel(), running.peer.host.cluster()
     with ThreadPoolExecutor(1) as pool, ExitStack() as ends:
         orders = ends.enter_context(
@@ -196,7 +202,7 @@ def test_a_worker_hears_when_its_placement_ends_and_begins(trackers, running, pl
             (lambda one: one.is_placed, str),
         )
         for is_awaited, then in wanted:
-            assert pool.submit(next, filter(is_awaited, orders)).result(LIMIT_S)
+            assert pool.submit(next, filter(is_awaited, map(obey, orders))).result(LIMIT_S)
             then("team/m")
 
 
