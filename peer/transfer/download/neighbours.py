@@ -11,6 +11,7 @@ longer needs the other.
 from __future__ import annotations
 
 import contextlib
+import errno
 import json
 import logging
 import os
@@ -35,11 +36,10 @@ ANSWER_S = 1.0
 since it may be stopped."""
 ANSWER_BYTES_MAX = 4096
 WAITING_MAX = 256
-TRIES = 3
 LINGER_S = 1.0
 """A finished fetch serves for this long while others on this machine still need it."""
 RETRY_S = 0.01
-"""The pause before accepting again after the system has refused a connection."""
+"""The pause before another attempt, after the system has refused a connection."""
 
 _log = logging.getLogger(__name__)
 
@@ -80,17 +80,16 @@ class Neighbours:
             return None
         if self._holder is not None and not self.left_alone:
             return self._holder_record
-        for _ in range(TRIES):
-            if self._listen():
-                return None
+        until_s = time.monotonic() + ANSWER_S
+        while True:
             try:
-                return self._ask()
-            except ConnectionRefusedError:
-                continue  # gone a moment ago
+                return None if self._listen() else self._ask()
+            except ConnectionRefusedError:  # the other does not listen yet, or has just gone
+                if time.monotonic() > until_s or self._scope.cancel.wait(RETRY_S):
+                    return None
             except (OSError, ValueError, BadRequest) as error:
                 _log.debug("no process to fetch from on this machine: %s", error)
                 return None
-        return None
 
     @property
     def left_alone(self) -> bool:
@@ -120,13 +119,16 @@ class Neighbours:
                 one.close()
 
     def _listen(self) -> bool:
-        """Take the turn to use the network by binding its socket. Return False if that fails."""
+        """Take the turn to use the network by binding its socket. Return False if another fetch has
+        it. Raises :class:`OSError`."""
         listener = forks.new_socket(socket.AF_UNIX)
         try:
             listener.bind(self._name)
             listener.listen(WAITING_MAX)
-        except OSError:
+        except OSError as error:
             listener.close()
+            if error.errno != errno.EADDRINUSE:
+                raise
             return False
         with self._lock:
             try:

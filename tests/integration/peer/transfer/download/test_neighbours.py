@@ -4,11 +4,13 @@ the same eight times over the network, or wait for one that brings nothing."""
 from __future__ import annotations
 
 import dataclasses
+import itertools
 import os
 import socket
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -62,6 +64,23 @@ def test_each_has_the_turn_once() -> None:
     finally:
         for one in (first, second, third):
             one.close()
+
+
+def test_one_that_does_not_listen_yet_is_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
+    content, record = os.urandom(32), PeerRecord("first", "127.0.0.1:1", False)
+    first, second = Neighbours(content, record), Neighbours(content, PeerRecord("p", "", False))
+    asks, ask = itertools.count(), second._ask
+
+    def ask_until_it_listens() -> PeerRecord:
+        if next(asks) == 5:
+            early.close()
+            first.take()
+        return ask()
+
+    monkeypatch.setattr(second, "_ask", ask_until_it_listens)
+    with closing(first), closing(second), socket.socket(socket.AF_UNIX) as early:
+        early.bind(first._name)
+        assert second.take() == record
 
 
 def test_one_that_hangs_is_not_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
