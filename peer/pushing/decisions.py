@@ -18,6 +18,7 @@ from enum import Enum, auto
 from typing import Final, NamedTuple
 
 from peer.agent.signers import FIRST_ONLY, SIGNERS_LABEL
+from peer.pushing.request import NotPushed
 from peer.pushing.restarts import has_labels, takers
 from tracker_raft.client import AgentRecord, RolloutHost
 from tracker_raft.client.calls.copies import VersionCopies
@@ -194,24 +195,32 @@ def _wanted(copies: int | None) -> str:
     return "1 copy is wanted" if (copies or 1) == 1 else f"{copies} copies are wanted"
 
 
-def not_held(found: VersionCopies, decision: Decision, what: str, left: str) -> str:
-    """Return the message that says why the push of ``what`` has failed, with the hosts that lack
-    their copy. ``left`` describes the state that the failure leaves."""
+def not_held(
+    found: VersionCopies, decision: Decision, what: str, left: str, staying: str = ""
+) -> NotPushed:
+    """Return the error that says why the push of ``what`` has failed, with the hosts that lack
+    their copy. ``left`` describes the state that the failure leaves, and ``staying`` the versions
+    that fill those hosts."""
     lacking = [one for one in found.hosts if one.state is not RolloutState.HAS]
+    cause = f"{what} has {found.held} of {found.wanted} copies: {decision.why}"
     hosts = f" ({described(lacking)})" if lacking else ""
-    return (
-        f"{what} has {found.held} of {found.wanted} copies: {decision.why}{hosts}; {left}. "
-        f"{decision.cure}"
-    )
+    advice = [*filter(None, (staying, decision.cure))]
+    error = NotPushed(". ".join([f"{cause}{hosts}; {left}", *advice]))
+    error.lines = f"{cause}; {left}", *_states(lacking), *advice
+    return error
 
 
 def described(hosts: Sequence[RolloutHost]) -> str:
     """Describe the state of ``hosts`` in one line, failures first: ``gpu1: no room for 4 GB; gpu2:
     fetching, 45 %``."""
+    return "; ".join(_states(hosts))
+
+
+def _states(hosts: Sequence[RolloutHost]) -> list[str]:
     ordered = sorted(hosts, key=lambda one: one.state is not RolloutState.FAILED)
     texts = [
         f"{one.host}: {one.message or one.state}"
         + f", {one.percent} %" * (one.state is RolloutState.FETCHING)
         for one in ordered[:NAMED_MAX]
     ]
-    return "; ".join([*texts, *[f"{len(hosts) - NAMED_MAX} more"] * (len(hosts) > NAMED_MAX)])
+    return [*texts, *[f"{len(hosts) - NAMED_MAX} more"] * (len(hosts) > NAMED_MAX)]

@@ -777,9 +777,8 @@ class Push:
         cure = decision.cure.replace(ADMIT, admit[0].upper() + admit[1:])
         if self._based is not None:
             cure = cure.replace(REACHABLE, f"{NO_BASE}. {REACHABLE}")
-        if staying := taking_the_room(self._client, self._request.bare_name, found.hosts):
-            cure = f"{staying}. {cure}"
-        return NotPushed(not_held(found, decision._replace(cure=cure), release.what, release.left))
+        staying = taking_the_room(self._client, self._request.bare_name, found.hosts)
+        return not_held(found, decision._replace(cure=cure), release.what, release.left, staying)
 
     def _is_late(self) -> bool:
         """Return whether the push's time limit has passed. Raises :class:`Cancelled` if the push

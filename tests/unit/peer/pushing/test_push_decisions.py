@@ -39,7 +39,25 @@ def test_a_failure_of_the_hosts_has_its_cure(failure, cure):
     found = copies(RolloutState.FAILED, failure)
     decision = Waiting(WAITING, 0).next(found, 1)
     assert (decision.step, decision.cure) == (Step.ABORT, cure)
-    assert failure in decisions.not_held(found, decision, "m", "nothing was published")
+    assert failure in str(decisions.not_held(found, decision, "m", "nothing was published"))
+
+
+def test_a_command_prints_each_host_and_the_advice_on_lines_of_their_own():
+    hosts = [RolloutHost(name, name, RolloutState.FAILED, message="no room") for name in "ab"]
+    found = VersionCopies(None, 2, 0, tuple(hosts), ())
+    decision = decisions.Decision(Step.ABORT, "2 hosts failed", "Free space")
+    error = decisions.not_held(found, decision, "m", "nothing was published", "These stay: m@v1")
+    assert error.lines == (
+        "m has 0 of 2 copies: 2 hosts failed; nothing was published",
+        "a: no room",
+        "b: no room",
+        "These stay: m@v1",
+        "Free space",
+    )
+    assert str(error) == (
+        "m has 0 of 2 copies: 2 hosts failed (a: no room; b: no room); nothing was published. "
+        "These stay: m@v1. Free space"
+    )
 
 
 @pytest.mark.parametrize(
@@ -87,4 +105,4 @@ def test_more_time_is_not_advised_for_a_host_that_cannot_connect():
     stuck = copies(RolloutState.FETCHING, "the peer at h:1 has an expired certificate")
     decision = decisions.Waiting(stuck, 0.0, until_s=1.0).next(stuck, 2.0)
     assert decision.cure == decisions.CONNECT
-    assert "has an expired certificate" in decisions.not_held(stuck, decision, "m", "nothing")
+    assert "has an expired certificate" in str(decisions.not_held(stuck, decision, "m", "nothing"))
