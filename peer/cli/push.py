@@ -42,6 +42,7 @@ from tracker_raft.protocol.placements import RolloutState
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.printing import echo, echo_lines
 from tracker_raft.support.output.units import size
+from tracker_raft.support.system import outputs
 from tracker_raft.support.system.stopping import stopped_by_signals
 
 SILENT_S = 10.0
@@ -207,6 +208,7 @@ def push(
         print_dry_run(path, follow_links, request.selection, as_json)
         return
     agent = cluster_meant(trackers).agent
+    outputs.fail_at_the_end()  # a full log must not keep a broken release from being undone
     with (
         stopped_by_signals(),
         make_peer(trackers, **settings) as peer,

@@ -171,7 +171,8 @@ def test_a_lost_result_fails_the_command(words, tmp_path) -> None:
         running(tmp_path, "-c", PROGRAM, *words, stdout=fd, stderr=subprocess.PIPE) as process,
     ):
         errors = process.communicate(timeout=LIMIT_S)[1]
-        assert process.returncode == 1 and errors.endswith(b"error: No space left on device\n")
+        assert process.returncode == 1
+        assert errors.endswith(b"error: standard output: No space left on device\n")
 
 
 @pytest.mark.parametrize(

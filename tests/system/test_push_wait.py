@@ -6,13 +6,17 @@ import json
 import pickle
 import re
 import shlex
+import subprocess
+import sys
 import threading
 from functools import partial
+from pathlib import Path
 
 import pytest
 from advice import advised, follow
 from click.testing import CliRunner
 from peer_limits import be_patient
+from waiting import LIMIT_S
 
 import peer
 from peer.cli.group import main
@@ -260,3 +264,26 @@ def test_a_push_waits_only_for_what_it_has_moved(name, is_newest, expected):
     record = FileRecord("m", 7, bytes(32), 10, 100, 1 << 20)
     placed = {"m", "m@a", "m@other", "m@v6", "m@v7", "m2"}
     assert moved(placed, PushRequest("x", name, ["a", "b"]), record, is_newest) == expected
+
+
+@pytest.mark.full
+@pytest.mark.skipif(not Path("/dev/full").exists(), reason="only Linux has a full device")
+@pytest.mark.parametrize("form", [[], ["--json"]], ids=["text", "json"])
+def test_a_push_with_a_full_log_still_waits_and_undoes(cluster, tmp_path, form):
+    def push(text):
+        words = "push", weights(tmp_path, text), "--name", "m", "--tag", "stable", *form
+        words += "--wait", "--undo-on-failure", "--trackers", cluster.endpoints[0]
+        with Path("/dev/full").open("wb") as full:
+            streams = {"stdout": full, "stderr": subprocess.PIPE, "text": True}
+            done = subprocess.run(
+                [sys.executable, "-m", "peer", *words], timeout=LIMIT_S, **streams
+            )
+        assert done.returncode == 1
+        assert (tmp_path / "paths/m@stable/weights").read_text() == "good"
+        return done.stderr
+
+    assert run(cluster, "place", "m@stable").exit_code == 0
+    assert "standard output: No space left on device; the command went on" in push("good")
+    assert "mismatch" in push("broken")
+    with TrackerClient(cluster.endpoints) as client:
+        assert client.lookup("m@stable").version == 1

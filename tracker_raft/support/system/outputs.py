@@ -5,7 +5,7 @@ carries results: the command waits for its reader, and a failed write fails the 
 
 A command that runs until it is stopped calls :func:`serve`. From then on no thread waits for either
 reader (:mod:`~tracker_raft.support.system.spool`), and text on standard output is a log too. JSON
-events stay results.
+events stay results. A command that must not stop half-way calls :func:`fail_at_the_end`.
 
 Only :func:`take_over` replaces the streams, so a program that uses the library keeps its own.
 """
@@ -86,10 +86,35 @@ def serve(*, as_json: bool = False) -> None:
         _outlets[STDERR].send = _logs[STDERR].put
 
 
+def fail_at_the_end() -> None:
+    """Declare that this command must finish its work even if standard output fails. Nothing is
+    written after such a failure, and :func:`deliver_results` raises it."""
+    if _outlets:
+        _outlets[STDOUT].send = _send_or_remember
+
+
 def _send_result(data: bytes) -> None:
     rest = memoryview(data)
-    while rest:
-        rest = rest[write_some(STDOUT, rest) :]
+    try:
+        while rest:
+            rest = rest[write_some(STDOUT, rest) :]
+    except OSError as error:
+        raise _of_stdout(error) from None
+
+
+def _send_or_remember(data: bytes) -> None:
+    if _events.error is None:
+        try:
+            _send_result(data)
+        except OSError as error:
+            _events.error = OSError(
+                error.errno, f"{error.strerror}; the command went on without it"
+            )
+
+
+def _of_stdout(error: OSError) -> OSError:
+    """Name the stream, because "No space left on device" could also mean a store."""
+    return OSError(error.errno, error.strerror, "standard output")
 
 
 def _send_event(data: bytes) -> None:
@@ -110,9 +135,9 @@ def deliver_results() -> None:
 
 
 def raise_if_undelivered() -> None:
-    """Raise the :class:`OSError` with which the write of an event has failed, if one has."""
+    """Raise the :class:`OSError` with which an earlier write of a result has failed, if one has."""
     if _events.error is not None:
-        raise _events.error
+        raise _of_stdout(_events.error)
 
 
 def word_notices(wording: Callable[[str], str]) -> None:
