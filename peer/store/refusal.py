@@ -76,8 +76,10 @@ def refusal(
     else:
         cure = "Free disk space, or give the agent a --store on a larger disk"
     error = NoRoom(
-        f"{NO_ROOM} for {shown(new.size)}: of the {shown(max(0, limit))} that the store may use, "
-        f"{shown(kept)} {keeps}. The store is in {place}{why}. {cure}"
+        # A host's report keeps only the first sentences that fit, and the last one.
+        f"{NO_ROOM} for {shown(new.size)}: the store may use {shown(max(0, limit))}, and "
+        f"{shown(kept + copies)} must stay. Of those, {shown(kept)} {keeps}. The store is in "
+        f"{place}{why}. {cure}"
     )
     error.short_bytes = 0 if is_over_limit else max(0, needed - space.disk_max)
 

@@ -18,7 +18,12 @@ ADVISED_MAX: Final = 32
 """The most contents that the advice considers giving up."""
 _NOT_ADVISED: Final = frozenset({Reason.PINNED, Reason.IN_USE, Reason.RUNNING})
 """A version with one of these reasons is in use, and removing it would free nothing."""
-_DEAREST: Final = Reason.UNDO, Reason.RELEASED, Reason.TAGGED
+_DEAREST: Final = {
+    Reason.UNDO: "a rollback target",
+    Reason.RELEASED: "released",
+    Reason.TAGGED: "tagged",
+}
+"""The reasons for which somebody would miss a version, with the words that warn of that."""
 
 
 class Staying(NamedTuple):
@@ -82,7 +87,8 @@ def listed(versions: Iterable[Staying]) -> str:
 
 
 def way_to_make_room(versions: list[Staying], fits_without: Callable[[set[bytes]], bool]) -> str:
-    """Advise giving up some of ``versions``, but only if that makes enough room."""
+    """Advise giving up some of ``versions``, but only if that makes enough room. The advice
+    warns if somebody would miss one of them."""
     used = {one.content for one in versions if not _NOT_ADVISED.isdisjoint(one.reasons)}
     going = [*dict.fromkeys(o.content for o in versions if o.content not in used)][:ADVISED_MAX]
     if not fits_without({*going}):
@@ -90,9 +96,12 @@ def way_to_make_room(versions: list[Staying], fits_without: Callable[[set[bytes]
     for content in going[::-1]:
         if fits_without({*going} - {content}):
             going.remove(content)
-    if not (names := [one.version for one in versions if one.content in going]):
+    if not (lost := [one for one in versions if one.content in going]):
         return ""
-    command = quoted_command("rm", names[0])
-    if names[1:]:  # copies may move to other hosts as soon as the first has gone
-        return f"Up to {len(names)} must go; try again after {command}"
-    return f"To make room: {command}"
+    command = quoted_command("rm", lost[0].version)
+    reasons = {reason for one in lost for reason in one.reasons}
+    dear = next((words for reason, words in _DEAREST.items() if reason in reasons), "")
+    if lost[1:]:  # copies may move to other hosts as soon as the first has gone
+        warning = f" (one is {dear})" if dear else ""
+        return f"Up to {len(lost)} versions must go{warning}, first {command}"
+    return f"To make room: {command}" + (f", but that is {dear}" if dear else "")

@@ -102,7 +102,10 @@ def after_failed_fetch(host: RolloutHost) -> str:
     if not host.has_failed_with(FailureCode.NO_ROOM):
         return FETCH_RETRIED
     unplace, remove = quoted_command("unplace", "NAME"), quoted_command("rm", "NAME@vN")
-    return f"{FETCH_RETRIED}. If other names fill the store, run {unplace} or {remove}"
+    return (
+        f"{FETCH_RETRIED}. Free disk space there, or raise the agent's --limit. "
+        f"If other names fill the store, you can also run {unplace} or {remove}"
+    )
 
 
 def after_refusal(found: Rollout) -> str:
