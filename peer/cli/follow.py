@@ -39,9 +39,9 @@ from tracker_raft.support.system.stopping import stopped_by_signals
     Fetch NAME, then each new version as soon as it is published, until Ctrl-C. NAME@TAG follows
     the tag.
 
-    Each version replaces PATH in one step, so readers always find one whole version. Your own files
-    in PATH stay; the version's files then change one by one. If a version needs the path of such a
-    file, the file is renamed with the suffix .kept.
+    Each version replaces PATH in one step, so readers find one whole version. The files change one
+    by one instead on network volumes, and if PATH has files of your own. Those stay. If a version
+    needs the path of such a file, the file is renamed with the suffix .kept.
 
     If NAME is not published yet, the command waits. Failed fetches are reported
     and retried. A removed NAME leaves PATH as it is. The command outlasts outages. It

@@ -4,6 +4,7 @@ Rules
 -----
 * A partial is removed if it is this user's, no fetch holds it, and it belongs to an earlier version
   of the name that has arrived.
+* So is a version that an update has replaced, but could not remove. That update has warned of it.
 * Any other abandoned partial may still be wanted. It stays, and a warning names it.
 """
 
@@ -17,7 +18,7 @@ from pathlib import Path
 from typing import Final
 
 from peer.files.destination import is_left_by_fetch, part_path, partials_of_others
-from peer.files.leftovers import existing_partial
+from peer.files.leftovers import existing_partial, names_of_replaced
 from peer.files.partial import is_held, remove_left
 from peer.files.volume import volume_at
 from peer.progress import Fetched
@@ -45,7 +46,12 @@ def clear_left_partials(trackers: Trackers, request: FetchRequest, fetched: Fetc
     with suppress(OSError):
         if is_left_by_fetch(str(usual := part_path(fetched.path, fetched.content)), usual.name):
             others.add(usual)
-    for left in [one for one in sorted(others) if _is_readable(one) and not is_held(one)]:
+    replaced = others.intersection(names_of_replaced(fetched.path)) if others else set()
+    for left in replaced:
+        remove_left(left)
+    for left in [
+        one for one in sorted(others - replaced) if _is_readable(one) and not is_held(one)
+    ]:
         if left in superseded():
             remove_left(left)
         if os.path.lexists(left) and not is_held(left):

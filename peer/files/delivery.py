@@ -6,6 +6,7 @@ Rules
   power cut leaves old or new bytes. Other files are synced only on request, as with ``cp``.
 * They have the destination's rights before they move (:mod:`peer.files.kept_rights`).
 * Where a volume cannot really rename a directory, each file moves in its own step.
+* A command that is asked to stop finishes the move, so that it leaves no mix of two versions.
 """
 
 from __future__ import annotations
@@ -20,10 +21,10 @@ from typing import BinaryIO, Final
 
 from peer.content.manifest import Kind, Manifest
 from peer.files import failpoints
-from peer.files.destination import check_at_the_end, exists, is_vacant, part_path
+from peer.files.destination import check_at_the_end, exists, is_vacant
 from peer.files.keeping import clear_killed_switch, deliver_keeping
 from peer.files.kept_rights import KeptRights, give_on, warn_of_lost_access
-from peer.files.leftovers import remove_leftovers
+from peer.files.leftovers import name_for_replaced, remove_leftovers
 from peer.files.merging import deliver
 from peer.files.mounts import syncs_as_a_whole
 from peer.files.open_files import sync_name, sync_open, sync_path
@@ -33,6 +34,7 @@ from peer.files.volume import local_volume, moves_directories, volume_at
 from peer.files.written import WrittenVersions
 from tracker_raft.support.system import syscalls
 from tracker_raft.support.system.rights import rights_at
+from tracker_raft.support.system.stopping import finishing
 
 SYNCED_ENTRIES_MAX: Final = 256
 """For more entries, one sync of the file system is faster, though it waits for other writers."""
@@ -139,11 +141,12 @@ class Delivery:
         """Give the files their final names."""
         source, final, durable = self._source, self._destination, self._is_synced
         how = {"durable": durable, "by_file": self._by_file}
-        if self._written is None:
-            left = deliver(source, final, self._include, update=self._update, **how)
-        else:
-            left = deliver_keeping(source, final, self._manifest, self._written, **how)
-        self._old_is_left = left
+        with finishing():
+            if self._written is None:
+                left = deliver(source, final, self._include, update=self._update, **how)
+            else:
+                left = deliver_keeping(source, final, self._manifest, self._written, **how)
+            self._old_is_left = left
         failpoints.reach("finish.moved")
 
     def settle(self) -> None:
@@ -157,8 +160,12 @@ class Delivery:
                 sync_name(final)
         if self._old_is_left and not remove(source):
             with suppress(OSError):  # the next fetch of this content needs the name
-                source = source.rename(part_path(final, os.urandom(4)))
-            _log.warning("the replaced version, %s, cannot be removed; delete it yourself", source)
+                source = source.rename(name_for_replaced(final))
+            _log.warning(
+                "the replaced version, %s, cannot be removed; a program may have its files open. "
+                "Later fetches try again, or you can delete it",
+                source,
+            )
         if source.parent == final:  # programs would take them for files of the version
             remove_leftovers(final)
         failpoints.reach("finish.cleared")

@@ -249,7 +249,8 @@ class _Switch:
         give_name(source, aside, update=False)
         _log.warning(
             "%s",
-            f"follow did not write {str(target)!r} and needs its path; it is now {str(aside)!r}",
+            f"somebody has made or edited {str(target)!r}, and follow needs its path; it is now "
+            f"{str(aside)!r}",
         )
 
 

@@ -21,7 +21,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from peer.files.destination import FreeBytes, partials_at, space_of
+from peer.files.destination import FreeBytes, part_path, partials_at, space_of
 from peer.files.final_name import move_to_new
 from peer.files.partial import allocated_bytes, if_abandoned, is_held, remove_left
 from peer.files.removal import remove
@@ -35,6 +35,8 @@ from tracker_raft.support.system.user_dirs import user_state
 KEY_FILE: Final = "partials.key"
 """The file in the user's state with the secret from which the names of partials are derived."""
 _KEY_BYTES: Final = 16
+REPLACED_MAX: Final = 32
+"""The most replaced versions of one destination that a later fetch recognises."""
 
 
 def for_this_user(usual: Path, volume: Volume | None = None) -> Path:
@@ -60,6 +62,19 @@ def existing_partial(usual: Path) -> Path | None:
         return None
     part = for_this_user(usual)
     return None if owner_of(part) is None else part
+
+
+def names_of_replaced(destination: Path, *, create: bool = False) -> list[Path]:
+    """Return the names under which this user leaves replaced versions that cannot be removed yet.
+    NFS and FUSE keep a directory while one of its deleted files is open."""
+    usual, user = part_path(destination, bytes(4)), f"replaced {_secret(create=create)}"
+    return [_other_name(usual, user, number) for number in range(REPLACED_MAX)]
+
+
+def name_for_replaced(destination: Path) -> Path:
+    """Return a free name for such a version."""
+    free = (one for one in names_of_replaced(destination, create=True) if owner_of(one) is None)
+    return next(free, part_path(destination, os.urandom(4)))
 
 
 def _other_name(usual: Path, user: str, number: int) -> Path:

@@ -8,6 +8,8 @@ swarms, within one second if no tracker replies, and ``up`` stops its trackers. 
 * The next signal raises :class:`KeyboardInterrupt` again, which ends the cleanup.
 * One more ends the process at once, with the exit status of Ctrl-C.
 
+The first signal waits for the end of a step that must not be cut in two (:func:`finishing`).
+
 Ignored signals stay ignored: SIGHUP under ``nohup``, SIGINT for a background job of a script.
 """
 
@@ -17,9 +19,10 @@ import atexit
 import os
 import signal
 import sys
+import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from functools import partial
 from types import FrameType
 
@@ -39,7 +42,7 @@ class Stopper:
         self._clock = clock
         self._end = end
         self._first_s: float | None = None
-        self._again = False
+        self._again = self._defers = False
 
     @property
     def came(self) -> bool:
@@ -51,6 +54,8 @@ class Stopper:
         now_s = self._clock()
         if self._first_s is None:
             self._first_s = now_s
+            if self._defers:
+                return
             raise KeyboardInterrupt
         if now_s - self._first_s < DOUBLE_S:
             return
@@ -58,6 +63,18 @@ class Stopper:
             self._end(STATUS_FORCED)
         self._again = True
         raise KeyboardInterrupt
+
+    @contextmanager
+    def deferring(self) -> Iterator[None]:
+        """Raise for a first signal only when the block has ended. Blocks must not be nested."""
+        had_come = self.came
+        try:
+            self._defers = True
+            yield
+        finally:
+            self._defers = False
+        if self.came and not had_come:
+            raise KeyboardInterrupt
 
 
 @contextmanager
@@ -82,6 +99,14 @@ def stopped_by_signals() -> Iterator[None]:
         else:
             for number, handler in before.items():
                 signal.signal(number, handler)
+
+
+def finishing() -> AbstractContextManager[None]:
+    """Let a command finish the block before a first signal stops it. This changes nothing in other
+    threads, or in a program that uses the library."""
+    handler = signal.getsignal(signal.SIGTERM)
+    is_main = threading.current_thread() is threading.main_thread()
+    return handler.deferring() if is_main and isinstance(handler, Stopper) else nullcontext()
 
 
 def is_stopping() -> bool:

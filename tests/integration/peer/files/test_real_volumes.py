@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import signal
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
@@ -14,10 +15,11 @@ from destinations import ANN, BOB, TEAM, as_user, copy, download, mode, open_dir
 from odd_volumes import mounted
 from peer_world import world_in
 from store_driver import PIECE, fill, listing, make_tree, store_for
-from waiting import LIMIT_S
+from waiting import LIMIT_S, wait_until
 
 from peer.content.manifest import content_id
 from peer.fetching.left_partials import clear_left_partials
+from peer.files import failpoints
 from peer.files.delivery import whole_file
 from peer.files.destination import part_path
 from peer.files.keeping import recover
@@ -29,6 +31,7 @@ from peer.files.written import WrittenVersions
 from peer.store import ContentStore
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system.own_files import write_whole
+from tracker_raft.support.system.stopping import Stopper
 
 KINDS = ["share", "quiet share", "squashed", "no chmod", "rclone", "rclone without a cache"]
 each_way = pytest.mark.parametrize("bring", [download, copy])
@@ -148,7 +151,7 @@ def test_follow_knows_its_files_long_after_a_change_of_case(folder, tmp_path, la
     download(version(tmp_path, "end", last), top, written=written)
     found = {path.lower(): data for path, data in held(on_disk(top)).items()}
     assert found == {"data": True, "data/notes": b"mine", last.lower(): f"end{last}".encode()}
-    assert "did not write" not in caplog.text
+    assert "needs its path" not in caplog.text
 
 
 @on("ignores case")
@@ -333,6 +336,45 @@ def test_a_partial_that_is_not_resumed_is_named(folder, tmp_path, caplog):
     fetched = SimpleNamespace(path=folder / "copy", content=content, record=None)
     clear_left_partials(None, SimpleNamespace(offline=True), fetched)
     assert f"{usual}: left by an interrupted fetch" in caplog.text
+
+
+@on("share", "plain")
+def test_a_replaced_version_with_an_open_file_goes_with_a_later_fetch(folder, tmp_path, caplog):
+    def update(text):
+        download(scanned := version(tmp_path, text, "x"), folder / "copy")
+        content = content_id(scanned.manifest.encode())
+        fetched = SimpleNamespace(path=folder / "copy", content=content, record=None)
+        clear_left_partials(None, SimpleNamespace(offline=True), fetched)
+
+    update("one")
+    with (folder / "copy/x").open("rb") as old:
+        update("two")
+        update("three")
+        assert old.read() == b"onex"
+    wait_until(lambda: not [*folder.rglob(".fuse_hidden*")], "the volume has seen the close")
+    update("four")
+    assert held(folder) == {"copy": True, "copy/x": b"fourx"}
+    assert "interrupted" not in caplog.text
+
+
+@on("rclone", "plain")
+@each_way
+def test_a_stopped_command_leaves_no_mix_of_two_versions(folder, tmp_path, bring, monkeypatch):
+    def reach(name, arrivals=1):
+        if name == "merge.moved":
+            signal.raise_signal(signal.SIGTERM)
+
+    written = WrittenVersions(top := folder / "copy")
+    bring(version(tmp_path, "one", "a", "b"), top, written=written)
+    (top / "own").write_text("mine")
+    monkeypatch.setattr(failpoints, "reach", reach)
+    before = signal.signal(signal.SIGTERM, Stopper(clock=lambda: 0.0))
+    try:
+        with pytest.raises(KeyboardInterrupt):
+            bring(version(tmp_path, "two", "a", "c"), top, written=written)
+    finally:
+        signal.signal(signal.SIGTERM, before)
+    assert held(top) == {"a": b"twoa", "c": b"twoc", "own": b"mine"}
 
 
 @on("squashed")

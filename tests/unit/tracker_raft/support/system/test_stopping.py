@@ -40,6 +40,19 @@ def test_a_key_pressed_twice_is_one_wish() -> None:
     assert ended == [130]
 
 
+def test_a_second_signal_ends_a_step_that_the_first_one_waits_for() -> None:
+    """A move on a volume that hangs must not make a command unstoppable."""
+    now_s, steps = [100.0], []
+    stop = Stopper(lambda: now_s[0])
+    with pytest.raises(KeyboardInterrupt), stop.deferring():
+        stop(15, None)
+        steps.append("after the first")
+        now_s[0] += 2 * DOUBLE_S
+        stop(15, None)
+        steps.append("after the second")
+    assert steps == ["after the first"]
+
+
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
 def test_each_signal_ends_what_is_inside(number: signal.Signals) -> None:
     """Broken: a share whose terminal was closed stays in the swarm, and fetches wait for it."""
