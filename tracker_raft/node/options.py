@@ -102,7 +102,7 @@ class NodeOptions:
         )
         port = config.client_bind.port
         http = http_config(self.http, self.http_open, port, self.http_cert, self.http_key)
-        if http is not None and http.is_default and http.bind.port == config.raft_bind.port:
+        if http is not None and http.is_default and _overlap(config.raft_bind, http.bind):
             http = replace(http, bind=Address(http.bind.host, 0))  # HTTP would take the port first
         timing = RaftTiming(election_timeout_s=self.election_timeout_s)
         config = replace(config, timing=timing, http=http)
@@ -183,6 +183,11 @@ def node_config(
         insecure=insecure,
         identity=place if has_identity else None,
     )
+
+
+def _overlap(raft: Address, http: Address) -> bool:
+    is_same_host = raft.host in (http.host, "localhost") or is_wildcard(raft.host)
+    return raft.port == http.port and is_same_host
 
 
 def http_config(

@@ -193,6 +193,14 @@ def test_the_default_http_port_gives_way_to_the_raft_port(make):
         assert node.client.status()["http"] not in ("", raft)
 
 
+def test_the_default_http_port_stays_if_raft_has_it_on_another_address(make):
+    port = ports.free_port()
+    listen, raft = f"127.0.0.2:{port}", f"127.0.0.2:{port + 80}"
+    with make(listen=listen, raft_listen=raft, http=None) as node:
+        node.wait_ready(LIMIT_S)
+        assert node.client.status()["http"] == f"127.0.0.1:{port + 80}"
+
+
 def test_it_joins_the_cluster_of_the_fixture(make, tracker_cluster):
     with (
         TrackerClient(deadline_s=LIMIT_S) as client,
