@@ -41,6 +41,23 @@ def give_name(part: Path, destination: Path, *, update: bool, by_file: bool = Fa
     if by_file and is_directory(part):
         _move_files(part, destination, update=update)
         return False
+    is_old_left = _move_whole(part, destination, update=update, by_file=by_file)
+    if by_file:
+        _check_arrived(destination)
+    return is_old_left
+
+
+def _check_arrived(file: Path) -> None:
+    """rclone's write cache can report a rename that has failed, for example if a directory had the
+    name a moment ago. The file then cannot be opened."""
+    try:
+        os.close(os.open(file, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC))
+    except OSError as error:
+        if error.errno == errno.EIO:
+            raise LocalError(f"the volume has lost {file} in a rename; fetch again") from error
+
+
+def _move_whole(part: Path, destination: Path, *, update: bool, by_file: bool) -> bool:
     if is_directory(part) and is_vacant(destination) and (not update or must_stay(destination)):
         _move_into(part, destination)
         return False

@@ -377,6 +377,21 @@ def test_a_stopped_command_leaves_no_mix_of_two_versions(folder, tmp_path, bring
     assert held(top) == {"a": b"twoa", "c": b"twoc", "own": b"mine"}
 
 
+@on("rclone")
+@pytest.mark.parametrize("follows", [False, True])
+def test_a_file_that_takes_the_name_of_a_directory_arrives_or_fails(folder, tmp_path, follows):
+    """rclone 1.60 loses that file in its write cache, and reports no error."""
+    written = WrittenVersions(folder / "copy") if follows else None
+    download(version(tmp_path, "one", "x/y"), top := folder / "copy", written=written)
+    second = version(tmp_path, "two", "x")
+    try:
+        download(second, top, written=written)
+    except LocalError as error:
+        assert "fetch again" in str(error)
+        download(second, top, written=written)
+    assert held(top) == {"x": b"twox"}
+
+
 @on("squashed")
 def test_a_sticky_directory_in_which_nothing_can_be_renamed_is_refused_at_the_start(
     folder, monkeypatch
