@@ -10,6 +10,8 @@ import struct
 import sys
 from pathlib import Path
 
+from tracker_raft.errors import Unavailable
+
 MOUNTS = Path("/proc/self/mountinfo")
 NO_MODES = (b"vfat", b"exfat", b"msdos", b"ntfs", b"ntfs3", b"fuseblk", b"cifs", b"smb3")
 MAYBE_NO_MODES = (b"fuse", b"9p", b"vboxsf", b"virtiofs")
@@ -56,6 +58,32 @@ def _kind_at(path: str) -> bytes:
     place, mounts = os.fsencode(os.path.realpath(path)), _mounts()
     above = [point for point in mounts if place.startswith(point.rstrip(b"/") + b"/")]
     return mounts[max(above, key=len)].partition(b".")[0] if above else b""
+
+
+class KnownMount:
+    """Remembers on which mount ``path`` lies. Files written after an unmount would fill the disk
+    below the mount point, and the next mount would hide them."""
+
+    def __init__(self, path: Path) -> None:
+        self._path, self._point = path, b""
+        self.check()
+
+    def check(self) -> None:
+        """Raise :class:`Unavailable` while that mount is missing."""
+        os.path.exists(f"{self._path}/.")  # noqa: PTH110 an automounter acts on this
+        if not (points := mount_points()):
+            return
+        place = os.fsencode(os.path.realpath(self._path)) + b"/"
+
+        def is_above(point: bytes) -> bool:
+            return place.startswith(point.rstrip(b"/") + b"/")
+
+        if self._point and self._point not in points and is_above(self._point):
+            raise Unavailable(
+                f"{os.fsdecode(self._point)} is no longer mounted, so {self._path} was not "
+                f"written. Mount it again, or restart this program to write there without it"
+            )
+        self._point = max(filter(is_above, points), key=len, default=b"")
 
 
 def _unescape(text: bytes) -> bytes:

@@ -9,6 +9,7 @@ from pathlib import Path
 from peer.fetching.fetcher import Fetcher
 from peer.files.destination import place_for
 from peer.files.leftovers import remove_leftovers
+from peer.files.mounts import KnownMount
 from peer.files.written import WrittenVersions, note_followed, record_directory
 from peer.following.kept import KeptFile, KeptVersion, key_of
 from peer.following.options import LOG, FollowOptions
@@ -25,11 +26,13 @@ class ReplacedInPlace:
         self._fetcher = fetcher
         self._held, self._claimed, self._noted = ExitStack(), set[Path](), set[Path]()
         self._place = place_for(options.dest, options.name, None, update=True)
+        self._mount = KnownMount(self._place)
         directory = record_directory(self._place)
         file = directory and directory / f"kept-{key_of(options.name)}"
         self.kept = KeptFile(file, options.name, fetcher.sources.host.cluster())
 
     def fetch(self, request: FetchRequest) -> Fetched:
+        self._mount.check()
         fetched = self._fetch(request)
         self.kept.write(fetched)
         for place in {self._place, fetched.path} - self._noted:

@@ -4,6 +4,7 @@ A version stays in the host's store if there is one. Otherwise it gets a *slot* 
 directory that the program's workers share::
 
     SHELF/lock                    is held while slots come and go
+    SHELF/copy-lock               is held while a version is copied to the destination
     SHELF/kept-PROGRAM            the last version that this program has loaded
     SHELF/loading-PROGRAM-SLOT    a byte for each attempt to load that has not ended
     SHELF/wanted-SLOT             names the version that belongs at the destination
@@ -32,11 +33,12 @@ from peer.fetching.fetcher import Fetcher
 from peer.fetching.followed import files_at, intact, unmoved
 from peer.files.destination import explained, place_for
 from peer.files.leftovers import owner_of
+from peer.files.mounts import KnownMount
 from peer.files.removal import remove
 from peer.files.scan import Scanned, scan
 from peer.files.volume import takes_files, volume_at
 from peer.following.kept import KeptFile, KeptVersion, key_of
-from peer.following.loaded_copy import LoadedCopy
+from peer.following.loaded_copy import CopyTarget, LoadedCopy
 from peer.following.options import LOG, FollowOptions
 from peer.following.programs import Program
 from peer.progress import Fetched, Progress
@@ -71,10 +73,11 @@ class Shelf:
     def __init__(self, fetcher: Fetcher, options: FollowOptions, program: Program) -> None:
         self._fetcher, self._options, self._host = fetcher, options, fetcher.sources.host
         self._leaf = options.name.partition("@")[0].rpartition("/")[2]
-        self._dest = None
+        dest = None
         if options.dest is not None:
-            self._dest = place_for(options.dest, options.name, None, update=True)
-        self._directory = _own(_directory_for(self._dest) / key_of(options.name))
+            dest = place_for(options.dest, options.name, None, update=True)
+        self._directory = _own(_directory_for(dest) / key_of(options.name))
+        self._target = None if dest is None else self._target_at(dest)
         self._program = f"{key_of(program.function)}-{key_of(repr(program.files))}"
         self.kept = self._kept_in(self._directory / f"kept-{self._program}", program.files)
         self._shown = paths_for_workers(fetcher.sources.settings.agent)
@@ -82,6 +85,10 @@ class Shelf:
         self._loaded: Path | None = None
         self._copying = ExitStack()
         self._turn = threading.Lock()  # under gevent, a wait in flock would also stop the holder
+
+    def _target_at(self, dest: Path) -> CopyTarget:
+        shelf = self._directory, self._alone, _opened
+        return CopyTarget(dest, self._leaf, self._options.link, KnownMount(dest), *shelf)
 
     def _kept_in(self, file: Path, files: Sequence[str] = ()) -> KeptFile:
         return KeptFile(file, self._options.name, self._host.cluster(), files)
@@ -219,9 +226,8 @@ class Shelf:
             with suppress(OSError):
                 for mark in self._directory.glob(f"loading-{self._program}-*"):
                     remove(mark)
-        if self._dest is not None:
-            files, link = self._held[fetched.path].files, self._options.link
-            copy = LoadedCopy(fetched, files, self._dest, self._leaf, self._alone, link=link)
+        if self._target is not None:
+            copy = LoadedCopy(fetched, self._held[fetched.path].files, self._target)
             self._copying.callback(copy.close)
             copy.start()
 
@@ -242,11 +248,11 @@ class Shelf:
                             remove(slot)
 
     @contextmanager
-    def _alone(self) -> Iterator[Path]:
+    def _alone(self) -> Iterator[None]:
         make_directories(self._directory)
         with self._turn, _opened(self._directory / "lock") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
-            yield self._directory
+            yield
 
     def close(self) -> None:
         self._copying.close()

@@ -40,9 +40,9 @@ def mounted(kind, top):
         ]
     if os.geteuid() != 0 or not shutil.which(command[0]) or not os.access("/dev/fuse", os.W_OK):
         pytest.skip(f"needs root, FUSE and {command[0]}")
-    disk.mkdir()
+    disk.mkdir(exist_ok=True)
     disk.chmod(0o777)
-    volume.mkdir()
+    volume.mkdir(exist_ok=True)
     with subprocess.Popen([*command, disk, volume], stderr=subprocess.DEVNULL) as server:
         try:
             wait_until(lambda: volume.is_mount() or server.poll() is not None, "the mount")

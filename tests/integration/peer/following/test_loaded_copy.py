@@ -2,13 +2,14 @@
 
 import errno
 from pathlib import Path
+from threading import Event
 
 import pytest
 from services import Program
-from waiting import bytes_at, wait_until
+from waiting import LIMIT_S, bytes_at, wait_until
 
 import peer
-from peer.following import loaded_copy
+from peer.following import loaded_copy, shelf
 
 pytestmark = [pytest.mark.full, pytest.mark.tracker_cluster(nodes=1, fresh=True)]
 
@@ -69,3 +70,49 @@ def test_the_version_that_was_loaded_last_wins(
             assert (tmp_path / "d/weights").read_text() == "one"
             without_room.clear()
             wait_until(lambda: bytes_at(tmp_path / "d/weights") == last.encode(), "the copy")
+
+
+def test_a_slow_copy_holds_up_no_worker_and_ends_with_the_next_version(
+    publisher, tmp_path, monkeypatch, caplog
+):
+    def copy(files, *others, progress, real=loaded_copy.copy_out, **options):
+        def crawl(*counts):
+            is_copying.set()
+            wait_until(lambda: progress(*counts), "the copy is given up")
+
+        is_slow = Path(files.sources[0].path).read_text() == "two"
+        real(files, *others, progress=crawl if is_slow else progress, **options)
+
+    is_copying = Event()
+    monkeypatch.setattr(loaded_copy, "copy_out", copy)
+    publisher.share("two")
+    with peer.follow("m", tmp_path / "d", load=Program("three").load) as slow:
+        assert is_copying.wait(LIMIT_S)
+        publisher.share("three")
+        with peer.follow("m", tmp_path / "d", load=str) as other:
+            assert (next(other).version, next(slow).version) == (2, 1)
+    assert (tmp_path / "d/weights").read_text() == "three"
+    assert "lacks it" not in caplog.text
+
+
+def test_a_destination_catches_up_after_its_disk_was_read_only(
+    publisher, tmp_path, without_room, monkeypatch, caplog
+):
+    def load(fetched):
+        if fetched.version == 2:
+            is_read_only.set()
+
+    def open_own(*arguments, real=shelf.open_own):
+        if is_read_only.is_set():
+            raise OSError(errno.EROFS, "Read-only file system")
+        return real(*arguments)
+
+    is_read_only = Event()
+    monkeypatch.setattr(shelf, "open_own", open_own)
+    with peer.follow("m", tmp_path / "d", load=load) as versions:
+        for text in "one", "two":
+            publisher.share(text)
+            next(versions)
+        assert "lacks it" in caplog.text
+        is_read_only.clear()
+        wait_until(lambda: bytes_at(tmp_path / "d/weights") == b"two", "the copy")
