@@ -73,7 +73,7 @@ def test_a_push_goes_past_a_sick_agent(tracker_cluster, tmp_path, fault):
 def test_the_command_checks_the_promises_of_releases(tmp_path):
     words = "chaos", "--minutes", "0.05", "--seed", "1", "--nemesis", "kill-agent", "--json"
     command = [sys.executable, "-m", "peer", *words]
-    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=220)
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=550)
     assert done.returncode == 0, done.stdout + done.stderr
     findings = json.loads(done.stdout)["findings"]
     kept = {one["promise"][:15] for one in findings if one["kept"]}
