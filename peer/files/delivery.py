@@ -6,7 +6,8 @@ Rules
   power cut leaves old or new bytes. Other files are synced only on request, as with ``cp``.
 * They have the destination's rights before they move (:mod:`peer.files.kept_rights`).
 * Where a volume cannot really rename a directory, each file moves in its own step.
-* A command that is asked to stop finishes the move, so that it leaves no mix of two versions.
+* A command that is asked to stop must leave no mix of two versions. So callers move and settle
+  inside :func:`~tracker_raft.support.system.stopping.finishing`.
 """
 
 from __future__ import annotations
@@ -34,7 +35,6 @@ from peer.files.volume import local_volume, moves_directories, volume_at
 from peer.files.written import WrittenVersions
 from tracker_raft.support.system import syscalls
 from tracker_raft.support.system.rights import rights_at
-from tracker_raft.support.system.stopping import finishing
 
 SYNCED_ENTRIES_MAX: Final = 256
 """For more entries, one sync of the file system is faster, though it waits for other writers."""
@@ -141,12 +141,11 @@ class Delivery:
         """Give the files their final names."""
         source, final, durable = self._source, self._destination, self._is_synced
         how = {"durable": durable, "by_file": self._by_file}
-        with finishing():
-            if self._written is None:
-                left = deliver(source, final, self._include, update=self._update, **how)
-            else:
-                left = deliver_keeping(source, final, self._manifest, self._written, **how)
-            self._old_is_left = left
+        if self._written is None:
+            left = deliver(source, final, self._include, update=self._update, **how)
+        else:
+            left = deliver_keeping(source, final, self._manifest, self._written, **how)
+        self._old_is_left = left
         failpoints.reach("finish.moved")
 
     def settle(self) -> None:

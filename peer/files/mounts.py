@@ -8,9 +8,11 @@ import re
 import stat
 import struct
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
-from tracker_raft.errors import Unavailable
+from tracker_raft.errors import LocalError, Unavailable
 
 MOUNTS = Path("/proc/self/mountinfo")
 NO_MODES = (b"vfat", b"exfat", b"msdos", b"ntfs", b"ntfs3", b"fuseblk", b"cifs", b"smb3")
@@ -84,6 +86,16 @@ class KnownMount:
                 f"written. Mount it again, or restart this program to write there without it"
             )
         self._point = max(filter(is_above, points), key=len, default=b"")
+
+    @contextmanager
+    def needed(self) -> Iterator[None]:
+        """Check before the block, and again if it fails, since an unmount may be the cause."""
+        self.check()
+        try:
+            yield
+        except LocalError:
+            self.check()
+            raise
 
 
 def _unescape(text: bytes) -> bytes:

@@ -76,6 +76,7 @@ from peer.files.written import WrittenVersions
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound
 from tracker_raft.protocol.failure_phrases import NO_SPACE
 from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.stopping import finishing
 from tracker_raft.support.system.syscalls import release, reserve
 
 FEW_FILES = 1000
@@ -454,6 +455,10 @@ class PieceFiles(Movable):
         self._target.add_empty_files_and_links()
         failpoints.reach("finish.links")
         self._delivery.prepare(confirm)
+        with finishing():
+            self._move()
+
+    def _move(self) -> None:
         with self._gate.closed() if self._gate else nullcontext():
             self._end_writing()  # for the files that uploads were reading
             with self._lock:

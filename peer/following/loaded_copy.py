@@ -86,7 +86,7 @@ class LoadedCopy:
         with suppress(_Unwanted):
             self._check_wanted()
             self._to.mount.check()
-            if not self._is_marked:
+            if not (self._is_marked and self._to.shelf.exists()):  # a new disk has no shelf yet
                 self._put_mark()
             with self._to.opened(self._to.shelf / "copy-lock") as lock:
                 while not lock_within(lock, LOOK_S):

@@ -32,8 +32,14 @@ class ReplacedInPlace:
         self.kept = KeptFile(file, options.name, fetcher.sources.host.cluster())
 
     def fetch(self, request: FetchRequest) -> Fetched:
-        self._mount.check()
-        fetched = self._fetch(request)
+        def confirm() -> None:
+            request.options.confirm()
+            self._mount.check()
+
+        # A fetch may wait long for a peer, both before it makes its partial and afterwards.
+        checking = replace(request.options, on_manifest=lambda _: self._mount.check())
+        with self._mount.needed():
+            fetched = self._fetch(replace(request, options=replace(checking, confirm=confirm)))
         self.kept.write(fetched)
         for place in {self._place, fetched.path} - self._noted:
             self._noted.add(place)

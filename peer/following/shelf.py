@@ -77,6 +77,7 @@ class Shelf:
         if options.dest is not None:
             dest = place_for(options.dest, options.name, None, update=True)
         self._directory = _own(_directory_for(dest) / key_of(options.name))
+        self._mount = KnownMount(self._directory)
         self._target = None if dest is None else self._target_at(dest)
         self._program = f"{key_of(program.function)}-{key_of(repr(program.files))}"
         self.kept = self._kept_in(self._directory / f"kept-{self._program}", program.files)
@@ -163,7 +164,8 @@ class Shelf:
     def _into_slot(self, request: FetchRequest, content: bytes) -> Fetched:
         slot = self._directory / content.hex()[:32]
         path = slot / self._leaf
-        with ExitStack() as locks, explained(f"keep {self._options.name} in {self._directory}"):
+        what = f"keep {self._options.name} in {self._directory}"
+        with ExitStack() as locks, self._mount.needed(), explained(what):
             with self._alone():
                 slot.mkdir(exist_ok=True)
                 fcntl.flock(locks.enter_context(_opened(slot / ".lock")), fcntl.LOCK_SH)

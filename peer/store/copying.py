@@ -47,6 +47,7 @@ from peer.tasks.parallel import in_parallel
 from tracker_raft.errors import LocalError
 from tracker_raft.support.output.units import first_few
 from tracker_raft.support.system.descriptors import SHORT
+from tracker_raft.support.system.stopping import finishing
 
 SMALL_BYTES = 64 * 1024
 """A file up to this size is copied with one read and one write, without looking for holes."""
@@ -141,8 +142,9 @@ def copy_out(
             if link and update:
                 _date_links((manifest.files[n].path for n in selected.files), destination, whole)
             delivery.prepare(check)
-            delivery.move()
-            delivery.settle()
+            with finishing():
+                delivery.move()
+                delivery.settle()
         except BaseException as error:
             give_way_after(error, destination)
             remove(whole)

@@ -357,7 +357,7 @@ def test_a_replaced_version_with_an_open_file_goes_with_a_later_fetch(folder, tm
     assert "interrupted" not in caplog.text
 
 
-@on("rclone", "plain")
+@on("rclone", "rclone without a cache", "plain")
 @each_way
 def test_a_stopped_command_leaves_no_mix_of_two_versions(folder, tmp_path, bring, monkeypatch):
     def reach(name, arrivals=1):
@@ -375,6 +375,7 @@ def test_a_stopped_command_leaves_no_mix_of_two_versions(folder, tmp_path, bring
     finally:
         signal.signal(signal.SIGTERM, before)
     assert held(top) == {"a": b"twoa", "c": b"twoc", "own": b"mine"}
+    assert not [*folder.glob("*.part"), *(tmp_path / "cache").rglob("*.part")]
 
 
 @on("rclone")
