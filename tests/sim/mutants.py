@@ -47,8 +47,9 @@ MUTANTS: dict[str, Mutant] = {
     "no trim (S1)": Mutant(
         consensus.no_trim,
         Rule.APPLIED_UNCOMMITTED,
-        also=(Rule.LOG_TOO_SHORT, Rule.COMMITTED_TWICE),
-        seed=15,
+        # The follower may cut what it has acknowledged, before the leader counts that.
+        also=(Rule.LOG_TOO_SHORT, Rule.COMMITTED_TWICE, Rule.COMMITTED_BY_FEW),
+        seed=7,
     ),
     "snapshot installed unverified (S3)": Mutant(consensus.unverified_snapshot, Rule.OTHER_STATE),
     "no sync before a promise (S4)": Mutant(

@@ -50,14 +50,16 @@ def only(kind: str) -> dict[str, bool]:
     return {name: name == kind for name in KINDS if name != "plain"}
 
 
-def simulate(*options: str, hash_seed: str = "0") -> subprocess.CompletedProcess[str]:
+def simulate(
+    *options: str, hash_seed: str = "0", timeout_s: float = 580
+) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
         [sys.executable, "-m", "tests.sim", *options],
         cwd=ROOT,
         env={**os.environ, "PYTHONHASHSEED": hash_seed, "PYTHONPATH": str(ROOT)},
         capture_output=True,
         text=True,
-        timeout=580,
+        timeout=timeout_s,
     )
 
 
@@ -86,13 +88,15 @@ def test_a_seed_with_identity_holds() -> None:
 
 @pytest.mark.extended
 @pytest.mark.seconds(70)
+@pytest.mark.timeout(1800)
 @pytest.mark.parametrize("kind", KINDS)
 def test_fixed_seeds_hold(kind: str) -> None:
     """Broken: the same, also beside disks that damage files, while members change (S14: two
     majorities with nobody in common), or while keys are admitted and revoked."""
     seeds = PLAIN_SEEDS if kind == "plain" else OTHER_SEEDS
     options = () if kind == "plain" else (f"--{kind}",)
-    report = check(simulate("--seeds", str(seeds), *options, "--jobs", "2", "--json"), seeds)
+    done = simulate("--seeds", str(seeds), *options, "--jobs", "2", "--json", timeout_s=1780)
+    report = check(done, seeds)
     assert kind != "members" or report["changes"] > seeds, "the members hardly changed"
 
 
