@@ -74,7 +74,8 @@ def test_the_limit_holds_and_kept_contents_stay(tmp_path: Path) -> None:
         assert removed == [free]
         assert {one.content for one in store.contents()} == {pinned, placed, read, latest}
         large = random_file(tmp_path / "large", 2 * PIECE)
-        with pytest.raises(LocalError, match=r"for 32.8 kB: .* use 65.5 kB.* 49.2 kB are pinned"):
+        numbers = "the store may use 65.5 kB, and 49.2 kB must stay. Of those, 49.2 kB are pinned"
+        with pytest.raises(LocalError, match=f"for 32.8 kB: {numbers}"):
             store.room_for(content_id(large.manifest.encode()), large.manifest)
     put(store, large)
     assert removed == [free, read, latest]
@@ -84,7 +85,8 @@ def test_a_full_disk_is_refused_with_numbers(tmp_path: Path) -> None:
     """Broken if a fetch fills the disk before it fails."""
     store = ContentStore(tmp_path / "store", free=lambda _: PIECE - 1)
     scanned = random_file(tmp_path / "file")
-    with pytest.raises(LocalError, match=r"for 16.4 kB: .* use 16.4 kB.* 0 bytes are pinned"):
+    numbers = "the store may use 16.4 kB, and 0 bytes must stay. Of those, 0 bytes are pinned"
+    with pytest.raises(LocalError, match=f"for 16.4 kB: {numbers}"):
         store.room_for(content_id(scanned.manifest.encode()), scanned.manifest)
     assert listing(store.directory / "incoming") == []
 
