@@ -42,6 +42,7 @@ RELEASES = {
     "8542967a": Released("0.6.0", 7),
     "81779abf": Released("0.7.0", 8),
     "03a595ab": Released("0.8.0", 9),
+    "58b704a6": Released("0.9.0", 10),
 }
 """Every release before the checkout, by its commit, the oldest first."""
 DATA_OF = tuple(RELEASES)
