@@ -4,6 +4,7 @@ The stories aim at single rules. The seeded logs mix all rules of a version, and
 """
 
 import json
+from dataclasses import replace
 from functools import cache, partial
 from hashlib import sha256
 from itertools import combinations
@@ -16,12 +17,12 @@ from copy_logs import random_log
 from deletion_logs import NAME, PEERS, SIZE, STABLE, FleetLog
 from machine_driver import Driver, content
 from rollout_logs import RolloutLog
-from version_stories import RISES, STORIES
+from version_stories import RISES, STORIES, signed
 
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol import commands as ops
 
-RELEASED = 9
+RELEASED = 10
 """The newest cluster version that is frozen."""
 GOLDEN = Path(__file__).parents[1] / "interop" / "golden_versions.json"
 
@@ -96,6 +97,63 @@ class JobLog(FleetLog):
         self.write(ops.EndStage(*push, one(True, True, False), job))
 
 
+class UndoLog(JobLog):
+    """Its publishers and agents also send what cluster version 10 adds."""
+
+    def write(self, operation):
+        return super().write(replace(operation, **self.further_fields(operation)))
+
+    def further_fields(self, operation):
+        one = self.one
+        if isinstance(operation, ops.CommitStage):
+            return {
+                "bare_job": one(None, 0, self.recent()[0], *[self.bare_job()] * 5),
+                "provisional": one(True, True, False),
+                "spares": one((), (self.recent()[0],)),
+                "takes_out": one((), (), (), (self.recent()[0],)),
+            }
+        if isinstance(operation, ops.Tag):
+            return {"pointers": one((), (signed(operation.version, 0),))}
+        if isinstance(operation, ops.ReleaseCopies):
+            return {"only_duplicates": one(True, False, False)}
+        return {}
+
+    def bare_job(self):
+        if not self.files(ops.Versions(NAME)):
+            return 0
+        return self.query(ops.ReadLineage(NAME, self.recent()[0])).get("bare_job", 0)
+
+    def job(self):
+        """Sometimes it undoes itself, or is killed between the two steps of that."""
+        bases = self.files(ops.Lookup(STABLE))
+        super().job()
+        one, goal = self.one, bases[0].version if bases else self.recent()[0]
+        for file in self.files(ops.Lookup(one(STABLE, NAME))):
+            parent = one(0, goal, self.recent()[0], file.version - 1)
+            undo = ops.Withdraw(NAME, file.version, file.content, parent, "stable", goal)
+            for step in (undo, ops.Tag(NAME, "stable", goal))[: one(0, 0, 1, 2)]:
+                self.write(step)
+        self.write(ops.KeepListing(one(NAME, "twin"), one(b"", content(str(goal)))))
+
+
+class ServerLog(RolloutLog):
+    """Its placements have soaks, and its agents describe their servers and their failures."""
+
+    def draw(self):
+        one, operation = self.random.choice, super().draw()
+        if isinstance(operation, ops.ReportSwitch | ops.ReportRunning) and operation.peer != "b":
+            presence = one(["", "waiting", "starting", "absent", "crashing", *["serving"] * 5])
+            programs = {"programs": one(["", "chat", "chat,search"]), "left": one(["", "search"])}
+            return replace(operation, presence=presence, **programs)
+        if type(operation) is ops.AddPlacement:
+            return replace(operation, soak_ms=one([None, 0, 5_000]))
+        if isinstance(operation, ops.RegisterAgent) and self.random.random() < 0.3:
+            files, code = content(str(one(range(8)))), one(["no_room", "disk_hangs"])
+            failed = ((files, "failed", 0, 0, "stuck"),)
+            return replace(operation, reports=failed, codes=((files, code),))
+        return operation
+
+
 def rising(kind, steps, seed, version, goal):
     """The log rises to ``goal`` after a third of its steps."""
     log = kind(seed, version)
@@ -137,6 +195,11 @@ def _seeded():
         ):
             for seed, version in enumerate(versions):
                 yield f"{name}-{seed}-from-{version}-to-{goal}", partial(run, seed, version, goal)
+    for goal in range(10, RELEASED + 1):
+        for name, kind, steps in (("undos", UndoLog, 30), ("servers", ServerLog, 600)):
+            for seed, version in enumerate((goal - 1, goal)):
+                run = partial(rising, kind, steps, seed, version, goal)
+                yield f"{name}-{seed}-from-{version}-to-{goal}", run
 
 
 SHORT, SEEDED = dict(_stories()), dict(_seeded())

@@ -7,11 +7,12 @@ say what each version does. A recorded story never changes; a new rule gets a ne
 from machine_driver import Driver, content, join, publish
 
 from tracker_raft.config import MachineLimits
-from tracker_raft.errors import P2PError
+from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.copies import ready_mark
 from tracker_raft.protocol.entries import pack_entry, pack_operation
+from tracker_raft.protocol.signatures import Signature
 
 STABLE, HOUR_MS, DAY_MS, WALL_MS = "m@stable", 3_600_000, 86_400_000, 1_700_000_000_000
 STORIES, RISES = {}, {}
@@ -106,6 +107,12 @@ class Story(Driver):
             self.write(publish("m", str(number), replace=True))
         self.write(ops.Tag("m", "stable", number))
 
+    def has(self, number):
+        try:
+            return bool(self.query(ops.Lookup(f"m@v{number}")))
+        except NotFound:
+            return False
+
     def say(self, peers, number, *steps, **more):
         for peer in peers:
             for step in steps:
@@ -113,7 +120,7 @@ class Story(Driver):
                 said = peer, 1, STABLE, number, content(str(number)), step
                 body = ops.ReportSwitch(*said, previous=runs, runs=runs, **more).to_wire()
                 self.write(body if self.machine.version >= 6 else body | {"op": "turn"})
-                if step == "done":
+                if step == "done" and self.has(number):
                     (file,) = self.query(ops.Lookup(f"m@v{number}"))["files"]
                     mark = ready_mark(STABLE, ops.FileRecord.from_wire(file))
                     self.hold(peer, str(number), ready=mark)
@@ -517,6 +524,141 @@ def chosen(log):
     return sorted(one["peer"] for one in log.query(ops.ReadCopies("m"))["hosts"])
 
 
+# -- the history of each reference ----------------------------------------------------------------
+
+
+def job(log, label, parent, tags=("stable",), *, is_killed=False, **terms):
+    """A job builds on the version ``parent``, whose label is its number."""
+    push, both = ("m", content(label), 1), {"job": content(f"job {label}")}
+    log.write(ops.BeginJob("m", both["job"]))
+    log.write(ops.Stage(*push, 10, 100, 524_288, tags, copies=1, base=content(str(parent)), **both))
+    log.hold("a", label)
+    log.write(ops.CommitStage(*push, tags, parent=parent, **both, **terms))
+    log.write(ops.EndStage(*push, not is_killed, **both))
+
+
+def has_a_good_version(log):
+    log.register("a")
+    log.push("1", ("stable",))
+    log.write(ops.AddPlacement(STABLE, at_once=1))
+    log.say("a", 1, "ask", "done")
+
+
+def note_versions(log):
+    log.note(ops.Versions("m"), lambda found: [one["version"] for one in found["files"]])
+
+
+def signed(version, time_ms):
+    """The trackers verify no signature."""
+    return Signature(time_ms, bytes(16), bytes(32), version, bytes(64)).packed()
+
+
+@story(9)
+def operations_of_version_10_without_fields(log):
+    log.write({"op": "withdraw"}, {"op": "keep_listing"})
+
+
+@story(9)
+def fields_of_histories(log):
+    commit = ops.CommitStage("m", content("x"), 1).to_wire()
+    log.write(*(commit | {one: 1.5} for one in ("bare_job", "provisional", "spares", "takes_out")))
+
+
+@story(9)
+def retention_spares_provisional_versions(log):
+    """Twelve jobs build on each other, and none of their releases completes."""
+    has_a_good_version(log)
+    for number in range(2, 14):
+        job(log, str(number), number - 1, is_killed=True, provisional=True, keep=1)
+        note_versions(log)
+
+
+@story(9)
+def job_withdraws_its_version(log):
+    has_a_good_version(log)
+    log.write(ops.Tag("m", "old", 1))
+    job(log, "2", 1, ("old", "stable"), is_killed=True, provisional=True)
+    log.say("a", 2, "ask", "failed")
+    log.write(ops.Withdraw("m", 9, content("9")), ops.Withdraw("m", 2, content("other"), 1))
+    log.write(ops.Withdraw("m", 2, content("2"), 1, "stable", 1), ops.Tag("m", "stable", 1))
+    guards = ("old", content("2")), ("stable", content("1"))
+    job(log, "3", 1, ("old", "stable"), guards=guards, behind=("old",))
+    log.write(ops.Tag("m", "stable", 2))
+
+
+@story(9)
+def push_without_a_base_withdraws_its_version(log):
+    has_a_good_version(log)
+    push = "m", content("2"), 1
+    log.write(ops.Stage(*push, 10, 100, 524_288, ("stable",), copies=1))
+    log.hold("a", "2")
+    log.write(ops.CommitStage(*push, ("stable",), provisional=True))
+    log.write(ops.Withdraw("m", 2, content("2"), 1, "stable", 1), ops.Tag("m", "stable", 1))
+    log.write(publish("m", "1", replace=True) | {"expected_newest": 2})
+
+
+@story(9)
+def job_takes_out_an_earlier_change(log):
+    has_a_good_version(log)
+    job(log, "2", 1, is_killed=True, provisional=True)
+    job(log, "3", 2, ("other",), spares=(2,))
+    job(log, "4", 2, provisional=True, takes_out=(2,))
+    log.write(ops.BeginJob("m", content("job 2")))
+    job(log, "5", 4)  # it relies on all earlier changes
+    job(log, "6", 5, provisional=True, takes_out=(4,))
+
+
+@story(9)
+def tagged_job_passes_the_work_of_the_bare_name(log):
+    has_a_good_version(log)
+    job(log, "2", 1, (), guards=(("", content("1")),))
+    for bare_job in (None, 0, 2):
+        job(log, "3", 1, bare_job=bare_job)
+        note_versions(log)
+
+
+@story(9)
+def push_is_finished_by_its_rollout(log):
+    log.serve("a")
+    log.say("a", 2, "ask", "done")
+    push = "m", content("3"), 1
+    log.write(stage := ops.Stage(*push, 10, 100, 524_288, ("stable",), copies=1))
+    log.hold("a", "3")
+    log.write(ops.CommitStage(*push, ("stable",)), ops.EndStage(*push))
+    log.say("a", 3, "ask", "done")
+    log.push("4", ("stable",))
+    log.write(stage, ops.CommitStage(*push, ("stable",)))
+
+
+@story(9)
+def bare_name_retreats(log):
+    """The undone v2 gives way to a push that has seen it as the newest version."""
+    log.write(ops.SetRetention(1))
+    log.register("a")
+    log.release(1)
+    log.write(ops.AddPlacement(STABLE, at_once=1))
+    log.say("a", 1, "ask", "done")
+    log.write(publish("m", "2", replace=True, signature=signed(2, 20)), ops.Tag("m", "stable", 2))
+    log.hold("a", "2")
+    log.say("a", 2, "ask", "failed")
+    log.write(ops.Tag("m", "stable", 1, pointers=(signed(1, 20), signed(1, 19))))
+    push = "m", content("3"), 1
+    log.write(ops.Stage(*push, 10, 100, 524_288, copies=1))
+    for only_duplicates in (True, False):
+        log.write(ops.ReleaseCopies("a", (content("2"),), content("3"), True, only_duplicates))
+        note_versions(log)
+    log.hold("a", "3")
+    log.write(ops.CommitStage(*push, expects="m", expected=2))
+    note_versions(log)
+
+
+@story(9)
+def listings_are_kept(log):
+    log.write(*(publish(name, name) for name in "ab"))
+    log.write(*(ops.KeepListing(name, content(name)) for name in "abc"), ops.Remove("b"))
+    log.write(ops.KeepListing("a", content("other")), ops.KeepListing("a"))
+
+
 # -- rollouts -------------------------------------------------------------------------------------
 
 
@@ -697,6 +839,35 @@ def releases_complete_without_servers(log):
         log.say("a", number, "ask", "done", no_command=True)
 
 
+@story(9)
+def soak_outlasts_its_placement(log):
+    log.serve("a", soak_ms=5_000)
+    log.write(ops.AddPlacement(STABLE, "host=a"), ops.AddPlacement(STABLE, "host=b", soak_ms=0))
+    for on in ("host=b", ""):
+        log.write(ops.EndPlacement(STABLE, on))
+
+
+@story(9)
+def servers_come_and_go(log):
+    log.serve("abc")
+    log.write(ops.ReportRunning("b", 1, STABLE, runs=1, presence="absent", left="chat.py"))
+    log.say("a", 2, "ask", "failed", down=True, presence="crashing", programs="chat.py")
+    log.register("d")
+    log.write(ops.ReportRunning("d", 1, STABLE, presence="waiting", programs="chat.py"))
+    log.release(3)
+    log.say("dcb", 3, "ask", "done", presence="serving", programs="chat.py")
+
+
+@story(9)
+def new_server_meets_two_lost_ones(log):
+    log.serve("abc", at_once=2)
+    log.say("ab", 2, "ask")
+    log.say("ab", 2, "failed", down=True)
+    log.release(1)
+    log.register("d")
+    log.say("d", 1, "ask", "done")
+
+
 @story(5)
 def another_host_has_the_release(log):
     log.serve("a", copies=1)
@@ -748,6 +919,14 @@ def last_awaited_host_goes_with_the_rise(log, goal):
     log.say("a", 2, "ask", "done")
     log.register("b", lease_ms=1_000)
     log.raise_to(goal, after_ms=1_000)
+
+
+@rise(9)
+def placed_agents_hear_of_the_rise(log, goal):
+    log.serve("ab")
+    log.machine.placements.take_affected()
+    log.raise_to(goal)
+    log.noted.append("a" in log.machine.placements.take_affected())
 
 
 # -- entries without a bound on their work --------------------------------------------------------
@@ -815,6 +994,23 @@ def gone_host_is_reviewed_with_other_rights(log):
     log.lose("a")
     log.release(3)
     log.write(ops.CreateNamespace("other"))
+
+
+@story(9)
+def live_host_is_reviewed_with_a_revocation(log):
+    log.write(ops.RenewKey(user("bob").key, "publisher", "bob"))
+    log.serve("a")
+    log.say("a", 2, "ask", "failed", down=True)
+    outlives_a_namesake(log, "a")
+    log.write(ops.Revoke(user("bob").key))
+
+
+@story(9)
+def dismissed_host_is_reviewed(log):
+    log.serve("a", at_once=0, copies=1)
+    log.register("b")
+    log.hold("b", "2")
+    log.wait(100, 100)
 
 
 @story(9)

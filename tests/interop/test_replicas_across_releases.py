@@ -10,7 +10,7 @@ from unittest.mock import patch
 import pytest
 from releases import RELEASES, ROOT, Release
 from rollout_logs import RolloutLog
-from version_logs import SHORT, JobLog, copies, rising
+from version_logs import SHORT, JobLog, ServerLog, UndoLog, copies, rising
 
 from tracker_raft.errors import BadRequest, Unsupported
 from tracker_raft.machine import TrackerMachine
@@ -20,7 +20,14 @@ from tracker_raft.server.requests import _check_fields_allowed
 from tracker_raft.versions import OLDEST, RAISE_VERSION
 
 SCRIPT = Path(__file__).with_name("replay_script.py")
-SEEDED = (4, copies), (5, partial(rising, RolloutLog, 600)), (6, partial(rising, JobLog, 20))
+SEEDED = {
+    "copies": (4, copies),
+    "rollouts": (5, partial(rising, RolloutLog, 600)),
+    "jobs": (6, partial(rising, JobLog, 20)),
+    "undos": (10, partial(rising, UndoLog, 20)),
+    "servers": (10, partial(rising, ServerLog, 600)),
+}
+"""The first cluster version of each seeded log, and the function that runs it."""
 
 
 def is_proposed(body, version):
@@ -56,7 +63,9 @@ def entries_of(log, version):
 def test_each_entry_leaves_the_same_state_in_both_releases(commit, tmp_path):
     version = RELEASES[commit].cluster_version
     logs = {name: log for name, log in SHORT.items() if name.endswith(f"-at-{version}")}
-    logs |= {f"seeded-{n}": partial(run, 0, version, version) for n, run in SEEDED if n <= version}
+    for name, (first, run) in SEEDED.items():
+        if first <= version:
+            logs[f"seeded-{name}"] = partial(run, 0, version, version)
     saved = {name: entries_of(log, version) for name, log in logs.items()}
     (tmp_path / "logs.json").write_text(json.dumps(saved))
     old, new = (
