@@ -197,6 +197,10 @@ class Features:
     bounded_entries = Feature(10)
     """No entry visits every host, and an event costs what it changes."""
 
+    single_repairs = Feature(11)
+    """A job takes at most one other change out of a failed release, so retention spares no further
+    provisional versions (:mod:`tracker_raft.machine.placement.rollouts.provisional`)."""
+
 
 # The same numbers, for code that has only a number: requests, clients and messages.
 MEMBERS_SINCE: Final = Features.logged_members.since

@@ -65,7 +65,7 @@ SILENT_S = 10.0
     '--undo-on-failure' first takes the hosts back to the last good version, if the release of
     this push has halted or, without '--at-once', failed on a host. It never undoes a release that
     only takes too long. With '--base', it also finishes the undo of an earlier push that had this
-    option and could not do that.
+    option, if that is the only other change since the last good version.
 
     \b
     Examples:
@@ -242,7 +242,7 @@ def _wait(job: Push, pushed: Pushed, as_json: bool, *, undoes: bool) -> None:
     ends, because the version stays published."""
     undone: list[Undone] = []
     way_back: tuple[Rollout, ...] = ()
-    is_restored, first = False, pushed.version
+    is_restored, first, has_succeeded = False, pushed.version, False
 
     def on_undone(done: Undone) -> None:
         undone.append(done)
@@ -255,6 +255,7 @@ def _wait(job: Push, pushed: Pushed, as_json: bool, *, undoes: bool) -> None:
         with _rollout_display(pushed, as_json) as show:
             name_late = naming_stragglers()
             pushed = job.wait(pushed, lambda found: (show(found), name_late(found)), on_undone)
+        has_succeeded = True
     except NotRolledOut as error:
         pushed, way_back, is_restored = error.pushed, error.way_back, error.is_restored
         raise
@@ -268,15 +269,23 @@ def _wait(job: Push, pushed: Pushed, as_json: bool, *, undoes: bool) -> None:
         raise
     finally:
         if as_json:
-            waits = (Wait(one, 0, version=pushed.record.version) for one in pushed.rollouts)
+            awaited = None if has_succeeded else pushed.version  # a later one may have its change
+            waits = (Wait(one, 0, version=awaited) for one in pushed.rollouts)
             undo = {"undone": [*map(asdict, undone)], "restored": is_restored} if undoes else {}
             emit_json({**_as_json(pushed), "rollouts": [*map(rollout_json, waits)], **undo})
         else:
             if pushed.version != first:  # the job has taken a failed job's change out
                 echo_lines(lines(pushed))
             echo_lines(map(headline, (*pushed.rollouts, *way_back)))
+            echo_lines(_later_versions(pushed) if has_succeeded else ())
         for one in pushed.rollouts:
             warn_of_uncounted(one)
+
+
+def _later_versions(pushed: Pushed) -> Iterator[str]:
+    for one in pushed.rollouts:
+        if one.file is not None and one.file.version != pushed.version:
+            yield f"v{one.file.version} of {one.name} has the changes of this push"
 
 
 @contextmanager

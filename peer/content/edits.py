@@ -6,7 +6,7 @@ Each file begins its own piece, so an entry fits into any manifest with the same
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 import msgpack
 
@@ -37,17 +37,15 @@ def first_difference(one: Files, other: Files) -> str | None:
 
 
 class Edits:
-    """A job: the paths ``gone`` and what matches ``remove`` go, and then the paths of ``added`` get
-    its entries. It means the same for every version."""
+    """A job: what matches ``remove`` goes, and then the paths of ``added`` get its entries. It
+    means the same for every version."""
 
-    def __init__(
-        self, added: Manifest, remove: Sequence[str] = (), gone: Container[str] = ()
-    ) -> None:
+    def __init__(self, added: Manifest, remove: Sequence[str] = ()) -> None:
         self._added, self._own = added, files_of(added)
-        self._matches, self._gone = compile_patterns(remove).fullmatch, gone
+        self._matches = compile_patterns(remove).fullmatch
 
     def _goes(self, path: str) -> bool:
-        return path in self._gone or bool(self._matches(path))
+        return bool(self._matches(path))
 
     def wants(self, path: str, entry: Entry | None) -> bool:
         """Whether this job puts ``entry`` at ``path``. None means that it removes the path."""

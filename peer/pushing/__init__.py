@@ -13,8 +13,9 @@ Each step is idempotent, so an interrupted push is repeated from its start.
 * :mod:`ownership`: which releases a push may undo (pure)
 * :mod:`undoing`: how it takes them back
 * :mod:`withdrawal`: what that takes for a push with a base
-* :mod:`repair`: how a job finishes the undo of earlier jobs
-* :mod:`suspects`: which of their changes it takes out (pure)
+* :mod:`repair`: how a job finishes the undo of one earlier push
+* :mod:`suspects`: when it may do that (pure)
+* :mod:`later_versions`: whether a later version has a job's change, so that its wait goes on
 * :mod:`staged`: its version at the trackers, as a transaction
 * :mod:`unstaged`: the same for older trackers, and for a version that exists
 * :mod:`based`: a push that adds to a version which this machine lacks

@@ -24,6 +24,7 @@ from peer.files.scan import Scanned, share_name
 from peer.pushing.base_copies import BaseCopies
 from peer.pushing.decisions import POLL_S
 from peer.pushing.interfaces import PushingPeer
+from peer.pushing.later_versions import LaterVersions
 from peer.pushing.merging import NOTHING, FirstTry, Merge, Named
 from peer.pushing.request import NotPushed, PushRequest
 from peer.pushing.restarts import takers
@@ -83,10 +84,14 @@ class BasedRelease:
         self._peer, self._client, self._request = peer, peer.client, request
         self._pause, self._check_result = pause, check_result
         self.what, self.is_newest, self.is_created = request.name, True, False
-        self._first = self._base = self._read(request.base or "")
+        self.is_retry = False
+        """Whether an earlier try or commit of this job may have made its version."""
+        out = request.takes_out
+        first = f"{request.name}@v{out.parent}" if out else request.base or ""
+        self._first = self._base = self._read(first)
         if self._base.manifest.kind is Kind.FILE:
-            raise BadRequest(f"{request.base} is one file, not a directory; omit --base")
-        for pattern in request.remove:
+            raise BadRequest(f"{first} is one file, not a directory; omit --base")
+        for pattern in () if out else request.remove:
             if not matching(self._base.manifest, [pattern]):
                 _log.warning("%s has nothing to remove that matches %r", request.base, pattern)
         self.piece_bytes = self._base.manifest.piece_bytes
@@ -181,20 +186,20 @@ class BasedRelease:
         self._await_turn()
         self._now = now = self._look()
         tag = self._merge.source(now)
-        if tag is None:
+        if self._request.takes_out:
+            self._require_unmoved()
+        elif tag is None:
             self._base = self._first
         elif now[tag] != self._base.named:
             self._base = self._read(self._merge.reference(tag))
             now[tag] = self._base.named
-        if self._request.repairs is not None:
-            self._require_unmoved()
         around = self._surroundings()
         if earlier := self._merge.way_around(self._base.named, now, around.lineage):
             self._base = self._read(f"{self._request.name}@v{earlier}")
             around = self._surroundings()
         base, own, self._lineage = self._base, self._own.manifest, around.lineage
         source = base.named, base.manifest
-        self._plan = self._merge.result(own, source, now, self._first_try(), around)
+        self._plan = self._merge.result(own, source, now, first := self._first_try(), around)
         manifest = self._plan.manifest
         self._check_result(base.manifest, manifest)
         self._require_holder(base.record)
@@ -205,6 +210,7 @@ class BasedRelease:
         served = self._serve(manifest)
         sizes = manifest.size, len(served.encoded), self.piece_bytes
         existing, self._result, self._bare_warning = self._existing(served.id), served.id, ""
+        self.is_retry = first.result == served.id
         if existing is None and self._merge.followed != "":
             self._bare_warning = around.check_bare_name(self.edits, manifest)
         self._spares = around.spared_by(self.edits)
@@ -215,7 +221,7 @@ class BasedRelease:
         return found
 
     def _require_unmoved(self) -> None:
-        """A repair fits only the version for which it was made, so it merges nothing."""
+        """A trial fits only the version for which it was made, so it merges nothing."""
         expected, own = self._request.expect or 0, self._doubted and self._doubted[2]
         for tag, one in self._now.items():
             if one.version != expected and one.content != own:
@@ -252,8 +258,8 @@ class BasedRelease:
         self._first_try()
 
     def count_from(self, content: bytes) -> None:
-        """Let a repeat of the job count others' changes from this content, which its undo has
-        published."""
+        """Let a repeat of the job count others' changes from this content, to which its undo
+        leads."""
         self._seen = {tag: content if seen else b"" for tag, seen in self._seen.items()}
         self._reopen()
 
@@ -341,6 +347,7 @@ class BasedRelease:
                 return None
         except OutcomeUnknown:
             self._doubted = self._doubted or (self._now, self._base.record.version, self._result)
+            self.is_retry = True
             raise
         except Conflict:
             # The next plan says whether the job must end, except for what --expect forbids.
@@ -384,6 +391,16 @@ class BasedRelease:
         behind = *self._plan.behind, *self._plan.passed
         terms = base * (base != record.version), behind, is_own, self._features.reference_histories
         return Withdrawal(self._client, record, moved, *terms, self._reopen)
+
+    def later_versions(
+        self, record: FileRecord, before: Mapping[str, int], left_s: Callable[[], float | None]
+    ) -> LaterVersions:
+        """Return what compares other versions with the result of :meth:`commit`."""
+        base = {self.base_version: self._base.manifest} if self.is_own_name else {}
+        known = base | {record.version: self._plan.manifest}
+        before = {"": self.base_version * self.is_own_name, **before}
+        written = files_of(self._own.manifest)
+        return LaterVersions(self._peer, record, written, before, known, left_s)
 
     def _has_lost(self, *, is_known: bool = False) -> bool:
         """End the present try if a reference has moved, and return whether one has."""

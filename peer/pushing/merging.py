@@ -94,7 +94,7 @@ class Merge:
     def identity(self, added: Manifest) -> bytes:
         """Return the hash by which the trackers recognise a retry, whose tags may be others."""
         request = self._request
-        asked = request.base, sorted([*request.remove, *(request.repairs or ())]), added.encode()
+        asked = request.base, sorted(request.remove), added.encode()
         return hashlib.sha256(msgpack.packb(asked)).digest()
 
     def seen(self, at_start: Mapping[str, Named]) -> dict[str, bytes]:

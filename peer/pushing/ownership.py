@@ -65,6 +65,16 @@ def may_return_to(release: Release) -> bool:
     return not release.host and release.state not in (ReleaseState.HALTED, ReleaseState.UNDONE)
 
 
+def unproved(found: Rollout, releases: Sequence[Release]) -> list[int]:
+    """Return the versions that the reference has named since its last good one, the oldest first.
+    Those from which it has gone back are left out."""
+    versions = [] if found.file is None else [found.file.version]
+    for one in sorted(releases, key=_number, reverse=True):
+        if versions and one.version < versions[-1]:
+            versions.append(one.version)
+    return [one for one in reversed(versions) if one > found.last_good]
+
+
 def cause(found: Rollout) -> str:
     """Say where and why a release has failed, unescaped."""
     assert found.file is not None

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping, Sequence
 from dataclasses import field
-from typing import Final
+from typing import Final, NamedTuple
 
 from peer.content.edits import Edits
 from peer.content.file_filter import compile_patterns
@@ -113,6 +113,13 @@ class NotRolledOut(RolloutFailed):
         self.pushed = pushed
 
 
+class TakeOut(NamedTuple):
+    """Makes a job leave out the change of ``version``, by building on its ``parent``."""
+
+    version: int
+    parent: int
+
+
 @dataclass(frozen=True, slots=True)
 class PushRequest:
     """The arguments of :func:`peer.push`. Raises :class:`BadRequest` for invalid ones."""
@@ -140,10 +147,8 @@ class PushRequest:
     remove: Sequence[str] = ()
     expect: int | None = None
     replace: bool = False
-    repairs: frozenset[str] | None = None
-    """Only a job of :mod:`.repair` has this. It holds the exact paths to remove."""
-    takes_out: tuple[int, ...] = ()
-    """The versions whose changes such a job takes out."""
+    takes_out: TakeOut | None = None
+    """Only the trial of :mod:`.repair` has this."""
 
     def __post_init__(self) -> None:
         self._check_base()
@@ -194,7 +199,7 @@ class PushRequest:
 
     def edits(self, added: Manifest) -> Edits:
         """Return what this job does to a version, if its own files are ``added``."""
-        return Edits(added, self.remove, self.repairs or ())
+        return Edits(added, self.remove)
 
     @property
     def expected(self) -> tuple[str, int]:

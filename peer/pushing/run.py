@@ -43,8 +43,9 @@ from peer.pushing.keeping import (
     taking_the_room,
     widen_retention,
 )
+from peer.pushing.later_versions import LaterVersions
 from peer.pushing.left_base import BYTES_MIN, LeftBase
-from peer.pushing.repair import FailedJob, Repair
+from peer.pushing.repair import FailedJob, FailedTrial, Repair
 from peer.pushing.request import NOTHING, NotPushed, NotRolledOut, Pushed, PushRequest
 from peer.pushing.restarts import Remedy, Shortage, expected, is_worth_waiting, takers
 from peer.pushing.staged import Terms, Transaction, push_rules
@@ -160,6 +161,7 @@ class Push:
     ) -> None:
         self._began, self._moment = began, moment()
         self._has_path = request.path != NOTHING
+        self._asked = request
         self._peer = peer
         self._client = peer.client
         self._request = request
@@ -178,6 +180,7 @@ class Push:
         self._base: LeftBase | None = None
         self._served: bytes | None = None
         self._based: BasedRelease | None = None
+        self._later: LaterVersions | None = None
         self._trouble = Trouble(_log, "push")
         self._keeps_apart = False
         """Whether the trackers are too old to set the retention in the commit."""
@@ -188,7 +191,7 @@ class Push:
         """The error of a commit that may have taken effect."""
         self._has_retried = False
         self._undoing: Undoing | None = None
-        if request.undo_on_failure:
+        if request.undo_on_failure and not request.takes_out:  # a trial's job undoes it
             self._undoing = Undoing(self._client, self._patiently)
         self.moved: list[str] = []
         """The placed names that the push has moved. :meth:`run` sets it, for a push that waits."""
@@ -232,7 +235,7 @@ class Push:
             checks.check_room(expected(self._agents, request.on), request, listing)
         self._about_local = _local_agent(self._agent, time_limits.for_agent(self._limit_s))
         served = self._peer.bytes_served
-        file, change = self._serve(listing, version, on_hashed)
+        file, self._changed = self._serve(listing, version, on_hashed)
         placed: set[str] = set()
         try:
             first = self._patiently(lambda: self._begin(release, file))
@@ -245,7 +248,7 @@ class Push:
                     placed = self._patiently(self._placed_names)
                 if self._undoing is not None and self._doubt is None:
                     self._undoing.look_before(rollouts.movable(placed, request))
-                if changed := change():
+                if changed := self._changed():
                     raise NotPushed(f"during the push {changed}; {release.left}. {WHEN_WRITTEN}")
                 self._check_cancelled()
                 done = self._patiently(lambda: self._commit(release))
@@ -255,6 +258,8 @@ class Push:
         record, before, warning = done
         self._note(record)
         self.moved = rollouts.moved(placed, request, record, release.is_newest)
+        if self._based is not None:
+            self._later = self._based.later_versions(record, before, self._left_s)
         if self._undoing is not None:
             changed_now = [
                 one
@@ -421,9 +426,9 @@ class Push:
         show: Callable[[Rollout], object] | None = None,
         on_undone: Callable[[Undone], object] | None = None,
     ) -> Pushed:
-        """Wait until the hosts run the version that :meth:`run` has pushed. ``on_undone`` receives
-        each undo before the wait for the hosts to go back. Raises :class:`NotRolledOut` and
-        :class:`Cancelled`."""
+        """Wait until the hosts run the version that :meth:`run` has pushed, or a later one that has
+        the change of this job. ``on_undone`` receives each undo before the wait for the hosts to go
+        back. Raises :class:`NotRolledOut` and :class:`Cancelled`."""
         record, undoing = pushed.record, self._undoing
         stands = f"{record.versioned} is pushed and stays published"
         if not self.moved:
@@ -444,28 +449,45 @@ class Push:
             if untested := rollouts.unproven(self._client, record, seen):
                 _log.warning("%s", untested)
             return replace(pushed, warning=". ".join(filter(None, [pushed.warning, untested])))
-        if repair := self._repair(pushed, failed):
+        if undoing is not None and (repair := self._repair(undoing, pushed, failed)):
             if not (failed or self._has_retried) and repair.tries_again():
                 self._has_retried = True
                 return self.wait(pushed, show, on_undone)
-            return repair.run(show, on_undone)
+            if isinstance(trial := repair.run(show), Pushed):
+                return trial
+            undoing.give_up_trial(trial.withdrawal, self.moved)
+            raise self._undo(undoing, pushed, trial.rollout, show, on_undone, trial) from error
         if undoing is not None and failed:
             raise self._undo(undoing, pushed, failed[0], show, on_undone) from error
+        raise self._not_rolled_out(pushed, error, stands) from error
+
+    def _not_rolled_out(self, pushed: Pushed, error: P2PError, stands: str) -> NotRolledOut:
+        """Return the error of a push whose wait has failed, and that undoes nothing."""
+        record, undoing = pushed.record, self._undoing
         found = error.rollout if isinstance(error, RolloutFailed) else None
         reason = error.reason if isinstance(error, RolloutFailed) else WaitFailure.BLOCKED
-        left = "" if undoing is None else f". {undoing.why_not(found, record)}"
-        outcome = NotRolledOut(f"{stands}. {error}{left}", pushed, found, reason)
+        later = "" if self._later is None else self._later.described(found)
+        why_not = "" if undoing is None else undoing.why_not(found, record)
+        left = "".join(f". {one}" for one in (later, why_not) if one)
+        advice = ""
+        if found is not None and reason is WaitFailure.FAILED:
+            advice = undoing.advice(found.name) if undoing and undoing.job else ""
+            reason = WaitFailure.SUPERSEDED if later else reason
+        outcome = NotRolledOut(
+            f"{stands}. {error}{left}{advice and f'. {advice}'}", pushed, found, reason
+        )
         if error.lines:
             what, where, cure = error.lines
-            outcome.lines = what, f"{where}. {stands}{left}", cure
-        raise outcome from error
+            outcome.lines = what, f"{where}. {stands}{left}", advice or cure
+        return outcome
 
-    def _repair(self, pushed: Pushed, failed: Sequence[Rollout]) -> Repair | None:
+    def _repair(self, undoing: Undoing, pushed: Pushed, failed: Sequence[Rollout]) -> Repair | None:
         """Return the repair that this job makes in place of an undo, if one is due."""
-        undoing, request = self._undoing, self._request
-        if undoing is None or self._based is None or not self._based.is_own_name:
+        if self._based is None or not self._based.is_own_name:
             return None
-        job = FailedJob(self._peer, request, self._based, pushed, self._patiently, self._further)
+        changed = self._changed if self._has_path else lambda: ""
+        calls = self._patiently, self._further, changed, undoing.advice
+        job = FailedJob(self._client, self._asked, self._based, pushed, *calls)
         for one in failed or undoing.had_failed(pushed.rollouts, pushed.record):
             repair = Repair(job, one, is_own=bool(failed))
             with suppress(P2PError):  # the undo reports what is wrong with the trackers
@@ -479,8 +501,21 @@ class Push:
         push._cancel = self._cancel
         return push
 
-    def _waiter(self, names: Sequence[str], version: int) -> Waiter:
-        return Waiter(self._client, names, self._limit, version=version, has_answered=True)
+    def _left_s(self) -> float | None:
+        limit = self._limit
+        return None if limit is None else max(limit.left_s(), time_limits.TRACKERS_MIN_S)
+
+    def _waiter(
+        self, names: Sequence[str], version: int, later: LaterVersions | None = None
+    ) -> Waiter:
+        return Waiter(
+            self._client,
+            names,
+            self._limit,
+            version=version,
+            has_answered=True,
+            has_change=None if later is None else later.has_change,
+        )
 
     def _watch(
         self, record: FileRecord, show: Callable[[Rollout], object] | None, cancelled: str
@@ -491,7 +526,7 @@ class Push:
         seen: dict[str, Rollout] = {}
         first: P2PError | None = None
         while names:
-            waiter, ended = self._waiter(names, record.version), None
+            waiter, ended = self._waiter(names, record.version, self._later), None
             try:
                 with self._interruptible(cancelled):
                     waiter.run(show)
@@ -513,14 +548,19 @@ class Push:
         failed: Rollout,
         show: Callable[[Rollout], object] | None,
         on_undone: Callable[[Undone], object] | None,
+        trial: FailedTrial | None = None,
     ) -> NotRolledOut:
-        """Take the release back, wait for the hosts, and return the error that tells it all."""
-        record, way_back, restored = pushed.record, list[Rollout](), 0
+        """Take the release back, or else that of the ``trial`` which has replaced it. Wait for the
+        hosts, and return the error that tells it all."""
+        record = pushed.record if trial is None else trial.withdrawal.record
+        way_back, restored = list[Rollout](), 0
         said, stuck = undoing.said, list[str]()
-        said += [f"{record.versioned} is pushed and stays published", ownership.cause(failed)]
+        said += f"{pushed.record.versioned} is pushed and stays published", ownership.cause(failed)
+        said += [trial.state] if trial and trial.state else []
         try:
             undoing.undo_all(self.moved, record)
             undoing.return_tags(self._request.tags, self.moved, record)
+            said += [trial.outcome] if trial and undoing.undone else []
             if on_undone is not None:
                 for done in undoing.undone:
                     on_undone(done)
@@ -545,6 +585,7 @@ class Push:
                 ["the push was cancelled during its undo", *said, *stuck, f"See {look}"]
             )
             raise Cancelled(shown(told)) from error
+        stuck += filter(None, [undoing.suspicion(failed.name)])
         outcome = NotRolledOut(
             shown(". ".join([*said, *stuck])), pushed, failed, WaitFailure.FAILED
         )
@@ -582,9 +623,7 @@ class Push:
     @contextmanager
     def _until_late(self) -> Iterator[Cancel]:
         """Calls to the trackers in this block raise :class:`LocalError` at the time limit."""
-        limit = self._limit
-        left_s = None if limit is None else max(limit.left_s(), time_limits.TRACKERS_MIN_S)
-        with interrupted_after(left_s) as late:
+        with interrupted_after(self._left_s()) as late:
             yield late
 
     def _check_cluster(self) -> None:

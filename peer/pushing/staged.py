@@ -193,7 +193,7 @@ class Transaction:
                 bare_job=self._terms.bare_job,
                 provisional=self._request.undo_on_failure,
                 spares=self._terms.spares,
-                takes_out=self._request.takes_out,
+                takes_out=[out.version] if (out := self._request.takes_out) else (),
                 finishes=not self._request.wait,
             )
         except NotFound:  # its lease has ended, or it needs another number

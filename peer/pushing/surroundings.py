@@ -71,10 +71,8 @@ class Surroundings:
 
     def spared_by(self, edits: Edits) -> tuple[int, ...]:
         """Return the provisional versions that are known to have done nothing which the job asks
-        for too. A repair asks for nothing of its own."""
+        for too."""
         parents = {version: parent for _, version, parent in self.lineage.provisional[:SPARED_MAX]}
-        if self._request.repairs is not None:
-            return (*parents,)
 
         @cache
         def files(version: int) -> Files:

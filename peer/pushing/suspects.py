@@ -1,37 +1,28 @@
-"""Decides which changes of earlier jobs a job takes out of its failed release. Pure.
+"""Decides whether a job may take another push's change out of its failed release. Pure.
 
-A job cannot undo itself if it is killed, or if another job has built on its version. Its change is
+A push cannot undo itself if it is killed, or if another job has built on its version. Its change is
 still *provisional* then, and every later release fails with it.
 
 Rules
 -----
-* Only provisional changes are taken out. Their jobs have asked for an undo, and have not succeeded.
-* A release before this job's must have failed. Otherwise the job only undoes itself.
-* The job tries to lose little. It first takes out only the change whose release failed first, then
-  only its own, and then both. After that it takes out all others, and last of all its own too.
-* A path stays as it is if a later job has written to it.
+* A job never guesses which of several changes is guilty. It takes another change out only if that
+  is the one other change since the last good version, whatever kind of push has made it.
+* That change must be provisional: its push has asked for an undo, and has not succeeded, and no
+  other push relies on it.
+* A release of that change must have failed.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
-from typing import NamedTuple
+from collections.abc import Iterable, Mapping
 
 from peer.content.edits import Edits, Entry
-from peer.pushing.ownership import may_return_to
 from tracker_raft.client import Release
 from tracker_raft.protocol.releases import ReleaseState
 
 Entries = Mapping[str, Entry]
 Change = Mapping[str, tuple[Entry | None, Entry | None]]
 """The paths that a job has changed, each with its entry before and after."""
-
-
-class Round(NamedTuple):
-    """One release without the changes of some ``versions``."""
-
-    versions: tuple[int, ...]
-    keeps_own: bool
 
 
 def change(before: Entries, after: Entries) -> Change:
@@ -44,37 +35,11 @@ def overlaps(edits: Edits, other: Change) -> bool:
     return any(edits.wants(path, after) for path, (_, after) in other.items())
 
 
-def first_failed(releases: Sequence[Release], version: int, provisional: Collection[int]) -> int:
-    """Return the first version that has failed on the way from the last complete release to
-    ``version``, or 0. Those from which the reference has gone back are not on that way, unless
-    ``version`` has their ``provisional`` change."""
-    found = 0
-    for one in sorted(releases, key=lambda one: -one.number):
-        if one.state is ReleaseState.COMPLETE:
-            break
-        if one.version <= version:
-            version, found = one.version, found if may_return_to(one) else one.version
-    undone = (o.version for o in releases if o.version in provisional and not may_return_to(o))
-    return min(filter(None, [found, *undone]), default=0)
-
-
-def rounds(provisional: Collection[int], failed: int) -> list[Round]:
-    """Return what to try, in order. ``provisional`` are the versions of earlier jobs, and
-    ``failed`` is as :func:`first_failed` returns it."""
-    if not (provisional and failed):
-        return []
-    everyone = (*sorted(provisional),)
-    first = (min((one for one in everyone if one >= failed), default=everyone[-1]),)
-    tries = (first, True), ((), False), (first, False), (everyone, True), (everyone, False)
-    return [*map(Round._make, dict.fromkeys(tries))]
-
-
-def without(entries: Entries, changes: Sequence[Change], kept: Edits | None) -> Entries:
-    """Return ``entries`` without the ``changes``, of which the oldest is first. The paths of
-    ``kept`` stay."""
-    found: dict[str, Entry | None] = {**entries}
-    for one in reversed(changes):
-        for path, (before, after) in one.items():
-            if found.get(path) == after and not (kept and kept.wants(path, after)):
-                found[path] = before
-    return {path: entry for path, entry in found.items() if entry is not None}
+def may_take_out(
+    other: int, provisional: Mapping[int, int], good: int, releases: Iterable[Release]
+) -> bool:
+    """``other`` is the version that has everything but the job's own change. ``provisional`` has
+    the parent of each provisional version, and ``releases`` are those before the job's own."""
+    return provisional.get(other) == good and any(
+        one.version == other and (one.host or one.state is ReleaseState.HALTED) for one in releases
+    )

@@ -47,6 +47,7 @@ class Undoing:
         """A push with a base sets this after its commit."""
         self.is_created = False
         """Whether the commit has made the version."""
+        self._is_trial = False
         self._before: dict[str, Rollout] = {}
         self.own: list[str] = []
         """The references whose release the push began."""
@@ -94,6 +95,44 @@ class Undoing:
         if found is None or (ownership.names(found, record) and not ownership.has_failed(found)):
             return "Nothing was undone: the release has neither halted nor failed on a server"
         return f"Nothing was undone: {self._obstacle(found, record)}"
+
+    def give_up_trial(self, trial: Withdrawal, moved: Sequence[str]) -> None:
+        """Let the undo take back the trial of a repair, and so pass the failed releases before."""
+        self.job, self.own, self._is_trial = trial, [*moved], True
+
+    def advice(self, reference: str) -> str:
+        """Say what a user can do about a reference that a job leaves failed."""
+        look = quoted_command("rollout", reference)
+        return self._unproved(reference) or f"See {look}, and push a correction if it has failed"
+
+    def suspicion(self, reference: str) -> str:
+        """After the undo of a job, name the changes of others that may have made ``reference``
+        fail, and the remedies. The text is empty if there are none."""
+        if self.job is None:
+            return ""
+        done = next((one for one in self.undone if one.name == reference), None)
+        if done is None and reference not in self._removed:
+            return self.advice(reference)
+        if unproved := self._unproved(reference):
+            return unproved
+        if done is None or self.job.base <= done.restored:
+            return ""
+        return (
+            f"This push has built on v{self.job.base}, whose changes are unproved for {reference} "
+            f"too. Correct this push, or push a correction of v{self.job.base} to all its tags"
+        )
+
+    def _unproved(self, reference: str) -> str:
+        with suppress(P2PError):
+            found = self._client.rollout(reference)
+            releases = self._client.releases(reference).get(reference, ())
+            if found.file and found.undo and (versions := ownership.unproved(found, releases)):
+                return (
+                    f"The changes of {', '.join(f'v{one}' for one in versions)} are unproved. Push "
+                    f"a correction, or drop them all and go back to v{found.undo} with "
+                    f"{_by_hand(reference, found.file)}"
+                )
+        return ""
 
     def undo_all(self, moved: Sequence[str], record: FileRecord) -> None:
         """Undo the release of each ``moved`` reference where that is allowed. An error becomes a
@@ -195,6 +234,8 @@ class Undoing:
     ) -> tuple[int, str]:
         """Return the version to go back to, and a sentence on what else that gives up. Raises
         :class:`Conflict`."""
+        if self.job is not None and self._is_trial:
+            return self._patiently(partial(self.job.goal_of, found.name.partition("@")[2])), ""
         if (before := ownership.predecessor(found, releases)) is None:
             return found.undo, ""
         why = "has failed too"
@@ -207,8 +248,7 @@ class Undoing:
         if self.job is not None:
             raise Conflict(
                 f"v{before.version}, which came before, {why}, and going back to v{found.undo} "
-                f"would drop the work of other pushes. Push a correction, or give that up too with "
-                f"{_by_hand(found.name, record)}"
+                f"would drop the work of other pushes"
             )
         return found.undo, f"v{before.version} {why}, and is given up too"
 
@@ -223,10 +263,8 @@ class Undoing:
         if has_completed(found):
             return f"the release of v{version} as {name} has completed"
         if name not in self.own:
-            return (
-                f"{name} named v{version} before this push, so the release is not its own. To "
-                f"undo it, run {_by_hand(name, record)}"
-            )
+            cure = "" if self.job else f". To undo it, run {_by_hand(name, record)}"
+            return f"{name} named v{version} before this push, so the release is not its own{cure}"
         if not (found.undo or self._is_new_tag(name)):
             return f"{name} has no earlier good version to go back to"
         return ""

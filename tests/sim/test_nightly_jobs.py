@@ -238,6 +238,10 @@ def test_a_tag_that_an_undone_rebuild_leaves_blocks_no_job(world, base, nights):
     for night in range(nights):
         undone(world, f"broken={night}", None, "latest old")
     assert tags_of(world) == {"latest": 2, "old": 2 + nights}
+    if nights == 2 and base != "d@latest":  # it builds on two changes, and so takes out neither
+        error = push(world, "b", base, "latest old", **UNDOES).error
+        assert error.is_restored and "push a correction of v4" in str(error)
+        done(world, "a b c", base, "latest old", remove="broken", **UNDOES)
     done(world, "b", base, "latest old", **UNDOES)
     assert world.files_at("d@old") == files("a b c")
 
@@ -249,7 +253,9 @@ def test_an_undone_rebuild_costs_no_files_of_jobs_on_an_unplaced_tag(world, late
     done(world, "hourly")
     undone(world, "a hourly broken", None, "latest old", keep=keep)
     done(world, later, remove="tmp")
-    done(world, "b", tags="latest old", **UNDOES)
+    assert push(world, "b", tags="latest old", **UNDOES).error.is_restored
+    assert world.files_at("d@latest") == files(f"a hourly broken {later}")
+    done(world, "b", tags="latest old", remove="broken", **UNDOES)
     assert world.files_at("d@old") == files(f"a hourly b {later}")
 
 
@@ -294,16 +300,21 @@ def abandoned(world, *arguments, **options):
     world.run(5)
 
 
-def untried(world, text):
-    """Return a job whose release another one supersedes before a server has tried it."""
-    world.is_loading = True
-    done(world, "slow")
-    world.run(5)
-    return push(world, text, stands_at="end_stage", **UNDOES)
+def numbers(world):
+    return sorted(one.version for one in world.operator.versions("d"))
 
 
-@pytest.mark.parametrize("keep", [None, 1])
-@pytest.mark.parametrize(
+def stuck(world, text, unproved, *arguments, **options):
+    """Run a job that can undo nothing, and check what it says."""
+    before = numbers(world)[-1]
+    error = push(world, text, *arguments, **UNDOES, **options).error
+    assert not error.undone and numbers(world)[-1] == before + 1
+    assert f"The changes of {unproved} are unproved. Push a correction, or " in error.lines[2]
+    assert error.lines[2].endswith(f"--undo --version {before + 1}'")
+    assert error.lines[2] in str(error)
+
+
+each_placement = pytest.mark.parametrize(
     ("placed", "base", "tags"),
     [
         ("d@latest", "d@latest", "latest"),
@@ -313,29 +324,76 @@ def untried(world, text):
         ("d@latest", "d", "latest"),
     ],
 )
+
+
+@pytest.mark.parametrize("keep", [None, 1])
+@each_placement
 def test_a_job_finishes_the_undo_of_a_killed_job(world, placed, base, tags, keep):
     place(world, placed)
-    done(world, "index=1 mine=1 theirs=1", base, tags, keep=keep, **UNDOES)
-    abandoned(world, "broken index=2 mine=2 theirs=2", base, tags, remove="a")
-    for text in ("theirs=3", "more"):
-        done(world, text, base, tags)
+    done(world, "index=1 mine=1", base, tags, keep=keep, **UNDOES)
+    abandoned(world, "broken index=2 mine=2", base, tags, remove="a")
     pushed = done(world, "b mine=2", base, tags, meta={"night": "3"}, keep=keep, **UNDOES)
     assert "push of v3" in pushed.warning and pushed.meta == {"night": "3"}
-    assert pushed.version == world.operator.rollout(placed).last_good
-    assert (
-        world.files_at(placed) == world.files_at(base) == files("a b index=1 mine=2 theirs=3 more")
-    )
+    assert pushed.version == world.operator.rollout(placed).last_good == 5
+    assert world.files_at(placed) == world.files_at(base) == files("a b index=1 mine=2")
     if keep:
-        assert {one.version for one in world.operator.versions("d")} - {1} == {2, 7}
+        assert {*numbers(world)} - {1} == {2, 5}
 
 
-@pytest.mark.parametrize("text", ["broken=2 b", "broken"], ids=["next", "retry"])
-def test_a_broken_job_undoes_a_killed_job_and_itself(world, text):
+@pytest.mark.parametrize("world", [10, NEWEST], indirect=True)
+@each_placement
+def test_a_failed_trial_goes_back_to_the_good_version(world, placed, base, tags):
+    place(world, placed)
+    abandoned(world, "broken monday", base, tags)
+    error = push(world, "broken=2 b", base, tags, **UNDOES).error
+    assert "The changes of v2 and of this push (v3) are out" in str(error)
+    assert error.is_restored and [(o.name, o.restored) for o in error.undone] == [(placed, 1)]
+    assert tags_of(world) == {"latest": 1, "old": 1} and world.files_at(placed) == files("a")
+    assert numbers(world)[-1] == (5 if placed == "d" else 4)  # a bare name cannot move back
+    done(world, "c", base, tags, **UNDOES)
+    assert world.files_at(placed) == files("a c")
+
+
+@pytest.mark.parametrize(("text", "newest"), [("broken=2", 4), ("broken=2 b", 3), ("broken b", 2)])
+def test_a_broken_job_undoes_a_killed_job_and_itself(world, text, newest):
+    """A trial makes no version if the job writes all paths of the other, or repeats it."""
     place(world)
-    abandoned(world, "broken")
+    abandoned(world, "broken b")
     error = push(world, text, tags="latest run", **UNDOES).error
     assert error.is_restored and [one.name for one in error.undone] == ["d@latest"]
-    assert world.files_at("d@latest") == files("a") and "run" not in tags_of(world)
+    assert tags_of(world) == {"latest": 1, "old": 1} and numbers(world)[-1] == newest
+
+
+def test_a_job_finishes_one_undo_after_any_number_of_failed_trials(world):
+    place(world)
+    for night in "123":
+        abandoned(world, f"broken={night} monday")
+        undone(world, f"broken=after-{night}")
+    abandoned(world, "broken")
+    done(world, "b", **UNDOES)
+    assert world.files_at("d@latest") == files("a b")
+
+
+@pytest.mark.parametrize("text", ["b", "broken=2"])
+def test_a_tag_that_only_the_killed_job_has_moved_blocks_no_job(world, text):
+    place(world)
+    abandoned(world, "broken monday", tags="latest old")
+    push(world, text, **UNDOES)
+    done(world, "b c", tags="latest old", **UNDOES)
+    assert world.files_at("d@old") == files("a b c")
+
+
+def test_a_sick_server_costs_one_trial_and_both_jobs_can_be_repeated(world):
+    place(world)
+    world.is_sick = True
+    abandoned(world, "b")
+    for text in "ce":
+        undone(world, text)
+    assert numbers(world) == [1, 2, 3, 4, 5]
+    world.is_sick = False
+    for text in "bce":
+        done(world, text, **UNDOES)
+    assert world.files_at("d@latest") == files("a b c e")
 
 
 def test_a_job_can_be_repeated_after_it_has_undone_a_killed_job_and_itself(world):
@@ -354,27 +412,68 @@ def test_a_job_finishes_the_undo_of_a_killed_push_without_a_base(world):
     assert world.files_at("d@latest") == files("a b")
 
 
-def test_a_job_finishes_the_undo_of_a_killed_job_and_a_killed_rebuild(world):
+@pytest.mark.parametrize(
+    ("first", "second"),
+    [
+        ((abandoned, "broken"), (abandoned, "b")),
+        ((abandoned, "b"), (abandoned, "broken")),
+        ((abandoned, "broken"), (done, "b")),
+        ((done, "b"), (abandoned, "broken")),
+        ((abandoned, "broken"), (abandoned, "a b broken=2", None)),
+        ((done, "a b", None), (abandoned, "broken")),
+    ],
+)
+@pytest.mark.parametrize("cure", ["correction", "undo"])
+def test_no_job_guesses_between_two_changes(world, first, second, cure):
     place(world)
-    abandoned(world, "broken")
-    abandoned(world, "all broken=2", None)
-    done(world, "b", **UNDOES)
-    assert world.files_at("d@latest") == files("a b")
+    world.is_sick = True
+    for fate, *arguments in (first, second):
+        fate(world, *arguments)
+        world.run(5)
+    world.is_sick = False
+    stuck(world, "c", "v2, v3, v4")
+    assert world.files_at("d@latest").keys() == {"a", "b", "c", "broken"}
+    if cure == "undo":
+        world.operator.undo_rollout("d@latest", version=4)
+    else:
+        done(world, "", remove="broken", **UNDOES)
+    done(world, "e", **UNDOES)
+    assert world.files_at("d@latest") == files("a e" if cure == "undo" else "a b c e")
 
 
-def test_a_job_finishes_an_undo_that_the_history_of_releases_has_forgotten(world, monkeypatch):
-    monkeypatch.setattr(releases, "RELEASES_KEPT", 4)
+def test_a_dropped_version_counts_as_a_change(world):
     place(world)
     abandoned(world, "broken", keep=1)
-    for text in "bcdef":
+    for text in "bce":
         done(world, text)
         world.run(5)
-    done(world, "g", **UNDOES)
-    assert world.files_at("d@latest") == files("a b c d e f g")
+    assert 3 not in numbers(world)
+    stuck(world, "f", "v2, v3, v4, v5, v6")
+
+
+@pytest.mark.parametrize(("world", "kept"), [(10, 7), (NEWEST, 4)], indirect=["world"])
+def test_retention_spares_only_the_versions_that_a_repair_can_use(world, kept):
+    place(world)
+    for night in range(6):
+        abandoned(world, f"broken={night}", keep=1)
+    assert len(numbers(world)) == kept
 
 
 @pytest.mark.parametrize("keep", [None, 1])
-def test_a_job_finishes_an_undo_that_has_reached_only_the_placed_tag(world, keep):
+@pytest.mark.parametrize("step", ["tag", "untag"])
+def test_an_undo_of_both_changes_that_is_killed_blocks_no_job(world, keep, step):
+    place(world, "d@old")
+    abandoned(world, "broken monday", tags="latest old", keep=keep)
+    job = push(world, "broken=2", tags="run latest old", stands_at=step, **UNDOES)
+    assert job.is_standing
+    job.kill()
+    world.run(40)
+    done(world, "c", tags="latest old", **UNDOES)
+    assert world.files_at("d@old") == world.files_at("d@latest") == files("a c")
+
+
+@pytest.mark.parametrize("keep", [None, 1])
+def test_a_job_undoes_only_itself_if_an_undo_has_reached_only_the_placed_tag(world, keep):
     place(world, "d@old")
     job = push(world, "broken", tags="latest old", keep=keep, stands_at="end_stage", **UNDOES)
     done(world, "b")
@@ -382,20 +481,36 @@ def test_a_job_finishes_an_undo_that_has_reached_only_the_placed_tag(world, keep
     assert tags_of(world) == {"latest": 3, "old": 1}
     done(world, "c")
     assert "d@old" in refusal(world, "unwatched", tags="latest old")
-    done(world, "e", tags="latest old", **UNDOES)
+    error = push(world, "e", tags="latest old", **UNDOES).error
+    assert tags_of(world) == {"latest": 4, "old": 1} and "a correction of v4" in str(error)
+    done(world, "e", tags="latest old", remove="broken", **UNDOES)
     assert world.files_at("d@old") == world.files_at("d@latest") == files("a b c e")
 
 
-@pytest.mark.parametrize("first", [done, abandoned])
-def test_a_sick_server_and_then_a_broken_job_cost_only_the_broken_files(world, first):
+def test_a_job_whose_files_have_changed_makes_no_trial(world):
+    place(world)
+    abandoned(world, "broken")
+    job = push(world, "b", stands_at="end_stage", **UNDOES)
+    (job.request.path / "b").write_bytes(b"another")
+    job.go_on()
+    assert "Nothing was taken out" in str(job.error) and "has changed b" in str(job.error)
+    assert world.files_at("d@latest") == files("a broken b")
+    done(world, "b", **UNDOES)
+    assert world.files_at("d@latest") == files("a b")
+
+
+@pytest.mark.parametrize("step", ["release", "trial"])
+def test_a_failed_trial_stays_if_another_job_has_asked_for_its_files_too(world, step):
     place(world)
     world.is_sick = True
-    first(world, "b")
-    world.run(5)
-    world.is_sick = False
-    undone(world, "broken")
-    done(world, "c", **UNDOES)
-    assert world.files_at("d@latest") == files("a b c")
+    abandoned(world, "b")
+    job = push(world, "c", stands_at="end_stage", **UNDOES)
+    if step == "trial":
+        job.go_on("withdraw")
+    done(world, "c")
+    job.go_on()
+    assert "another push needs its change" in str(job.error)
+    assert world.files_at("d@latest") == files("a c")
 
 
 def test_no_job_takes_out_what_another_has_asked_for_during_the_repair(world):
@@ -442,15 +557,6 @@ def test_an_unchanged_job_finishes_the_undo_of_a_killed_job(world):
     assert world.files_at("d@latest") == files("a")
 
 
-@pytest.mark.parametrize(("second", "left"), [("b", "a b c"), ("broken=2", "a c")])
-def test_a_second_killed_job_loses_its_files_only_if_that_is_needed(world, second, left):
-    place(world)
-    abandoned(world, "broken")
-    abandoned(world, second)
-    done(world, "c", **UNDOES)
-    assert world.files_at("d@latest") == files(left)
-
-
 def test_a_killed_job_keeps_its_files_if_the_next_release_works(world):
     place(world)
     abandoned(world, "b broken")
@@ -458,20 +564,17 @@ def test_a_killed_job_keeps_its_files_if_the_next_release_works(world):
     assert world.files_at("d@latest") == files("a b")
 
 
-@pytest.mark.parametrize(("first", "second"), [("broken", "b"), ("b", "broken")])
-def test_an_untried_change_stays_out_only_if_that_helps(world, first, second):
+def test_no_job_takes_out_a_change_whose_release_has_not_failed(world):
     place(world)
-    job = untried(world, first)
-    done(world, second)
-    job.go_on()
+    world.is_loading = True
+    done(world, "slow")
+    world.run(5)
+    world.operator.tag("d", "latest", 1)
+    push(world, "b", stands_at="end_stage", **UNDOES).kill()
+    job = push(world, "broken", stands_at="end_stage", **UNDOES)
     world.is_loading = False
-    world.run(10)
-    error = push(world, "c", **UNDOES).error
-    if first == "broken":
-        assert error is None and world.files_at("d@latest") == files("a slow b c")
-    else:
-        assert "has them all again" in str(error) and not error.undone
-        assert world.files_at("d@latest") == files("a slow b c broken")
+    job.go_on()
+    assert job.error.is_restored and world.files_at("d@latest") == files("a b")
 
 
 @pytest.mark.parametrize(("text", "remove"), [("b", ()), ("b e", ()), ("", "a")])
@@ -524,12 +627,119 @@ def test_a_repair_that_is_killed_or_overtaken_loses_and_blocks_nothing(world, st
     if is_killed:
         job.kill()
         world.run(40)
+        done(world, "b", **UNDOES)
         done(world, "c", **UNDOES)
     else:
         world.operator.tag("d", "latest", 1)
         job.go_on()
         assert isinstance(job.error, NotRolledOut)
     assert world.files_at("d@latest") == files("a b c" if is_killed else "a")
+
+
+# -- jobs that build on a waiting job -------------------------------------------------------------
+
+
+def waiting(world, text, *arguments, **options):
+    """Return a job whose release no server tries before the next one supersedes it."""
+    world.is_loading = True
+    done(world, "slow", *arguments)
+    world.run(5)
+    job = push(world, text, *arguments, stands_at="end_stage", **{"wait": True, **options})
+    job.stands_at = None
+    world.run(2)
+    return job
+
+
+def ended(world, job):
+    world.run(2)
+    world.is_loading = False
+    return world.advance(job)
+
+
+@pytest.mark.parametrize("options", [{}, UNDOES])
+@each_placement
+def test_a_job_succeeds_once_a_later_version_with_its_change_has_rolled_out(
+    world, placed, base, tags, options
+):
+    place(world, placed)
+    job = waiting(world, "b", base, tags, remove="a", keep=1, **options)
+    for text in "ce":
+        done(world, text, base, tags)
+        world.run(2)
+    assert not job.has_ended
+    assert ended(world, job).error is None
+    assert (job.pushed.version, [one.file.version for one in job.pushed.rollouts]) == (3, [5])
+
+
+@pytest.mark.parametrize(
+    ("text", "options", "path"),
+    [
+        ("b=corrected", {}, "b"),
+        ("c", {"remove": "b"}, "b"),
+        ("a", {}, "a"),
+        ("slow c", {"base": None}, "b"),
+    ],
+    ids=["overwritten", "removed", "brought back", "replaced"],
+)
+def test_a_job_fails_once_its_change_is_out(world, text, options, path):
+    place(world)
+    job = waiting(world, "b", remove="a", **UNDOES)
+    done(world, text, **options)
+    assert world.run(5, lambda: job.has_ended) and job.error.reason == "superseded"
+    assert f"v4 lacks the change that this push has made to {path!r}" in str(job.error)
+
+
+def test_a_job_fails_once_its_tag_is_rolled_back(world):
+    """The job only promotes the files of others, so its own say nothing."""
+    place(world, "d@old")
+    done(world, "b")
+    world.is_loading = True
+    job = push(world, "a", tags="old", stands_at="end_stage", wait=True)
+    world.operator.tag("d", "old", 1)
+    job.stands_at = None
+    assert "v1 lacks the change that this push has made to 'b'" in str(ended(world, job).error)
+
+
+@pytest.mark.parametrize("options", [{}, UNDOES])
+def test_a_job_fails_with_the_later_release_and_undoes_nothing(world, options):
+    place(world)
+    job = waiting(world, "b", **options)
+    done(world, "broken")
+    error = ended(world, job).error
+    assert error.reason == "superseded" and "the switch to v4 failed" in str(error)
+    assert "v4 has the changes of this push" in str(error) and tags_of(world)["latest"] == 4
+
+
+def test_a_job_succeeds_if_its_own_release_completes_after_a_broken_one_has_begun(world):
+    place(world)
+    world.is_loading = True
+    job = push(world, "b", stands_at="end_stage", **UNDOES)
+    job.stands_at = None
+    world.run(5)
+    done(world, "broken")
+    assert ended(world, job).error is None and job.pushed.rollouts[0].file.version == 2
+
+
+@pytest.mark.parametrize(("later", "succeeds"), [("c", True), ("broken", False)])
+def test_a_job_that_looks_late_comes_to_the_same_end(world, later, succeeds):
+    place(world)
+    job = waiting(world, "b")
+    job.stands_at = "rollout"
+    done(world, later)
+    world.is_loading = False
+    world.run(10)
+    world.is_loading = True
+    done(world, "", remove="b" if succeeds else "broken")
+    job.go_on()
+    assert (job.error is None) == succeeds
+    assert succeeds or "v4 had failed on h0" in str(job.error)
+
+
+def test_a_full_push_fails_if_a_job_builds_on_it_during_its_wait(world):
+    place(world)
+    job = waiting(world, "a b", None)
+    done(world, "c")
+    assert ended(world, job).error.reason == "superseded"
 
 
 # -- the history of each reference ----------------------------------------------------------------

@@ -5,6 +5,7 @@ Rules
 * A wait is for one release: the one that it began with. Once the reference has left that release,
   the history decides. The wait succeeds if the release had completed, and fails otherwise.
 * Until then it ends when the :mod:`~tracker_raft.client.verdict` is complete or has an obstacle.
+* A wait for a change goes on with a later release that still has that change (:func:`heir`).
 * A failed fetch that predates the wait ends nothing until that host has tried again.
 * An agent in a :mod:`crash loop <tracker_raft.client.crash_loops>` is an obstacle.
 * A lack of servers is none at first, because the command before the wait may have started one.
@@ -14,7 +15,7 @@ Rules
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from enum import StrEnum
 from typing import Final
@@ -184,6 +185,18 @@ class Wait:
         hosts = (one for one in self.found.hosts if one.state is not RolloutState.GONE)
         runs = Counter(map(_runs, hosts))
         return "Hosts: " + ", ".join(f"{count} {what}" for what, count in sorted(runs.items()))
+
+
+def heir(releases: Sequence[Release], has_change: Callable[[int], bool]) -> Release | None:
+    """Return the release that decides a wait for a change, or None if the change is out.
+
+    ``releases`` begin with the change's own, and end with the present one. Of those that have the
+    change, a complete one decides, or else a later one that has failed, or else the present one.
+    """
+    complete = (one for one in releases if one.state is ReleaseState.COMPLETE)
+    failed = (one for one in releases[1:] if one.host)
+    deciding = (*complete, *failed, *releases[-1:])
+    return next((one for one in deciding if has_change(one.version)), None)
 
 
 def _runs(host: RolloutHost) -> str:

@@ -1,4 +1,7 @@
-"""Draws a few command lines, and repeats them each night among faults. No operator ever helps."""
+"""Draws a few command lines, and repeats them each night among faults.
+
+An operator helps only if two changes are unproved, and then does what the error says.
+"""
 
 import random
 import tempfile
@@ -193,7 +196,17 @@ class Nights:
         self.due.published(other)
         job.go_on()
         self.world.run(5)
+        if BROKEN in self.world.files_at(run.base):
+            self._correct(line)
         self._random.choice([self.good, self.good, self.broken])(line)
+
+    def _correct(self, line):
+        """The next job must not guess, so it fails. Its files stay unless it can undo itself."""
+        error = self._start(run := line()).error
+        assert isinstance(error, NotRolledOut) and "a correction" in str(error), error
+        if not error.undone:
+            self.due.published(run)
+        self._run(run._replace(files={}, remove=(BROKEN,)))
 
     def repeated_after_a_sick_server(self, line):
         run, self.world.is_sick = line(), True

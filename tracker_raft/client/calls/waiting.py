@@ -15,7 +15,7 @@ from tracker_raft.client.calls.turns import release_of
 from tracker_raft.client.references import Reference, placed_reference
 from tracker_raft.client.results import Release, Rollout
 from tracker_raft.client.rollout_pages import FEW_HOSTS, RolloutPages
-from tracker_raft.client.rollout_wait import RolloutFailed, Wait, WaitFailure
+from tracker_raft.client.rollout_wait import RolloutFailed, Wait, WaitFailure, heir
 from tracker_raft.client.transport.deadline import Clock, Deadline
 from tracker_raft.client.transport.outages import Trouble, are_reported
 from tracker_raft.errors import NotFound, NoTracker, OutcomeUnknown, P2PError, Unavailable
@@ -129,7 +129,8 @@ class Waiter:
     :class:`Wait` explains ``version`` and ``is_strict``. ``has_answered`` says that the caller has
     just reached the trackers, so silence is an outage and no wrong address. ``has_released`` says
     that the caller has just released ``version``, so its newest release counts even if the first
-    read comes too late.
+    read comes too late. With ``has_change``, the wait is for a change that ``version`` has made.
+    That function says whether another version of a reference has the change too.
     """
 
     def __init__(
@@ -142,11 +143,15 @@ class Waiter:
         is_strict: bool = True,
         has_answered: bool = False,
         has_released: bool = True,
+        has_change: Callable[[str, int], bool] | None = None,
     ) -> None:
         self._client, self._clock = client, client._clock
         self._names, self._limit = names, limit
         self._version, self._is_strict = version, is_strict
         self._has_answered, self._has_released = has_answered, has_released
+        self._has_change = has_change
+        self._own_releases: dict[str, int] = {}
+        """For each name that has left it, the number of the release of ``version``."""
         self._answered_s = self._clock()
         self._pages: dict[str, RolloutPages | None] = {}
         self.waits: dict[str, Wait] = {}
@@ -223,6 +228,31 @@ class Waiter:
             wait.update(found, self._answered_s)
         if wait.moved and found.file and found.release and (wait.file or self._has_released):
             self._look_back(name, wait)
+        has_left = wait.moved or name in self._own_releases
+        if self._has_change and has_left and not wait.is_complete:
+            self._follow_change(name, wait, partial(self._has_change, name))
+
+    def _follow_change(self, name: str, wait: Wait, has_change: Callable[[int], bool]) -> None:
+        """Go on with the release that decides about the change, if there is one."""
+        with suppress(NotFound):  # the placement has been removed
+            while history := self._history(name):
+                own = next((one.number for one in history if one.version == self._version), 0)
+                first = self._own_releases.setdefault(name, own)
+                since = [one for one in reversed(history) if one.number >= first > 0]
+                release = heir(since, has_change)
+                if release is not None and release.version == wait.version:
+                    return
+                found = self._client.rollout(name, deadline_s=self._ask_s())
+                if found.release is not None and found.release.number != history[0].number:
+                    continue  # it has moved again between the two reads
+                if release is None:
+                    wait.update(found, self._clock())
+                else:
+                    wait = self.waits[name] = Wait(found, self._clock(), version=release.version)
+                    self._pages[name] = None
+                if wait.moved:
+                    self._look_back(name, wait)
+                return
 
     def _looks_at_a_page(self, name: str, wait: Wait) -> bool:
         """Update the wait for a large rollout from one page. Return False if that is not enough,

@@ -13,14 +13,21 @@ from tracker_raft.machine.names.lineage import is_left_over, line_of
 from tracker_raft.machine.names.record import VersionHistory
 from tracker_raft.machine.placement.rollouts.releases import COMPLETE
 from tracker_raft.machine.placement.rollouts.rollout import Rollout
+from tracker_raft.versions import Features
 
-PROVISIONAL_MAX: Final = 8
-"""Only this many count, the oldest first, because retention spares their versions."""
+LISTED_AT_10: Final = 8
+"""Cluster version 10 lists this many changes, the oldest first."""
 
 
-def provisional_changes(rollout: Rollout, history: VersionHistory) -> list[tuple[int, int]]:
+def provisional_changes(
+    rollout: Rollout, history: VersionHistory, features: Features
+) -> list[tuple[int, int]]:
     """Return each change as a version and its parent, the oldest first. The reference has that
-    change, or the next job may bring it back."""
+    change, or the next job may bring it back.
+
+    Retention spares these versions, so the list has only what a repair can use: the first change of
+    the reference, the job's own after it, and the last one that an undo has left under other tags.
+    """
     if rollout.target is None or rollout.good is None:
         return []
     tag, target, releases = rollout.name.partition("@")[2], rollout.target.version, rollout.history
@@ -34,9 +41,13 @@ def provisional_changes(rollout: Rollout, history: VersionHistory) -> list[tuple
     released = [one.version for one in releases]
     has_forgotten = releases[-1].number - number > sum(one.number > number for one in releases)
     line = {one.version for one in line_of(history, target)}
-    return [
+    changes = [
         (one.version, parent_in(one.about))
         for one in marked
         if one.version in released or has_forgotten
         if one.version in line or is_left_over(history, one.version)
-    ][:PROVISIONAL_MAX]
+    ]
+    if not features.single_repairs:
+        return changes[:LISTED_AT_10]
+    left_over = [one for one in changes if one[0] not in line]
+    return sorted([one for one in changes if one[0] in line][:2] + left_over[-1:])

@@ -734,7 +734,8 @@ class RolloutTable(Servers):
         """Yield the changes that a job may take out, as a reference, a version and its parent."""
         history = self._registry.history(name)
         for one in self.of_name(name):
-            yield from ((one.name, *change) for change in provisional_changes(one, history))
+            changes = provisional_changes(one, history, self._features)
+            yield from ((one.name, *change) for change in changes)
 
     def uses(self, name: str) -> Uses:
         """Yield the versions of ``name`` that its rollouts use. Each host of a large fleet may run
