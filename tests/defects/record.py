@@ -6,7 +6,7 @@ import math
 from selectors import DefaultSelector
 
 from peer.agent import trial
-from peer.pushing import bare_name
+from peer.pushing import bare_name, suspects
 from tests.defects import corrections as without
 from tests.defects.corrections import both, instead, never
 from tests.defects.defect import ByFleet, BySimulation, ByTest, Covered, Defect
@@ -1118,6 +1118,17 @@ RECORD: dict[str, dict[str, Defect]] = {
                 never(bare_name, "require_kept"),
                 "sim/test_nightly_jobs.py::test_the_bare_name_is_guarded_until_the_commit",
                 "Conflict",
+            ),
+        ),
+        "guessed-change": Defect(
+            "A job guessed which of several changes was broken, removed good files, and succeeded.",
+            "2027-01-04",
+            TRIAL,
+            ByTest(
+                instead(suspects, "may_take_out", lambda *_: True),
+                "sim/test_nightly_jobs.py::test_no_job_guesses_between_two_changes"
+                "[correction-first1-second1]",
+                "it has guessed",
             ),
         ),
         "no-soak": Defect(

@@ -308,7 +308,8 @@ def stuck(world, text, unproved, *arguments, **options):
     """Run a job that can undo nothing, and check what it says."""
     before = numbers(world)[-1]
     error = push(world, text, *arguments, **UNDOES, **options).error
-    assert not error.undone and numbers(world)[-1] == before + 1
+    assert numbers(world)[-1] == before + 1, "it has guessed"
+    assert not error.undone
     assert f"The changes of {unproved} are unproved. Push a correction, or " in error.lines[2]
     assert error.lines[2].endswith(f"--undo --version {before + 1}'")
     assert error.lines[2] in str(error)

@@ -22,7 +22,7 @@ import peer
 from peer.cli.group import main
 from peer.pushing import Push, PushRequest
 from peer.pushing.rollouts import moved
-from tracker_raft import BadRequest, FileRecord, OutcomeUnknown, TrackerClient
+from tracker_raft import BadRequest, FileRecord, OutcomeUnknown, RolloutFailed, TrackerClient
 from tracker_raft.protocol.commands import CommitStage
 from tracker_raft.testing import ChaosCluster
 
@@ -117,6 +117,31 @@ def test_a_job_brings_back_all_that_an_interrupted_job_has_removed(cluster, tmp_
     assert repaired.exit_code == 0, repaired.stderr
     assert "d@latest is v4 (was v2)" in repaired.stdout
     assert "d@v4" in run(cluster, *push, old.parent).stdout  # the same files make no version
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("form", [[], ["--json"]], ids=["text", "json"])
+def test_a_job_reports_the_later_version_that_has_rolled_out(cluster, tmp_path, monkeypatch, form):
+    assert run(cluster, "place", "d@latest", "--at-once", "1").exit_code == 0
+    push, wait = ("push", "--name", "d", "--tag", "latest", "--wait"), Push.wait
+    assert run(cluster, *push, weights(tmp_path, "good")).exit_code == 0
+
+    def after_another_job(*arguments):
+        with TrackerClient(cluster.endpoints) as client, pytest.raises(RolloutFailed):
+            client.wait_for_rollout("d@latest")
+        (repaired := tmp_path / "repaired").touch()
+        peer.push(repaired, base="d@latest", tag="latest", trackers=cluster.endpoints, agent=False)
+        return wait(*arguments)
+
+    monkeypatch.setattr(Push, "wait", after_another_job)
+    ended = run(cluster, *push, weights(tmp_path, "broken"), "--base", "d@latest", *form)
+    assert ended.exit_code == 0, ended.stderr
+    if form:
+        said = json.loads(ended.stdout.splitlines()[-1])
+        rollouts = [(o["file"]["version"], o["complete"], o["obstacle"]) for o in said["rollouts"]]
+        assert (said["version"], rollouts) == (2, [(3, True, "")])
+    else:
+        assert ended.stdout.endswith("v3 of d@latest has the changes of this push\n")
 
 
 @pytest.mark.full
