@@ -8,9 +8,8 @@ Modules, in reading order
 -------------------------
 * :mod:`follower` is the iterator that programs get, :mod:`start` builds it, and :mod:`options`
   holds their arguments. :mod:`family` lets it go on in forked children.
-* :mod:`forkers` recognises a server's workers. :mod:`under_gunicorn`, :mod:`under_uvicorn` and
-  :mod:`under_uwsgi` know how those servers start and end theirs. :mod:`exits` knows the status with
-  which any other program ends.
+* :mod:`forkers` recognises a server's workers. :mod:`under_gunicorn`, :mod:`under_uwsgi` and
+  :mod:`under_pools` know how those start and end theirs. :mod:`exits` notices how any process ends.
 * :mod:`plan` decides what a program loads, and is pure. :mod:`loading` carries that out, and
   :mod:`load_call` calls its ``load``.
 * The plan has three sources of versions: :mod:`orders` of the host's agent, :mod:`proofs` of a

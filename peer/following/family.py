@@ -91,6 +91,11 @@ class Family:
         errors = under_gunicorn.ending(), is_fatal and last, is_exiting and exits.ending()
         return self._has_crashed or any(map(_is_crash, errors))
 
+    @property
+    def is_in_load(self) -> bool:
+        """Whether the caller is the running ``load`` itself."""
+        return self._is_loading and _IN_LOAD.get()
+
     def left_block(self, exc_info: tuple[object, ...]) -> None:
         self._has_crashed |= any(map(_is_crash, exc_info))
 
@@ -186,8 +191,8 @@ class Family:
 
 
 def _is_crash(error: object) -> bool:
-    if isinstance(error, SystemExit):  # a handler of a signal exits with 128 plus its number
-        return error.code not in (None, 0, 128 + signal.SIGINT, 128 + signal.SIGTERM)
+    if isinstance(error, SystemExit):
+        return exits.is_failure(error.code)
     return isinstance(error, Exception) and not isinstance(error, P2PError)
 
 

@@ -12,7 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from peer.fetching.cancelling import cancellable
-from peer.following import exits, under_gunicorn, under_uvicorn, under_uwsgi
+from peer.following import exits, under_gunicorn, under_pools, under_uwsgi
 from peer.following.family import RUNNING, Family, close_all
 from peer.progress import Fetched
 from peer.support.collector import close_outside_collector
@@ -190,14 +190,13 @@ class Following(AsyncClosing, Generator[Fetched, None, None]):
         self._handover.loop = loop or self._handover.loop
         return self._handover
 
-    def _start(self, handover: Handover, *, has_block: bool = False) -> None:
+    def _start(self, handover: Handover) -> None:
         if self._is_eager and handover.is_unused and not self._is_offline:
             if not handover.family.is_child:
                 under_uwsgi.check(self._name)
-                if not has_block:
-                    exits.watch()
+                under_pools.watch(exits.leave_all)
+            exits.watch(close_all)
             under_uwsgi.at_exit(close_all)
-            under_uvicorn.at_exit(close_all)
             under_gunicorn.watch()
         # An eager follower's thread refers to this object, so the program need not keep it.
         handover.start((lambda own: self._run(own)) if self._is_eager else self._run)
@@ -280,14 +279,14 @@ class Following(AsyncClosing, Generator[Fetched, None, None]):
 
     def __enter__(self) -> Self:
         if self._is_eager:
-            self._start(self._own(), has_block=True)
+            self._start(self._own())
         return self
 
     async def __aenter__(self) -> Self:
         import asyncio
 
         if self._is_eager:
-            self._start(self._own(asyncio.get_running_loop()), has_block=True)
+            self._start(self._own(asyncio.get_running_loop()))
         return self
 
     def __exit__(self, *exc_info: object) -> None:

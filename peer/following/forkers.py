@@ -11,7 +11,7 @@ from peer.following import under_uwsgi
 
 PREFORK: Final = ("gunicorn",)
 """The packages whose children are a server's workers, and close their followers unless they crash.
-The children of pools end without that."""
+Other children may be helpers, which their parent kills or which run another program."""
 
 
 def is_server(caller: FrameType | None) -> bool:

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from contextlib import closing, nullcontext
 from typing import Final
 
+from peer.following import exits
 from peer.following.follower import Handover
 from peer.following.lasting import Lasting
 from peer.following.load_call import call_load
@@ -64,7 +65,7 @@ class Loader:
         cluster, family = sources.host.cluster(), self._handover.family
         self._orders = Orders(sockets, options.name, cluster, self._program, family)
         seen = Seen(None, Proof(), False, {})
-        with closing(self._shelf), closing(self._orders):
+        with closing(self._shelf), exits.at_sudden_end(self._leave), closing(self._orders):
             while not self._stop.is_set():
                 family.stay_in_parent()
                 standing = self._orders.standing
@@ -78,6 +79,12 @@ class Loader:
                 seen = self._take(next_step(seen), seen, standing, until)
                 if options.offline:
                     return
+
+    def _leave(self) -> None:
+        """Let the end of this process count as no death, unless ``load`` itself ends it."""
+        if not self._handover.family.is_in_load:
+            self._shelf.forget_attempt()
+            self._orders.leave()
 
     def _take(self, step: Step, seen: Seen, standing: Standing, until: Cancel) -> Seen:
         match step:

@@ -1,12 +1,14 @@
 """Lets a follower act as the switch command of this host's agent (:mod:`peer.agent.workers`).
 
 The follower keeps a connection to the agent's socket open. The agent says there whether the name is
-placed, and which version to load. It takes the end of that connection for the worker's death.
+placed, and which version to load. It takes the end of that connection for the worker's death,
+unless the worker has said that it leaves.
 """
 
 from __future__ import annotations
 
 import math
+import threading
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -52,6 +54,9 @@ class Orders:
         self._sockets, self._reference, self._cluster = sockets, reference, cluster
         self._program = program
         self._absence, self._heard_s, self._family = Trouble(LOG, reference), -math.inf, family
+        self._has_left, self._answered = False, threading.Event()
+        """The event is set except between a request for orders and the first of them."""
+        self._answered.set()
         # It outlives the peer's scope, so that a clean end is not taken for a death.
         self._scope = Scope()
         if sockets:
@@ -64,10 +69,13 @@ class Orders:
         obstacle = f"no agent listens at {self._sockets[0]}"
         for place in self._sockets:
             try:
-                if place.is_socket():
+                self._answered.clear()
+                if not self._has_left and place.is_socket():
                     self._listen_at(place)
             except (AgentFailed, OSError) as error:
                 obstacle = f"the agent at {place} does not serve it ({error})"
+            finally:
+                self._answered.set()
         self.obstacle, order = obstacle, self.standing.order
         if order is not None and order.is_placed and not self._scope.cancel.is_set():
             self._absence.began("the agent has stopped; the loaded version stays in use")
@@ -83,6 +91,7 @@ class Orders:
                     self._absence.ended("the agent is back")
                     self.obstacle = "the reference is not placed on this host"
                     self._set(order if order.is_placed else Order(), place)
+                    self._answered.set()
             finally:
                 self._family.stay_in_parent()
                 self._heard_s = self._scope.now_s()
@@ -105,17 +114,20 @@ class Orders:
                 return
             until.wait(RETRY_S)
 
-    def close(self) -> None:
-        """Leave, without a verdict on a version that is being loaded. A program that has crashed
-        does not say that it leaves, so the agent sees a death."""
-        self._family.stay_in_parent()
+    def leave(self) -> None:
+        """Tell the agent that this worker goes, without a verdict on a version that is being
+        loaded. A program that has crashed does not say so, and the agent sees a death."""
+        self._has_left = True
+        if self._family.has_crashed:
+            return
+        if not self._answered.is_set():  # only an order has the id under which the agent knows it
+            self._answered.wait(LEAVE_S)
         order, _, agent = self.standing
-        if (
-            order is not None
-            and order.is_placed
-            and agent is not None
-            and not self._family.has_crashed
-        ):
+        if order is not None and order.is_placed and agent is not None:
             with suppress(AgentFailed):
                 LocalAgent(agent, answer_s=LEAVE_S).report(order, None)
+
+    def close(self) -> None:
+        self._family.stay_in_parent()
+        self.leave()
         self._scope.close()

@@ -84,6 +84,7 @@ class Shelf:
         self._shown = paths_for_workers(fetcher.sources.settings.agent)
         self._held: dict[Path, _Held] = {}
         self._loaded: Path | None = None
+        self._attempt: Path | None = None
         self._copying = ExitStack()
         self._turn = threading.Lock()  # under gevent, a wait in flock would also stop the holder
 
@@ -214,8 +215,15 @@ class Shelf:
                             )
                         os.ftruncate(handle, deaths + 1)
                     fcntl.flock(handle, fcntl.LOCK_SH)
-                    held.callback(remove, mark)
+                    self._attempt = mark
+                    held.callback(self.forget_attempt)
             yield
+
+    def forget_attempt(self) -> None:
+        """Do not count the present :meth:`attempt` as a death. Any thread may call this."""
+        if (mark := self._attempt) is not None:
+            remove(mark)
+            self._attempt = None
 
     def accept(self, fetched: Fetched) -> None:
         """Record that the program has loaded a version, and copy it to the destination. Requests

@@ -124,6 +124,32 @@ def test_a_version_that_kills_the_program_is_skipped_at_last(publisher):
     assert "has ended 2 times" in runs[-1].stderr
 
 
+ENDS_DURING_A_LOAD = """
+import os, threading, peer
+def load(fetched):
+    print(fetched.version, flush=True)
+    if fetched.version == 2:
+        may_end.set()
+        threading.Event().wait()
+may_end, versions = threading.Event(), peer.follow("m@stable", load=load)
+threading.Thread(target=lambda: (next(versions), may_end.set())).start()
+may_end.wait()
+os._exit(0)
+"""
+
+
+@pytest.mark.extended
+def test_a_program_that_ends_normally_during_a_load_tries_that_version_again(publisher):
+    def start():
+        words = [sys.executable, "-c", ENDS_DURING_A_LOAD]
+        return subprocess.run(words, capture_output=True, text=True).stdout
+
+    publisher.share("one")
+    assert start() == "1\n"
+    publisher.share("two")
+    assert [start() for _ in range(3)] == ["2\n"] * 3
+
+
 SCRIPT = """
 import peer
 def load(fetched):
