@@ -16,7 +16,7 @@ from contextlib import ExitStack, suppress
 from dataclasses import replace
 from typing import Final, NamedTuple
 
-from peer.content.edits import files_of, matching
+from peer.content.edits import Edits, files_of, matching
 from peer.content.manifest import Kind, Manifest
 from peer.files.destination import explained
 from peer.files.listing import SourceFile
@@ -24,7 +24,6 @@ from peer.files.scan import Scanned, share_name
 from peer.pushing.base_copies import BaseCopies
 from peer.pushing.decisions import POLL_S
 from peer.pushing.interfaces import PushingPeer
-from peer.pushing.later_versions import LaterVersions
 from peer.pushing.merging import NOTHING, FirstTry, Merge, Named
 from peer.pushing.request import NotPushed, PushRequest
 from peer.pushing.restarts import takers
@@ -392,15 +391,10 @@ class BasedRelease:
         terms = base * (base != record.version), behind, is_own, self._features.reference_histories
         return Withdrawal(self._client, record, moved, *terms, self._reopen)
 
-    def later_versions(
-        self, record: FileRecord, before: Mapping[str, int], left_s: Callable[[], float | None]
-    ) -> LaterVersions:
-        """Return what compares other versions with the result of :meth:`commit`."""
-        base = {self.base_version: self._base.manifest} if self.is_own_name else {}
-        known = base | {record.version: self._plan.manifest}
-        before = {"": self.base_version * self.is_own_name, **before}
-        written = files_of(self._own.manifest)
-        return LaterVersions(self._peer, record, written, before, known, left_s)
+    @property
+    def change(self) -> Edits:
+        """What the committed job has done. The files of another name count as its own."""
+        return self.edits if self.is_own_name else self._request.edits(self._plan.manifest)
 
     def _has_lost(self, *, is_known: bool = False) -> bool:
         """End the present try if a reference has moved, and return whether one has."""

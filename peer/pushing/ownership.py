@@ -15,7 +15,7 @@ Rules
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from tracker_raft.client import Release, Rollout, RolloutHost
 from tracker_raft.protocol.commands import FileRecord, split_reference
@@ -65,14 +65,26 @@ def may_return_to(release: Release) -> bool:
     return not release.host and release.state not in (ReleaseState.HALTED, ReleaseState.UNDONE)
 
 
-def unproved(found: Rollout, releases: Sequence[Release]) -> list[int]:
-    """Return the versions that the reference has named since its last good one, the oldest first.
-    Those from which it has gone back are left out."""
-    versions = [] if found.file is None else [found.file.version]
+def before_trial(releases: Sequence[Release], good: int) -> Release | None:
+    """Return the release that a reference had before both changes of a failed trial, which has
+    built on the version ``good``."""
+    return max((one for one in releases if one.version <= good), key=_number, default=None)
+
+
+def unproved(
+    found: Rollout, releases: Sequence[Release], line: Collection[int], kept: Collection[int]
+) -> list[int]:
+    """Return the versions since the last good one whose changes the reference has, in order.
+
+    ``line`` has the present version and its ancestors among the ``kept`` ones, and is empty for
+    older trackers. The releases show the others, but for those from which the reference went back.
+    """
+    released = [] if found.file is None else [found.file.version]
     for one in sorted(releases, key=_number, reverse=True):
-        if versions and one.version < versions[-1]:
-            versions.append(one.version)
-    return [one for one in reversed(versions) if one > found.last_good]
+        if released and one.version < released[-1]:
+            released.append(one.version)
+    versions = {*line, *(one for one in released if not line or one not in kept)}
+    return sorted(one for one in versions if one > found.last_good)
 
 
 def cause(found: Rollout) -> str:

@@ -1,9 +1,8 @@
 """Finishes the undo of one earlier push, whose files may make the release of this job fail.
 
 :mod:`.suspects` decides whether that is allowed. The job then makes one *trial*: it pushes its
-files again, on the last good version. That is an ordinary job, so a kill leaves nothing half done,
-and any other push ends the repair. If the trial fails too, the job takes its tags back to the good
-version.
+files again, on the last good version. That is an ordinary job, so a kill leaves either version in
+place, and any other push ends the repair. If the trial fails too, the job takes its tags back.
 """
 
 from __future__ import annotations
@@ -91,10 +90,17 @@ class Repair:
             self._other = release.base_version
         elif release.is_retry and parents.get(version) in parents:
             self._other = parents[version]
+        if self._other in parents and self._is_good(parents[self._other]):
+            self._good = parents[self._other]
         releases = self._client.releases(failed.name).get(failed.name, ())
         last = failed.release.number - self._is_own
         earlier = (one for one in releases if one.number <= last)
         return suspects.may_take_out(self._other, parents, self._good, earlier)
+
+    def _is_good(self, version: int) -> bool:
+        """The undo of a placed bare name gives the good files another number."""
+        name, both = self._record.name, {version, self._failed.last_good}
+        return len({self._client.lookup(f"{name}@v{one}").content for one in both}) == 1
 
     def _provisional(self, record: FileRecord) -> dict[int, int]:
         """Return the provisional changes in a version, each with its parent."""

@@ -181,6 +181,8 @@ class Push:
         self._served: bytes | None = None
         self._based: BasedRelease | None = None
         self._later: LaterVersions | None = None
+        self._listed: Listing | None = None
+        """For a trial, the files that its job has listed. Others may have come since."""
         self._trouble = Trouble(_log, "push")
         self._keeps_apart = False
         """Whether the trackers are too old to set the retention in the commit."""
@@ -192,7 +194,7 @@ class Push:
         self._has_retried = False
         self._undoing: Undoing | None = None
         if request.undo_on_failure and not request.takes_out:  # a trial's job undoes it
-            self._undoing = Undoing(self._client, self._patiently)
+            self._undoing = Undoing(self._client, self._patiently, request)
         self.moved: list[str] = []
         """The placed names that the push has moved. :meth:`run` sets it, for a push that waits."""
 
@@ -227,7 +229,7 @@ class Push:
             self._patiently(lambda: self._with_hosts(self._check_keep))
             # A version that exists keeps its signature.
             doubt = self._patiently(self._check_signer) if version is None else ""
-            listing = self._listing = list_path(
+            listing = self._listing = self._listed or list_path(
                 request.path, request.follow_links, request.selection
             )
             if request.base is None:
@@ -235,7 +237,7 @@ class Push:
             checks.check_room(expected(self._agents, request.on), request, listing)
         self._about_local = _local_agent(self._agent, time_limits.for_agent(self._limit_s))
         served = self._peer.bytes_served
-        file, self._changed = self._serve(listing, version, on_hashed)
+        file, change = self._serve(listing, version, on_hashed)
         placed: set[str] = set()
         try:
             first = self._patiently(lambda: self._begin(release, file))
@@ -248,7 +250,7 @@ class Push:
                     placed = self._patiently(self._placed_names)
                 if self._undoing is not None and self._doubt is None:
                     self._undoing.look_before(rollouts.movable(placed, request))
-                if changed := self._changed():
+                if changed := change():
                     raise NotPushed(f"during the push {changed}; {release.left}. {WHEN_WRITTEN}")
                 self._check_cancelled()
                 done = self._patiently(lambda: self._commit(release))
@@ -259,7 +261,7 @@ class Push:
         self._note(record)
         self.moved = rollouts.moved(placed, request, record, release.is_newest)
         if self._based is not None:
-            self._later = self._based.later_versions(record, before, self._left_s)
+            self._later = LaterVersions(self._peer, record, self._based.change, self._left_s)
         if self._undoing is not None:
             changed_now = [
                 one
@@ -469,24 +471,23 @@ class Push:
         later = "" if self._later is None else self._later.described(found)
         why_not = "" if undoing is None else undoing.why_not(found, record)
         left = "".join(f". {one}" for one in (later, why_not) if one)
-        advice = ""
+        told, lines = f"{stands}. {error}{left}", error.lines
         if found is not None and reason is WaitFailure.FAILED:
-            advice = undoing.advice(found.name) if undoing and undoing.job else ""
             reason = WaitFailure.SUPERSEDED if later else reason
-        outcome = NotRolledOut(
-            f"{stands}. {error}{left}{advice and f'. {advice}'}", pushed, found, reason
-        )
-        if error.lines:
-            what, where, cure = error.lines
-            outcome.lines = what, f"{where}. {stands}{left}", advice or cure
+            if lines and undoing is not None and undoing.job is not None:
+                cure = undoing.advice(found.name, may_pass=bool(later))
+                told, lines = shown(f"{stands}. {lines[0]}{left}. {cure}"), (*lines[:2], cure)
+        outcome = NotRolledOut(told, pushed, found, reason)
+        if lines:
+            what, where, cure = lines
+            outcome.lines = what, f"{where}. {stands}{left}", cure
         return outcome
 
     def _repair(self, undoing: Undoing, pushed: Pushed, failed: Sequence[Rollout]) -> Repair | None:
         """Return the repair that this job makes in place of an undo, if one is due."""
         if self._based is None or not self._based.is_own_name:
             return None
-        changed = self._changed if self._has_path else lambda: ""
-        calls = self._patiently, self._further, changed, undoing.advice
+        calls = self._patiently, self._further, self._rewritten, undoing.advice
         job = FailedJob(self._client, self._asked, self._based, pushed, *calls)
         for one in failed or undoing.had_failed(pushed.rollouts, pushed.record):
             repair = Repair(job, one, is_own=bool(failed))
@@ -498,7 +499,7 @@ class Push:
     def _further(self, request: PushRequest) -> Push:
         push = Push(self._peer, request, self._agent, cancel=self._event)
         push._limit, push._limit_s, push._began_s = self._limit, self._limit_s, self._began_s
-        push._cancel = self._cancel
+        push._cancel, push._listed = self._cancel, self._listing if self._has_path else None
         return push
 
     def _left_s(self) -> float | None:
@@ -755,7 +756,12 @@ class Push:
                 self._base = self._base_of(scanned, content)
         numbers = manifest.size, len(encoded), manifest.piece_bytes
         file = NewFile(self._request.bare_name, content, *numbers)
-        return file, lambda: change_since(listing, manifest)
+        return file, self._rewritten if self._listed else lambda: change_since(listing, manifest)
+
+    def _rewritten(self) -> str:
+        """Say so if a listed file was changed or removed. New files do not count."""
+        is_changed = self._has_path and was_written_to(self._listing)
+        return f"a file of {self._listing.top} has changed" if is_changed else ""
 
     def _base_of(self, scanned: Scanned, content: bytes) -> LeftBase:
         name, previous = self._request.bare_name, None

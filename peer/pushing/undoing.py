@@ -12,14 +12,16 @@ from functools import partial
 from typing import Any
 
 from peer.pushing import ownership
+from peer.pushing.request import PushRequest
 from peer.pushing.withdrawal import Withdrawal
 from peer.transfer.download.downloader import Cancelled
 from tracker_raft.client import Release, Rollout, TrackerClient, Undone
 from tracker_raft.client.calls.steering import cluster_version
+from tracker_raft.client.features import if_supported
 from tracker_raft.client.undo import described, has_completed
 from tracker_raft.errors import Conflict, NotFound, OutcomeUnknown, P2PError, Unsupported
 from tracker_raft.protocol.commands import FileRecord, split_reference
-from tracker_raft.protocol.jobs import Withdraw
+from tracker_raft.protocol.jobs import ReadLineage, Withdraw
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.versions import ROLLOUTS_SINCE, SOFTWARE_SINCE
 
@@ -40,9 +42,12 @@ class Undoing:
     """The undo of one push. ``patiently`` repeats a call while the trackers are absent."""
 
     def __init__(
-        self, client: TrackerClient, patiently: Callable[[Callable[[], Any]], Any]
+        self,
+        client: TrackerClient,
+        patiently: Callable[[Callable[[], Any]], Any],
+        request: PushRequest,
     ) -> None:
-        self._client, self._patiently = client, patiently
+        self._client, self._patiently, self._request = client, patiently, request
         self.job: Withdrawal | None = None
         """A push with a base sets this after its commit."""
         self.is_created = False
@@ -100,10 +105,14 @@ class Undoing:
         """Let the undo take back the trial of a repair, and so pass the failed releases before."""
         self.job, self.own, self._is_trial = trial, [*moved], True
 
-    def advice(self, reference: str) -> str:
-        """Say what a user can do about a reference that a job leaves failed."""
-        look = quoted_command("rollout", reference)
-        return self._unproved(reference) or f"See {look}, and push a correction if it has failed"
+    def advice(self, reference: str, *, may_pass: bool = False) -> str:
+        """Say what a user can do about a reference that a job leaves failed. ``may_pass`` says that
+        the failed release is that of another push, which may still undo it."""
+        look = f"See {quoted_command('rollout', reference)}"
+        if not (unproved := self._unproved(reference)):
+            return f"{look}, and push a correction if it has failed"
+        other = f"{look} first, because the later push may undo itself. " * may_pass
+        return f"{other}{unproved}"
 
     def suspicion(self, reference: str) -> str:
         """After the undo of a job, name the changes of others that may have made ``reference``
@@ -123,16 +132,35 @@ class Undoing:
         )
 
     def _unproved(self, reference: str) -> str:
+        """Return empty text unless the reference has a failed release, and a way back."""
+        client, name, line = self._client, self._request.name, ()
         with suppress(P2PError):
-            found = self._client.rollout(reference)
-            releases = self._client.releases(reference).get(reference, ())
-            if found.file and found.undo and (versions := ownership.unproved(found, releases)):
+            found = client.rollout(reference)
+            if found.file is None or not (found.undo and ownership.has_failed(found)):
+                return ""
+            with if_supported():
+                line = client.call(ReadLineage(name, found.file.version)).body.get("line", ())
+            releases = client.releases(reference).get(reference, ())
+            kept = {one.version for one in client.versions(name)}
+            if versions := ownership.unproved(found, releases, line, kept):
                 return (
                     f"The changes of {', '.join(f'v{one}' for one in versions)} are unproved. Push "
                     f"a correction, or drop them all and go back to v{found.undo} with "
-                    f"{_by_hand(reference, found.file)}"
+                    f"{self._rollback(found, found.file)}"
                 )
         return ""
+
+    def _rollback(self, found: Rollout, failed: FileRecord) -> str:
+        """Return the commands that take all references of the job back, so that its next run is
+        accepted."""
+        assert self.job is not None
+        request, placed = self._request, found.name.partition("@")[2]
+        others = (tag for tag in request.tags if tag != placed and self.job.before.get(tag) != 0)
+        moves = (quoted_command("tag", f"{failed.name}@v{found.undo}", tag) for tag in others)
+        commands = " and ".join([_by_hand(found.name, failed), *moves])
+        if placed and request.base == request.name:
+            return f"{commands}. After that, give the next push --base {found.name}"
+        return commands
 
     def undo_all(self, moved: Sequence[str], record: FileRecord) -> None:
         """Undo the release of each ``moved`` reference where that is allowed. An error becomes a
@@ -234,17 +262,21 @@ class Undoing:
     ) -> tuple[int, str]:
         """Return the version to go back to, and a sentence on what else that gives up. Raises
         :class:`Conflict`."""
-        if self.job is not None and self._is_trial:
-            return self._patiently(partial(self.job.goal_of, found.name.partition("@")[2])), ""
-        if (before := ownership.predecessor(found, releases)) is None:
+        trial = self.job if self._is_trial else None
+        if trial is not None:
+            before = ownership.before_trial(releases, trial.base)
+        elif (before := ownership.predecessor(found, releases)) is None:
             return found.undo, ""
         why = "has failed too"
-        if ownership.may_return_to(before):
+        if before is not None and ownership.may_return_to(before):
             try:
-                self._patiently(lambda: self._client.lookup(f"{record.name}@v{before.version}"))
+                self._patiently(partial(self._client.lookup, f"{record.name}@v{before.version}"))
                 return before.version, ""
             except NotFound:
                 why = "is no longer kept"
+        if trial is not None:
+            return min(found.undo or trial.base, trial.base), ""
+        assert before is not None
         if self.job is not None:
             raise Conflict(
                 f"v{before.version}, which came before, {why}, and going back to v{found.undo} "

@@ -40,13 +40,6 @@ class Withdrawal:
             version = self.record.name, self.record.version, bytes(self.record.content)
             self.client.call(Withdraw(*version, self.base * self.is_own, tag, goal))
 
-    def goal_of(self, tag: str) -> int:
-        """Return the former version of a tag if that is still kept, and otherwise the base."""
-        with suppress(NotFound):
-            if former := self.before.get(tag):
-                return self.client.lookup(f"{self.record.name}@v{former}").version
-        return self.base
-
     def return_tag(self, tag: str) -> str:
         """Move a tag back, or remove it, and return a sentence that says so. Raises
         :class:`Conflict` if the tag stays, because no version has the work of the other jobs."""

@@ -1,5 +1,6 @@
 """A push conflicts only with another's change: a short search of nights, and stories."""
 
+import re
 from dataclasses import replace
 
 import pytest
@@ -304,6 +305,11 @@ def numbers(world):
     return sorted(one.version for one in world.operator.versions("d"))
 
 
+def roll_back(world, placed):
+    world.operator.undo_rollout(placed)
+    world.look()  # the undo of a bare name makes a version, which the servers must know
+
+
 def stuck(world, text, unproved, *arguments, **options):
     """Run a job that can undo nothing, and check what it says."""
     before = numbers(world)[-1]
@@ -311,8 +317,9 @@ def stuck(world, text, unproved, *arguments, **options):
     assert numbers(world)[-1] == before + 1, "it has guessed"
     assert not error.undone
     assert f"The changes of {unproved} are unproved. Push a correction, or " in error.lines[2]
-    assert error.lines[2].endswith(f"--undo --version {before + 1}'")
+    assert f"--undo --version {before + 1}'" in error.lines[2]
     assert error.lines[2] in str(error)
+    return error
 
 
 each_placement = pytest.mark.parametrize(
@@ -442,6 +449,79 @@ def test_no_job_guesses_between_two_changes(world, first, second, cure):
     assert world.files_at("d@latest") == files("a e" if cure == "undo" else "a b c e")
 
 
+@each_placement
+def test_the_advised_rollback_lets_all_pushes_succeed_again(world, placed, base, tags):
+    place(world, placed)
+    abandoned(world, "broken", base, tags)
+    abandoned(world, "b", base, tags)
+    advice = stuck(world, "c", "v2, v3, v4", base, tags).lines[2]
+    roll_back(world, placed)
+    for tag in re.findall(r"'p2p-cluster tag d@v1 (\w+)'", advice):
+        world.operator.tag("d", tag, 1)
+    done(world, "e", *re.findall(r"--base (\S+)", advice) or [base], tags, **UNDOES)
+    done(world, "f", base, tags, **UNDOES)
+    done(world, "b", base, tags, anew=True, **UNDOES)
+    assert world.files_at(placed) == files("a b e f")
+
+
+def test_the_unproved_changes_include_those_of_another_tag(world):
+    place(world, "d@old")
+    done(world, "broken")
+    abandoned(world, "b", tags="latest old")
+    stuck(world, "c", "v2, v3, v4", tags="latest old")
+
+
+def test_a_trial_that_runs_out_of_time_stays_and_blames_nothing(world):
+    place(world)
+    abandoned(world, "broken")
+    job = push(world, "b", stands_at="end_stage", **UNDOES)
+    job.go_on("withdraw")
+    world.is_loading = True
+    job.go_on()
+    assert "v4 takes those changes out" in str(job.error) and "unproved" not in str(job.error)
+    world.is_loading = False
+    assert done(world, "b", **UNDOES).version == 4
+
+
+def test_a_killed_trial_is_the_one_other_change_of_the_next_job(world):
+    place(world)
+    abandoned(world, "broken monday")
+    job = push(world, "broken=2", stands_at="end_stage", **UNDOES)
+    job.go_on("withdraw")
+    job.kill()
+    world.run(40)
+    assert "push of v4" in done(world, "c", **UNDOES).warning
+    assert world.files_at("d@latest") == files("a c")
+
+
+def test_a_job_finishes_an_undo_after_the_placed_bare_name_has_gone_back(world):
+    place(world, "d")
+    undone(world, "broken")
+    abandoned(world, "broken=2")
+    done(world, "b", **UNDOES)
+    assert world.files_at("d") == files("a b")
+
+
+def test_a_failed_trial_takes_each_placed_tag_to_its_own_earlier_release(world):
+    place(world)
+    place(world, "d@old")
+    done(world, "b", **UNDOES)
+    abandoned(world, "broken monday", tags="latest old")
+    assert push(world, "broken=2", tags="latest old", **UNDOES).error.is_restored
+    assert tags_of(world) == {"latest": 2, "old": 1}
+    done(world, "c", tags="latest old", **UNDOES)
+    assert world.files_at("d@old") == files("a b c")
+
+
+def test_a_trial_ignores_the_files_that_have_appeared_during_the_wait(world):
+    place(world)
+    abandoned(world, "broken")
+    job = push(world, "b", stands_at="end_stage", **UNDOES)
+    (job.request.path / "tomorrow").write_bytes(b"half")
+    job.go_on()
+    assert job.error is None and world.files_at("d@latest") == files("a b")
+
+
 def test_a_dropped_version_counts_as_a_change(world):
     place(world)
     abandoned(world, "broken", keep=1)
@@ -494,7 +574,7 @@ def test_a_job_whose_files_have_changed_makes_no_trial(world):
     job = push(world, "b", stands_at="end_stage", **UNDOES)
     (job.request.path / "b").write_bytes(b"another")
     job.go_on()
-    assert "Nothing was taken out" in str(job.error) and "has changed b" in str(job.error)
+    assert "Nothing was taken out" in str(job.error) and "has changed" in str(job.error)
     assert world.files_at("d@latest") == files("a broken b")
     done(world, "b", **UNDOES)
     assert world.files_at("d@latest") == files("a b")
@@ -690,15 +770,48 @@ def test_a_job_fails_once_its_change_is_out(world, text, options, path):
     assert f"v4 lacks the change that this push has made to {path!r}" in str(job.error)
 
 
-def test_a_job_fails_once_its_tag_is_rolled_back(world):
-    """The job only promotes the files of others, so its own say nothing."""
-    place(world, "d@old")
-    done(world, "b")
+@pytest.mark.parametrize("placed", ["d@latest", "d"])
+def test_a_job_that_changes_no_file_fails_once_it_is_rolled_back(world, placed):
+    place(world, placed)
     world.is_loading = True
-    job = push(world, "a", tags="old", stands_at="end_stage", wait=True)
-    world.operator.tag("d", "old", 1)
+    job = push(world, "a", stands_at="end_stage", wait=True, meta={"step": "2"})
+    roll_back(world, placed)
     job.stands_at = None
-    assert "v1 lacks the change that this push has made to 'b'" in str(ended(world, job).error)
+    assert ended(world, job).error.reason == "superseded"
+
+
+@pytest.mark.parametrize("is_rolled_back", [False, True])
+def test_a_retry_fails_once_the_file_that_it_has_removed_is_back(world, is_rolled_back):
+    place(world)
+    done(world, "b", wait=True)
+    world.is_loading = True
+    assert push(world, "", remove="b", wait=True).error.reason == "timeout"
+    job = push(world, "", remove="b", wait=True, stands_at="end_stage")
+    if is_rolled_back:
+        world.operator.tag("d", "latest", 2)
+    else:
+        done(world, "b c")
+    job.stands_at = None
+    assert world.run(5, lambda: job.has_ended) and job.error.reason == "superseded"
+
+
+def test_the_files_of_another_name_count_as_the_change_of_a_job(world):
+    world.operator.place("e@latest", at_once=1, ahead=True)
+    job = waiting(world, "labels", "d@latest", "latest", "e", replace=True)
+    done(world, "a=2", "e@latest", name="e")
+    assert "lacks the change that this push has made to 'a'" in str(ended(world, job).error)
+
+
+def test_a_job_in_its_trial_succeeds_if_the_other_change_comes_back_and_works(world):
+    place(world)
+    world.is_sick = True
+    abandoned(world, "monday")
+    job = push(world, "b", stands_at="end_stage", **UNDOES)
+    job.go_on("withdraw")
+    world.is_sick = False
+    done(world, "monday")
+    job.go_on()
+    assert job.error is None and world.files_at("d@latest") == files("a b monday")
 
 
 @pytest.mark.parametrize("options", [{}, UNDOES])
@@ -709,6 +822,7 @@ def test_a_job_fails_with_the_later_release_and_undoes_nothing(world, options):
     error = ended(world, job).error
     assert error.reason == "superseded" and "the switch to v4 failed" in str(error)
     assert "v4 has the changes of this push" in str(error) and tags_of(world)["latest"] == 4
+    assert ("the later push may undo itself" in str(error)) == bool(options)
 
 
 def test_a_job_succeeds_if_its_own_release_completes_after_a_broken_one_has_begun(world):

@@ -192,10 +192,11 @@ def heir(releases: Sequence[Release], has_change: Callable[[int], bool]) -> Rele
 
     ``releases`` begin with the change's own, and end with the present one. Of those that have the
     change, a complete one decides, or else a later one that has failed, or else the present one.
+    A rollback ends the change, even if that has left all files as they were.
     """
     complete = (one for one in releases if one.state is ReleaseState.COMPLETE)
     failed = (one for one in releases[1:] if one.host)
-    deciding = (*complete, *failed, *releases[-1:])
+    deciding = (o for o in (*complete, *failed, *releases[-1:]) if o is releases[0] or not o.back)
     return next((one for one in deciding if has_change(one.version)), None)
 
 

@@ -27,6 +27,8 @@ says that the reference does not exist."""
 
 TAG_CONTENTS_MAX: Final = 65
 """The tags of a push, and its base."""
+LINE_MAX: Final = 256
+"""The most versions in the ``line`` of a reply to ``lineage``. The newest count."""
 
 
 def check_tag_contents(field: str, pairs: object) -> None:
@@ -92,6 +94,8 @@ class Lineage(NamedTuple):
     version or any ancestor, and its parent."""
     repairable: Sequence[str] = ()
     """The tags that are ``behind`` for a job which may take such changes out."""
+    line: Sequence[int] = ()
+    """The version and its ancestors, tagged or not. Trackers before release 0.10.0 omit it."""
 
 
 @read("lineage", role=PUBLISHER)

@@ -130,7 +130,7 @@ class Waiter:
     just reached the trackers, so silence is an outage and no wrong address. ``has_released`` says
     that the caller has just released ``version``, so its newest release counts even if the first
     read comes too late. With ``has_change``, the wait is for a change that ``version`` has made.
-    That function says whether another version of a reference has the change too.
+    That function says whether another version has the change too.
     """
 
     def __init__(
@@ -143,7 +143,7 @@ class Waiter:
         is_strict: bool = True,
         has_answered: bool = False,
         has_released: bool = True,
-        has_change: Callable[[str, int], bool] | None = None,
+        has_change: Callable[[int], bool] | None = None,
     ) -> None:
         self._client, self._clock = client, client._clock
         self._names, self._limit = names, limit
@@ -230,7 +230,7 @@ class Waiter:
             self._look_back(name, wait)
         has_left = wait.moved or name in self._own_releases
         if self._has_change and has_left and not wait.is_complete:
-            self._follow_change(name, wait, partial(self._has_change, name))
+            self._follow_change(name, wait, self._has_change)
 
     def _follow_change(self, name: str, wait: Wait, has_change: Callable[[int], bool]) -> None:
         """Go on with the release that decides about the change, if there is one."""

@@ -4,6 +4,7 @@ from tracker_raft.machine.handlers.dispatch import Call, handler
 from tracker_raft.machine.names import lineage
 from tracker_raft.machine.tables import Tables
 from tracker_raft.protocol import commands as ops
+from tracker_raft.protocol.jobs import LINE_MAX
 from tracker_raft.protocol.operation import Reply
 
 
@@ -58,7 +59,8 @@ def read_lineage(op: ops.ReadLineage, tables: Tables, call: Call) -> Reply:
     line = {one.version for one in lineage.line_of(history, op.version)}
     changes = tables.placements.rollouts.current.provisional(op.name)
     provisional = [[name, version, parent] for name, version, parent in changes if version in line]
-    return found | {"copies": kept[1] if kept else 0, "provisional": provisional}
+    found |= {"provisional": provisional, "line": sorted(line)[-LINE_MAX:]}
+    return found | {"copies": kept[1] if kept else 0}
 
 
 @handler

@@ -7,10 +7,12 @@ from contextlib import closing
 import pytest
 from played_fleet import Fleet
 
+from peer.pushing import PushRequest
 from peer.pushing.undoing import Undoing, check_cluster
 from tracker_raft import errors
 
 STABLE, CANARY = "m@stable", "m@canary"
+REQUEST = PushRequest("path", "m", ("canary", "stable"), wait=True, undo_on_failure=True)
 
 
 @pytest.fixture(params=[6, 7])
@@ -27,7 +29,7 @@ def fleet(request):
 
 def push(fleet, letter):
     """Move both tags, and return the undo of that push with its version."""
-    undoing, moved = Undoing(fleet, lambda call: call()), [CANARY, STABLE]
+    undoing, moved = Undoing(fleet, lambda call: call(), REQUEST), [CANARY, STABLE]
     undoing.look_before(moved)
     fleet.release(letter)
     record = fleet.tag(STABLE, "canary").file
