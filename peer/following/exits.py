@@ -18,7 +18,7 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import cache, wraps
-from types import FrameType, ModuleType
+from types import ModuleType
 from typing import Any, Final, NoReturn
 
 from peer.following import under_pools
@@ -74,7 +74,8 @@ def watch(close: Callable[[], None]) -> None:
 
     def end(status: int) -> NoReturn:
         try:
-            if _is_normal(status, sys._getframe().f_back):
+            is_stopped = status == under_pools.BILLIARD_STOPPED
+            if isinstance(status, int) and (is_stopped or not is_failure(status)):
                 _ends.pop(os.getpid(), None)
                 leave_all()
         finally:
@@ -91,11 +92,6 @@ def watch(close: Callable[[], None]) -> None:
     _replace(sys, "exit", exit)
     _replace(os, "_exit", end)
     _replace(signal, "raise_signal", raise_signal)
-
-
-def _is_normal(status: object, caller: FrameType | None) -> bool:
-    is_number = isinstance(status, int)
-    return is_number and (not is_failure(status) or under_pools.is_normal(status, caller))
 
 
 def _replace(module: ModuleType, name: str, wrapper: Callable[..., Any]) -> None:

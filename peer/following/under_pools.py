@@ -17,7 +17,8 @@ import sys
 import threading
 from collections.abc import Callable
 from contextlib import suppress
-from functools import partial
+from functools import cache, partial
+from traceback import walk_tb
 from types import FrameType
 from typing import Any, Final
 
@@ -25,8 +26,10 @@ from peer.tasks.runner import THREADS
 from tracker_raft.errors import Busy
 from tracker_raft.support.system import forks
 
-BILLIARD_NORMAL: Final = (155, signal.SIGTERM - 256)
-"""The statuses with which a worker of billiard ends when it is recycled, and when it is stopped."""
+BILLIARD_RECYCLED: Final = 155
+BILLIARD_STOPPED: Final = signal.SIGTERM - 256
+"""A worker of billiard exits with this status after SIGTERM. If it has exceeded a hard time limit,
+its pool kills it before it gets that far."""
 _STATUS_IN: Final = {
     "multiprocessing.process": "exitcode",
     "multiprocessing.popen_fork": "code",
@@ -37,14 +40,11 @@ _own: list[tuple[socket.socket, int | None]] = []
 """While SIGTERM is watched: the socket that hears of it, and the address of its handler."""
 
 
-def is_normal(status: object, caller: FrameType | None) -> bool:
-    """Whether ``caller`` is a pool for which this exit status is no failure."""
-    return status in BILLIARD_NORMAL and _module(caller) == "billiard.pool"
-
-
 def exit_status() -> int | None:
     """Return the status of a worker of ``multiprocessing`` whose target has ended. Newer Pythons
     run the exit handlers of a forked worker before they pass that status to ``os._exit``."""
+    if not _is_worker():
+        return None
     frame = sys._current_frames().get(threading.main_thread().ident or 0)
     while frame is not None:
         if (name := _STATUS_IN.get(_module(frame))) and name in frame.f_locals:
@@ -53,15 +53,40 @@ def exit_status() -> int | None:
     return None
 
 
-def _module(frame: FrameType | None) -> str:
-    return str(frame and frame.f_globals.get("__name__"))
+def _module(frame: FrameType) -> str:
+    return str(frame.f_globals.get("__name__"))
 
 
 def watch(leave: Callable[[], None]) -> None:
-    """Call ``leave`` before SIGTERM ends this process, if ``multiprocessing`` has started it and
-    nothing handles that signal. A handler that the program sets later replaces this one."""
-    if _own or not _is_worker():
-        return
+    """Call ``leave`` before a pool ends this process, if it is the worker of one."""
+    if hasattr(worker := getattr(sys.modules.get("billiard.pool"), "Worker", None), "_do_exit"):
+        _watch_billiard(worker, leave)
+    if _is_worker() and not _own:
+        _watch_signal(leave)
+
+
+@cache
+def _watch_billiard(worker: Any, leave: Callable[[], None]) -> None:
+    """Its worker reports its end to the pool, and then waits for a signal that may kill it."""
+    plain = worker._do_exit
+
+    def do_exit(self: object, pid: int, status: object, exc: object = None) -> None:
+        try:
+            frames = walk_tb(getattr(sys.exception(), "__traceback__", None))
+            is_idle = ("billiard.pool", "receive") in (
+                (_module(one), one.f_code.co_name) for one, _ in frames
+            )
+            is_dismissed = is_idle and status == BILLIARD_STOPPED
+            if exc is None and (is_dismissed or status in (None, 0, BILLIARD_RECYCLED)):
+                leave()
+        finally:
+            plain(self, pid, status, exc)
+
+    worker._do_exit = do_exit
+
+
+def _watch_signal(leave: Callable[[], None]) -> None:
+    """Take SIGTERM unless it has a handler. One that the program sets later replaces this one."""
     with suppress(ImportError, AttributeError, OSError, Busy):  # the signal then counts as a death
         import ctypes
 
