@@ -63,19 +63,26 @@ def leave_all() -> None:
 
 
 @cache
-def watch(close: Callable[[], None]) -> None:
-    """Wrap the three calls. ``close`` closes the followers of this process."""
-    plain_exit, plain_end, plain_raise = sys.exit, os._exit, signal.raise_signal
+def watch_status() -> None:
+    """Wrap ``sys.exit``. A follower in a ``with`` block sees the status without that."""
+    plain_exit = sys.exit
 
     def exit(status: str | int | None = None, /) -> NoReturn:
         if threading.current_thread() is threading.main_thread():
             _ends[os.getpid()] = SystemExit(status)  # the raised one would keep its frames alive
         plain_exit(status)
 
+    _replace(sys, "exit", exit)
+
+
+@cache
+def watch_sudden_ends(close: Callable[[], None]) -> None:
+    """Wrap the other two calls. ``close`` closes the followers of this process."""
+    plain_end, plain_raise = os._exit, signal.raise_signal
+
     def end(status: int) -> NoReturn:
         try:
-            is_stopped = status == under_pools.BILLIARD_STOPPED
-            if isinstance(status, int) and (is_stopped or not is_failure(status)):
+            if isinstance(status, int) and not is_failure(status):
                 _ends.pop(os.getpid(), None)
                 leave_all()
         finally:
@@ -84,12 +91,10 @@ def watch(close: Callable[[], None]) -> None:
     def raise_signal(number: int, /) -> None:
         try:
             if number in STOP_SIGNALS and signal.getsignal(number) == signal.SIG_DFL:
-                under_pools.unwatch()
                 close()
         finally:
             plain_raise(number)
 
-    _replace(sys, "exit", exit)
     _replace(os, "_exit", end)
     _replace(signal, "raise_signal", raise_signal)
 

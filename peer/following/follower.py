@@ -190,12 +190,14 @@ class Following(AsyncClosing, Generator[Fetched, None, None]):
         self._handover.loop = loop or self._handover.loop
         return self._handover
 
-    def _start(self, handover: Handover) -> None:
+    def _start(self, handover: Handover, *, has_block: bool = False) -> None:
         if self._is_eager and handover.is_unused and not self._is_offline:
             if not handover.family.is_child:
                 under_uwsgi.check(self._name)
                 under_pools.watch(exits.leave_all)
-            exits.watch(close_all)
+                if not has_block:
+                    exits.watch_status()
+            exits.watch_sudden_ends(close_all)
             under_uwsgi.at_exit(close_all)
             under_gunicorn.watch()
         # An eager follower's thread refers to this object, so the program need not keep it.
@@ -279,14 +281,14 @@ class Following(AsyncClosing, Generator[Fetched, None, None]):
 
     def __enter__(self) -> Self:
         if self._is_eager:
-            self._start(self._own())
+            self._start(self._own(), has_block=True)
         return self
 
     async def __aenter__(self) -> Self:
         import asyncio
 
         if self._is_eager:
-            self._start(self._own(asyncio.get_running_loop()))
+            self._start(self._own(asyncio.get_running_loop()), has_block=True)
         return self
 
     def __exit__(self, *exc_info: object) -> None:

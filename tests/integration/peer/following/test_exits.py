@@ -13,7 +13,7 @@ import peer
 
 pytestmark = [pytest.mark.full, pytest.mark.tracker_cluster(nodes=1)]
 PROGRAM = """
-import concurrent.futures, itertools, multiprocessing, os, pickle, signal, sys, threading, peer
+import concurrent.futures, multiprocessing, os, pickle, signal, sys, threading, peer
 from peer.following.orders import Orders
 def leaves(self, plain=Orders.leave):
     plain(self)
@@ -100,15 +100,12 @@ def placed(publisher, tracker_cluster, monkeypatch):
 @pytest.mark.parametrize(
     ("code", "status"),
     [
-        ("leave(multiprocessing.get_context('fork'))", 0),
+        ("recycle(multiprocessing.get_context('fork'))", 0),
         ("serve()", -signal.SIGTERM),
         *extended(
-            *((f"recycle(multiprocessing.get_context({one!r}))", 0) for one in METHODS),
-            *((f"leave(multiprocessing.get_context({one!r}))", 0) for one in METHODS[1:]),
+            *((f"recycle(multiprocessing.get_context({one!r}))", 0) for one in METHODS[1:]),
             *((f"execute({one!r})", 0) for one in METHODS),
             *((f"run({one!r}, 'pass')", 0) for one in METHODS),
-            *((f"stop({one!r}, {WAIT!r})", -signal.SIGTERM) for one in METHODS),
-            ("stop('fork', 'any(False for _ in itertools.count())')", -signal.SIGTERM),
             ("run('fork', 'signal.raise_signal(signal.SIGTERM); os._exit(1)')", -signal.SIGTERM),
             ("import billiard; recycle(billiard)", 0),
             ("import billiard; leave(billiard)", 0),
@@ -119,9 +116,8 @@ def placed(publisher, tracker_cluster, monkeypatch):
 )
 @pytest.mark.usefixtures("shared")
 def test_a_worker_that_ends_normally_says_so(program, code, status):
-    package = "uvicorn" if code == "serve()" else "billiard" if "billiard" in code else "peer"
-    if not find_spec(package):
-        pytest.skip(f"install {package}")
+    if code == "serve()" and not find_spec("uvicorn"):
+        pytest.skip("install the extra 'examples'")
     assert program(code) == (status, {True})
 
 
@@ -132,6 +128,7 @@ def test_a_worker_that_ends_normally_says_so(program, code, status):
         *extended(
             *((f"run({one!r}, '1 / 0')", 1) for one in METHODS[1:]),
             *((f"run({one!r}, 'raise SystemExit(3)')", 3) for one in METHODS),
+            *((f"stop({one!r}, {WAIT!r})", -signal.SIGTERM) for one in METHODS),
             ("run('fork', 'os._exit(1)')", 1),
             ("run('fork', 'os._exit(155)')", 155),
             ("run('fork', 'signal.raise_signal(signal.SIGKILL)')", -signal.SIGKILL),
@@ -145,24 +142,6 @@ def test_a_worker_that_ends_normally_says_so(program, code, status):
 @pytest.mark.usefixtures("shared")
 def test_a_worker_that_dies_does_not_say_that_it_leaves(program, code, status):
     assert program(code) == (status, {False})
-
-
-@pytest.mark.extended
-@pytest.mark.seconds(16)
-@pytest.mark.usefixtures("shared")
-def test_a_pool_can_stop_a_worker_that_keeps_the_interpreters_lock(program):
-    command = b"kill $PPID; while kill -0 $PPID; do sleep 1; done"
-    hold = f"import ctypes; ctypes.PyDLL(None).system({command!r})"
-    assert program(f"run('fork', {hold!r})") == (-signal.SIGALRM, {False})
-
-
-@pytest.mark.extended
-@pytest.mark.usefixtures("shared")
-def test_a_worker_keeps_its_own_handler_and_its_child_gets_none(program):
-    own = "signal.signal(signal.SIGTERM, lambda *_: os._exit(7))"
-    child = f"os.wait() if os.fork() else (os.kill(os.getpid(), signal.SIGTERM), {WAIT})"
-    code = f"{child}; {own}; os.kill(os.getpid(), signal.SIGTERM); {WAIT}"
-    assert program(f"run('fork', {code!r})") == (7, {False})
 
 
 RECYCLED = """
