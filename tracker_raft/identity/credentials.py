@@ -22,8 +22,9 @@ Rules
 -----
 * TLS 1.3 only. Both sides verify each other; :meth:`Credentials.server` can also admit connections
   without a certificate, which may only join.
-* Ask for the TLS context for each connection. A context cannot forget an authority, so there is
-  another one when an authority is no longer accepted.
+* Ask for the TLS context for each connection. There is another one after each change of the
+  certificates. A context cannot forget an authority, and OpenSSL may crash if one changes while
+  another thread shakes hands with it.
 * A certificate is believed for its authority and its principal, never for a host name or address.
 * A private key is never printed, logged or sent.
 """
@@ -42,6 +43,7 @@ from contextlib import suppress
 from enum import StrEnum
 from pathlib import Path
 from typing import NamedTuple, Self
+from weakref import WeakSet
 
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound, P2PError
@@ -126,12 +128,14 @@ class Credentials:
         mounted.require_trusted(directory)
         self._lock = threading.Lock()
         self._contexts: dict[_Use, ssl.SSLContext] = {}
-        self._current: set[ssl.SSLContext] = set()
+        self._current: WeakSet[ssl.SSLContext] = WeakSet()
         self._authorities: dict[Trust, tuple[bytes, ...]] = {}
         """The certificates (DER) of the authorities that the TLS contexts accept."""
         self._trusted = b""
         self._clusters: tuple[bytes, ...] = ()
         self._describe()
+        self._loaded = self.certificate, {**self._authorities}
+        """The certificates with which :meth:`reload` has last renewed the TLS contexts."""
 
     @classmethod
     def found(cls, directory: Path) -> Self | None:
@@ -303,7 +307,7 @@ class Credentials:
         return context
 
     def _load(self, context: ssl.SSLContext, use: _Use) -> None:
-        """Let ``context`` use the present certificates."""
+        """Let a new ``context`` use the present certificates."""
         try:
             for trust in use.trusts:
                 trust_in(context, self._authorities[trust])
@@ -331,11 +335,13 @@ class Credentials:
             before = self._authorities
             self._authorities = {trust: self.authorities(trust) for trust in before}
             if any(set(before[trust]).difference(self._authorities[trust]) for trust in before):
-                self._contexts = {}  # a context can only learn of further ones
+                self._contexts = {}
                 if close:
-                    self._current = set()
-            for use, context in self._contexts.items():
-                self._load(context, use)
+                    self._current = WeakSet()
+            if (present := (self.certificate, {**self._authorities})) != self._loaded:
+                self._contexts = {use: self._new_context(use) for use in self._contexts}
+                self._current.update(self._contexts.values())
+                self._loaded = present
 
     def __repr__(self) -> str:
         return f"<Credentials of {self.principal} in {self.directory}>"

@@ -94,8 +94,11 @@ class Https:
     def context(self) -> ssl.SSLContext | None:
         """Return the TLS context with which to accept a connection now, or None if there is no
         TLS."""
-        base, shown = self._base(), self._shown
-        return shown.context if shown is not None and shown.base is base else base
+        own, base, shown = self._protection.credentials, self._base(), self._shown
+        if shown is None:
+            return base
+        is_current = own is not None and shown.base is not None and own.is_current(shown.base)
+        return shown.context if is_current or shown.base is base else base
 
     def base_of(self, context: ssl.SSLContext) -> ssl.SSLContext | None:
         """Return the tracker's own TLS context that accepts the same authorities as ``context``.

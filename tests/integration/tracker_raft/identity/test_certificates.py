@@ -113,8 +113,21 @@ def test_a_renewed_certificate_keeps_the_key_and_serves_at_once(cluster: Authori
     later = NOW + datetime.timedelta(minutes=4)
     ann.renewed(cluster.clients.issue(request, READER, "ann", later))
     assert ann.expires > before
-    seen, _ = handshake(tracker.server(Trust.CLIENTS), context)
-    assert seen.key == authority.key_id(request)
+    seen, _ = handshake(tracker.server(Trust.CLIENTS), ann.client(Trust.TRACKERS))
+    assert seen.key == authority.key_id(request) and ann.is_current(context)
+
+
+def test_a_renewal_changes_no_context_that_another_thread_may_use(cluster: Authorities) -> None:
+    """Broken: the process crashes in OpenSSL if a handshake runs during a renewal."""
+    tracker, ann = cluster.credentials(TRACKER, "n1"), cluster.credentials(READER, "ann")
+    in_use = ann.client(Trust.TRACKERS)
+    request = authority.request_for(credentials.read(ann.directory / credentials.KEY))
+    ann.renewed(cluster.clients.issue(request, READER, "renewed", NOW))
+    renewed = ann.client(Trust.TRACKERS)
+    names = [handshake(tracker.server(Trust.CLIENTS), one)[0].name for one in (in_use, renewed)]
+    assert names == ["ann", "renewed"]
+    ann.reload()
+    assert ann.client(Trust.TRACKERS) is renewed
 
 
 def test_a_new_authority_is_accepted_by_those_who_know_an_earlier_one(
