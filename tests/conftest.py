@@ -6,23 +6,22 @@ from __future__ import annotations
 import gc
 import inspect
 import os
-import re
 import signal
 import sys
 from collections.abc import Iterator
 from contextlib import suppress
-from functools import cache, partialmethod
+from functools import partialmethod
 from pathlib import Path
 from types import ModuleType
 from unittest import mock
 
+import each_run
 import jitter
 import kept_logs
 import leftovers
 import pauses
 import pytest
 from click.testing import CliRunner, Result
-from further_cases import has_case_in_each_run
 from hypothesis import HealthCheck, settings
 
 from peer.files.hash_cache import ENVIRONMENT
@@ -42,7 +41,6 @@ DRIVERS = {path.stem for path in Path(__file__).with_name("drivers").glob("*.py"
 pytest.register_assert_rewrite(*DRIVERS - sys.modules.keys())
 
 CHAOS_SEED = 1
-EVERY_CASE = "tests/chaos/", "tests/compat/test_data_of_"
 WORKERS_MAX = port_range.SHARES
 
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:  # as a shell does for a job behind an `&`
@@ -132,6 +130,7 @@ def pytest_xdist_auto_num_workers():
     return max(1, min(cores, quota // period, WORKERS_MAX))
 
 
+@pytest.hookimpl(tryfirst=True)  # before -m chooses by the markers
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """CI runs the full and extended tests, and a slow test among those would take too long. The
     longest begin first, so that no process is left with one while the others have nothing to do."""
@@ -139,34 +138,15 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         marks = {mark.name for mark in item.iter_markers()}
         if "slow" in marks and marks & {"full", "extended"}:
             raise pytest.UsageError(f"{item.nodeid} is marked slow, and also for CI: choose one")
-        if "extended" in marks and is_due_in_each_run(item):
+        if "extended" in marks and each_run.needs_this_case(item):
             raise pytest.UsageError(f"{item.nodeid} checks a promise, so it cannot be extended")
+        if each_run.waits_for_all(item):
+            item.add_marker(pytest.mark.fleet)
+            item.add_marker(pytest.mark.extended)
         if item.get_closest_marker("slow"):
             item.add_marker(pytest.mark.timeout(3600))
         item.add_marker(pytest.mark.tracker_cluster(fresh=True))
     items.sort(key=seconds, reverse=True)
-
-
-def is_due_in_each_run(item: pytest.Item) -> bool:
-    """Every case of the chaos tests, of the tests of stored data, and of the stories that
-    ``safety.md`` names. Each other test in a file that it names keeps at least one case."""
-    files, stories = promised_tests()
-    if item.nodeid.startswith((*EVERY_CASE, *stories)) or "open_whole" in item.name:
-        return True
-    return item.nodeid.startswith(files) and not has_case_in_each_run(item)
-
-
-@cache
-def promised_tests() -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """The files and the stories that ``safety.md`` names."""
-    page = Path(__file__).parents[1].joinpath("docs/safety.md").read_text(encoding="utf-8")
-    files, stories = re.findall(r"`(tests/[\w/.]+)`", page), []
-    for test, file in re.findall(r"\[`(\S+)`\]\(\.\./(tests/\S+\.py)\)", page):
-        if "[" in test:  # the mutants that share a file with a story may be extended
-            stories.append(f"{file}::{test}")
-        else:
-            files.append(file)
-    return tuple(files), tuple(stories)
 
 
 def seconds(item: pytest.Item) -> float:

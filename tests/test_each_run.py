@@ -1,0 +1,65 @@
+"""Each run has a test of every promise, and the fleet's other full tests wait for a release."""
+
+from pathlib import Path
+from types import SimpleNamespace
+
+import each_run
+import pytest
+
+ROOT = Path(__file__).parents[1]
+PAGE = """
+## Pushes
+
+- **One.** It holds. ([`test_kills.py`](../tests/chaos/test_kills.py))
+- **Two.** It holds too.
+  - Tests: [`test_a[b]`](../tests/sim/test_a.py), [`test_c`](../tests/sim/test_c.py)
+- **Three.** A folder has its tests. (`tests/unit/raft`)
+- **Four.** This is not promised.
+"""
+NIGHTLY = "tests/sim/test_nightly_jobs.py::"
+
+
+def item(nodeid, *marks):
+    def iter_markers(name=None):
+        return [SimpleNamespace(name=one) for one in marks if name in (None, one)]
+
+    return SimpleNamespace(nodeid=nodeid, name=nodeid.split("::")[-1], iter_markers=iter_markers)
+
+
+def test_the_page_gives_the_tests_of_each_promise_in_order():
+    assert each_run.promised_tests(PAGE) == [
+        ["tests/chaos/test_kills.py"],
+        ["tests/sim/test_a.py::test_a[b]", "tests/sim/test_c.py::test_c"],
+        ["tests/unit/raft"],
+    ]
+
+
+@pytest.mark.parametrize(
+    ("nodeid", "is_needed"),
+    [
+        (f"{NIGHTLY}test_a_job_finishes_the_undo_of_a_killed_job[d-d--1]", True),
+        (f"{NIGHTLY}test_a_job_finishes_the_undo_of_a_killed_push_without_a_base", False),
+        (f"{NIGHTLY}test_the_next_good_run_needs_no_operator[3-14]", False),
+        ("tests/sim/test_fleet.py::test_a_story[a_lost_host_is_replaced]", True),
+        ("tests/sim/test_fleet.py::test_a_story[another]", False),
+        ("tests/chaos/test_agent_nemeses.py::test_a_push_goes_past_a_sick_agent[a]", False),
+        ("tests/chaos/test_nemeses.py::test_any", True),
+        ("tests/compat/test_fleet_upgrade.py::test_bases_open_whole", True),
+        (each_run.KILL_TRACKERS[0], True),
+    ],
+)
+def test_only_what_no_run_needs_may_wait(nodeid, is_needed):
+    assert each_run.waits_for_all(item(nodeid, "full")) != is_needed
+    assert each_run.needs_this_case(item(nodeid, "full", "extended")) == is_needed
+
+
+def test_the_plain_run_and_the_tests_of_the_library_stay_whole():
+    assert not each_run.waits_for_all(item(f"{NIGHTLY}test_short"))
+    assert not each_run.waits_for_all(item("tests/system/test_backup.py::test_long", "full"))
+
+
+@pytest.mark.parametrize("start", [*each_run.FLEET, *each_run.KILL_TRACKERS])
+def test_each_listed_test_exists(start):
+    path, _, name = start.partition("::")
+    found = [*ROOT.glob(f"{path}*")]
+    assert found and (not name or name in found[0].read_text())
