@@ -6,6 +6,7 @@ Rules
 -----
 * A server without workers is *absent*, however they have left. That says nothing about a version.
   After a start of the agent it is unknown for a while, and takes no turn.
+* A short gap between two workers is no absence. A switch that may prove a version waits it out.
 * A server is *lost* if a switch has cost it a worker, and none has a version. It counts as down
   until one serves again.
 * Between switches, it is also down while a worker has refused or hangs, and in a crash loop.
@@ -74,6 +75,8 @@ class Server:
         self._orders, self._switched_s, self._named_s = 0, now_s, -math.inf
         self._bare_s = now_s
         """When the server has begun, or last lost a worker that had a version."""
+        self._gap_ends_s = -math.inf
+        """Until when the successor of the last worker that left may be on its way."""
         self._start, self._held_s = Start.AT_ONCE, now_s
         self._spared: dict[str, Worker] = {}
         """The parents that wait for a child to try the version of the switch, by id."""
@@ -156,6 +159,7 @@ class Server:
         self._spared.pop(worker.id, None)
         self._bare_s = now_s if worker.loaded else self._bare_s
         self._absent_s, others = now_s + gap_s, self.workers.values()
+        self._gap_ends_s = now_s + GAP_S
         if all(one.program != worker.program for one in others):
             self.left[worker.program] = now_s
         for child in (one for one in others if has_closed and one.parent == worker.process):
@@ -219,7 +223,10 @@ class Server:
         if not is_excused and (loop := self._crashes.on(trial.record, now_s)):
             trial.has_hurt |= not (trial.terms.is_proved or trial.terms.is_back)
             return loop
-        return trial.failure or self._hanging(now_s) or trial.outcome(now_s)
+        outcome = trial.failure or self._hanging(now_s) or trial.outcome(now_s)
+        is_unproved = trial.is_wanted and not (trial.terms.is_proved or trial.terms.is_back)
+        is_in_gap = outcome == NO_SERVER and is_unproved and now_s < self._gap_ends_s
+        return self._gap_ends_s if is_in_gap else outcome
 
     def end(self, now_s: float, *, has_succeeded: bool) -> None:
         trial, self._trial = self._trial, None

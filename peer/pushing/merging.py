@@ -195,7 +195,10 @@ class Merge:
         reference, base, move = self.reference(tag), self._request.base, ""
         if self.is_own_name:
             base = f"{self._request.name}@v{source.version}"
-            move = f"If that tag is only behind, first run {quoted_command('tag', base, tag)}. "
+            why = "If that tag is only behind"
+            if named.version in lineage.recorded:  # the trackers know that it is not
+                why = "To move that tag anyway, and lose what only it has"
+            move = f"{why}, first run {quoted_command('tag', base, tag)}. "
         if self.followed and named.version < source.version:
             back = quoted_command("tag", f"{self._request.name}@v{named.version}", self.followed)
             move = (

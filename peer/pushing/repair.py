@@ -62,7 +62,7 @@ class FailedTrial(NamedTuple):
     rollout: Rollout
     withdrawal: Withdrawal
     state: str
-    """What the trial has taken out, for the user. It is empty if the trial made no version."""
+    """What the trial was, for the user. It is empty if the trial made no version."""
     outcome: str
     """What is out after the undo, for the user."""
 
@@ -128,7 +128,9 @@ class Repair:
             told = f"the push was cancelled during its undo. {self._taken_out}. {look}"
             raise Cancelled(shown(told)) from error
         except P2PError as error:
-            state = f"{self._taken_out}. The undo of v{self._other} has stopped: {error}"
+            # The advice of a conflict is about the options of the trial, which no user has given.
+            why = str(error).partition("; ")[0] if isinstance(error, Conflict) else error
+            state = f"{self._taken_out}. The undo of v{self._other} has stopped: {why}"
             cure = self._job.advice(self._failed.name)
             lines = ownership.cause(self._failed), state, cure
             told = shown(". ".join([f"{self._record.versioned} is pushed", *lines]))
@@ -151,7 +153,8 @@ class Repair:
                 own = ", and keeps those of this push" * (self._other != self._record.version)
                 self._state = (
                     f"The push of v{self._other} had --undo-on-failure, and could not finish its "
-                    f"undo. {trial.record.versioned} takes those changes out{own}"
+                    f"undo. {trial.record.versioned} takes those changes out{own}. To bring them "
+                    f"back, repeat that push"
                 )
                 _log.warning("%s", self._state)
                 job.patiently(self._withdraw)
@@ -163,7 +166,11 @@ class Repair:
                 undo = job.patiently(partial(self._undo_of, trial.record))
                 if not is_new:
                     job.patiently(self._withdraw)
-                return FailedTrial(error.rollout, undo, self._state, self._outcome())
+                was = (
+                    f"v{trial.version} was a trial without the changes of v{self._other}, whose "
+                    f"push could not finish its undo"
+                )
+                return FailedTrial(error.rollout, undo, was * is_new, self._outcome())
         job.release.finish()
         first = job.pushed
         warning = ". ".join(filter(None, [first.warning, self._state, done.warning]))
@@ -210,6 +217,9 @@ class Repair:
         )
 
     def _outcome(self) -> str:
-        if self._other == self._record.version:
-            return f"The changes of v{self._other} and of this push are out"
-        return f"The changes of v{self._other} and of this push (v{self._record.version}) are out"
+        other, own = self._other, self._record.version
+        if other != own:
+            return f"The changes of v{other} and of this push (v{own}) are out"
+        if self._job.release.is_retry:
+            return f"The changes of this push (v{own}) are out"
+        return f"The changes of v{other} and of this push are out"

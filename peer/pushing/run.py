@@ -556,7 +556,8 @@ class Push:
         record = pushed.record if trial is None else trial.withdrawal.record
         way_back, restored = list[Rollout](), 0
         said, stuck = undoing.said, list[str]()
-        said += f"{pushed.record.versioned} is pushed and stays published", ownership.cause(failed)
+        stays = " and stays published" * (record == pushed.record)  # a trial may have dropped it
+        said += f"{pushed.record.versioned} is pushed{stays}", ownership.cause(failed)
         said += [trial.state] if trial and trial.state else []
         try:
             undoing.undo_all(self.moved, record)
@@ -593,7 +594,8 @@ class Push:
         outcome.undone, outcome.way_back = tuple(undoing.undone), tuple(way_back)
         outcome.is_restored = 0 < restored == len(undoing.undone)
         published, cause, *state = said
-        cure = ". ".join(stuck) or f"Correct that and push again; {published}"
+        again = "repeat each of these pushes" if trial and trial.state else "push again"
+        cure = ". ".join(stuck) or f"Correct that and {again}" + f"; {published}" * bool(stays)
         outcome.lines = cause, ". ".join(state), cure
         return outcome
 

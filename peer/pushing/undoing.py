@@ -151,16 +151,20 @@ class Undoing:
         return ""
 
     def _rollback(self, found: Rollout, failed: FileRecord) -> str:
-        """Return the commands that take all references of the job back, so that its next run is
-        accepted."""
+        """Return the commands that take all references of the job back, and the step after them.
+        Each command does nothing if its reference has moved meanwhile."""
         assert self.job is not None
         request, placed = self._request, found.name.partition("@")[2]
         others = (tag for tag in request.tags if tag != placed and self.job.before.get(tag) != 0)
-        moves = (quoted_command("tag", f"{failed.name}@v{found.undo}", tag) for tag in others)
+        good, unmoved = f"{failed.name}@v{found.undo}", ("--expect", str(failed.version))
+        moves = (quoted_command("tag", good, tag, *unmoved) for tag in others)
         commands = " and ".join([_by_hand(found.name, failed), *moves])
-        if placed and request.base == request.name:
-            return f"{commands}. After that, give the next push --base {found.name}"
-        return commands
+        base = (
+            f", the first with --base {found.name}"
+            if placed and request.base == request.name
+            else ""
+        )
+        return f"{commands}. After that, repeat the good pushes with --anew{base}"
 
     def undo_all(self, moved: Sequence[str], record: FileRecord) -> None:
         """Undo the release of each ``moved`` reference where that is allowed. An error becomes a

@@ -207,7 +207,8 @@ def test_an_undone_version_that_is_tagged_again_is_protected(world):
     place(world)
     undone(world, "broken")
     world.operator.tag("d", "old", 2)
-    assert "'broken'" in refusal(world, "b", tags="latest old")
+    said = refusal(world, "b", tags="latest old")
+    assert "'broken'" in said and "lose what only it has" in said
 
 
 def test_the_undo_of_a_promotion_withdraws_no_work_of_others(world):
@@ -355,6 +356,7 @@ def test_a_failed_trial_goes_back_to_the_good_version(world, placed, base, tags)
     abandoned(world, "broken monday", base, tags)
     error = push(world, "broken=2 b", base, tags, **UNDOES).error
     assert "The changes of v2 and of this push (v3) are out" in str(error)
+    assert error.lines[2] == "Correct that and repeat each of these pushes"
     assert error.is_restored and [(o.name, o.restored) for o in error.undone] == [(placed, 1)]
     assert tags_of(world) == {"latest": 1, "old": 1} and world.files_at(placed) == files("a")
     assert numbers(world)[-1] == (5 if placed == "d" else 4)  # a bare name cannot move back
@@ -456,8 +458,8 @@ def test_the_advised_rollback_lets_all_pushes_succeed_again(world, placed, base,
     abandoned(world, "b", base, tags)
     advice = stuck(world, "c", "v2, v3, v4", base, tags).lines[2]
     roll_back(world, placed)
-    for tag in re.findall(r"'p2p-cluster tag d@v1 (\w+)'", advice):
-        world.operator.tag("d", tag, 1)
+    for tag in re.findall(r"'p2p-cluster tag d@v1 (\w+) --expect 4'", advice):
+        world.operator.tag("d", tag, 1, expected=4)
     done(world, "e", *re.findall(r"--base (\S+)", advice) or [base], tags, **UNDOES)
     done(world, "f", base, tags, **UNDOES)
     done(world, "b", base, tags, anew=True, **UNDOES)
@@ -713,7 +715,7 @@ def test_a_repair_that_is_killed_or_overtaken_loses_and_blocks_nothing(world, st
     else:
         world.operator.tag("d", "latest", 1)
         job.go_on()
-        assert isinstance(job.error, NotRolledOut)
+        assert isinstance(job.error, NotRolledOut) and "--expect 1" not in str(job.error)
     assert world.files_at("d@latest") == files("a b c" if is_killed else "a")
 
 

@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from peer.agent.servers import Server
-from peer.agent.switch_commands import Terms
+from peer.agent.servers import GAP_S, Server
+from peer.agent.switch_commands import NO_SERVER, Terms
 from peer.agent.worker import Worker
 
 
@@ -22,6 +22,22 @@ def test_a_soak_adds_up_the_times_in_which_any_worker_has_the_version(gap_s):
         outcomes.append(server.outcome(now_s + 1))
         server.lose(worker, now_s + 1, has_closed=True)
     assert outcomes.index("") == 3
+
+
+@pytest.mark.parametrize("has_successor", [True, False])
+def test_a_shell_command_proves_nothing_in_the_gap_between_two_workers(has_successor):
+    server = Server(600.0, 0.0, has_shell=lambda: True)
+    old, new = (Worker(name, "m@stable", name, lambda: None, is_bare=True) for name in "12")
+    server.admit(old, 0.0)
+    server.lose(old, 1.0, has_closed=True)
+    server.begin(SimpleNamespace(version=1, content=b"1"), 1.1, Terms(), is_return=False)
+    assert server.outcome(1.1) == 1.0 + GAP_S
+    if has_successor:
+        server.admit(new, 1.2)
+        server.lose(new, 1.3, has_closed=False)
+    assert server.outcome(1.0 + GAP_S) == (
+        "process 2 has died in load()" if has_successor else NO_SERVER
+    )
 
 
 @pytest.mark.parametrize(("program", "ends_s"), [("a", 61), ("b", 119), ("script", 64)])
