@@ -153,8 +153,8 @@ class Repair:
                 own = ", and keeps those of this push" * (self._other != self._record.version)
                 self._state = (
                     f"The push of v{self._other} had --undo-on-failure, and could not finish its "
-                    f"undo. {trial.record.versioned} takes those changes out{own}. To bring them "
-                    f"back, repeat that push"
+                    f"undo. {trial.record.versioned} takes those changes out{own}. To bring the "
+                    f"changes of v{self._other} back, repeat its push"
                 )
                 _log.warning("%s", self._state)
                 job.patiently(self._withdraw)
