@@ -44,7 +44,8 @@ def test_the_page_gives_the_tests_of_each_promise_in_order():
         ("tests/sim/test_fleet.py::test_a_story[another]", False),
         ("tests/chaos/test_agent_nemeses.py::test_a_push_goes_past_a_sick_agent[a]", False),
         ("tests/chaos/test_nemeses.py::test_any", True),
-        ("tests/compat/test_fleet_upgrade.py::test_bases_open_whole", True),
+        ("tests/compat/test_fleet_upgrade.py::test_bases_open_whole", False),
+        ("tests/compat/test_stored_data.py::test_lists_of_publishers_open_whole", True),
         (each_run.KILL_TRACKERS[0], True),
     ],
 )

@@ -107,7 +107,8 @@ def test_histories_retreats_soaks_and_listings_open_whole(old, new, tmp_path):
         assert {bool(one["snapshot"]) for one in nodes} == {True, False}
 
     def assert_the_same_answers():
-        assert json.loads(new.python("-c", LINEAGES)) == lineages
+        with_lines = {name: one | {"line": [1, 2]} for name, one in lineages.items()}
+        assert json.loads(new.python("-c", LINEAGES)) == with_lines
         assert rollout(new, "set@stable")["soak_s"] == 0.1
 
     def bytes_to_publish(release):

@@ -12,18 +12,26 @@ from further_cases import has_case_in_each_run
 
 FLEET = (
     "tests/chaos/test_agent_nemeses.py",
+    "tests/compat/test_data_of_0_6_0.py::test_a_name_stays_bound",
+    "tests/compat/test_data_of_0_6_0.py::test_metadata_and_the_history",
+    "tests/compat/test_data_of_0_6_0.py::test_pulled_and_placed_images",
+    "tests/compat/test_data_of_0_7_0.py",
+    "tests/compat/test_data_of_0_8_0.py",
     "tests/compat/test_failures_across_releases.py",
     "tests/compat/test_fleet_upgrade.py",
     "tests/compat/test_mixed_push.py",
+    "tests/compat/test_mixed_swarms.py::test_agents_take",
     "tests/compat/test_rollouts.py",
+    "tests/compat/test_stored_data.py::test_bindings_paths_pins",
     "tests/integration/peer/agent/",
     "tests/integration/peer/following/test_helpers.py",
-    "tests/integration/peer/following/test_loading.py::TestUnderAnAgent",
+    "tests/integration/peer/following/test_loading.py",
     "tests/integration/peer/gateways/",
     "tests/integration/peer/pushing/",
     "tests/integration/peer/store/",
     "tests/integration/peer/transfer/origin/",
     "tests/integration/tracker_raft/admin/kubernetes/",
+    "tests/interop/test_golden_deletions.py",
     "tests/property/test_rollout_histories.py",
     "tests/sim/test_data_sets.py",
     "tests/sim/test_fleet",
@@ -49,6 +57,9 @@ FLEET = (
     "tests/system/test_scans_of_real_readers.py",
     "tests/system/test_web_servers.py",
     "tests/system/test_workers_without_handlers.py",
+    "tests/unit/peer/agent/",
+    "tests/unit/peer/store/",
+    "tests/unit/tracker_raft/machine/placement/",
 )
 """The beginnings of the ids of those tests."""
 KILL_TRACKERS = (
@@ -92,11 +103,9 @@ def _is_first_of_a_promise(item):
 
 def is_needed(item):
     """Whether each run needs this test, or another case of it."""
-    if item.nodeid.startswith(KILL_TRACKERS) or "open_whole" in item.name:
-        return True
     if item.nodeid.startswith(FLEET):
-        return _is_first_of_a_promise(item)
-    return item.nodeid.startswith((*EVERY_CASE, *_promised()[1]))
+        return item.nodeid.startswith(KILL_TRACKERS) or _is_first_of_a_promise(item)
+    return item.nodeid.startswith((*EVERY_CASE, *_promised()[1])) or "open_whole" in item.name
 
 
 def needs_this_case(item):

@@ -291,7 +291,7 @@ def test_a_certificate_that_is_due_is_renewed_while_the_tracker_runs(
         authorities = Authorities(tmp_path)
         issued = NOW + datetime.timedelta(days=days)
         own = authorities.credentials(AccessRole.TRACKER, "n1", issued)
-        key, context = own.principal.key, own.server(Trust.CLIENTS)
+        key, _ = own.principal.key, own.server(Trust.CLIENTS)  # a context from before the renewal
         day, month = datetime.timedelta(days=1), datetime.timedelta(days=30)
         write(own.directory / Trust.TRACKERS.key_name, authorities.trackers.key)
         keeping = asyncio.create_task(keep_valid(own, look_s=0.001))
@@ -300,7 +300,7 @@ def test_a_certificate_that_is_due_is_renewed_while_the_tracker_runs(
         keeping.cancel()
         assert own.principal.key == key
         ann = authorities.credentials(AccessRole.READER, "ann")
-        accepted = asyncio.Queue[asyncio.StreamWriter]()
+        accepted, context = asyncio.Queue[asyncio.StreamWriter](), own.server(Trust.CLIENTS)
         listener = await asyncio.start_server(
             lambda _, writer: accepted.put_nowait(writer), "127.0.0.1", 0, ssl=context
         )
