@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 from further_cases import extended
 
-from peer.pushing import NotPushed, NotRolledOut, PushRequest, run
+from peer.pushing import NotPushed, NotRolledOut, PushRequest, ownership, run
 from peer.pushing.request import NOTHING
 from tests.sim.losses.due import Blocked
 from tests.sim.losses.nightly_jobs import UNDOES, NightlyWorld, run_nights
@@ -471,6 +471,19 @@ def test_the_unproved_changes_include_those_of_another_tag(world):
     done(world, "broken")
     abandoned(world, "b", tags="latest old")
     stuck(world, "c", "v2, v3, v4", tags="latest old")
+
+
+def test_the_releases_show_the_unproved_changes_if_the_trackers_send_no_line(world, monkeypatch):
+    monkeypatch.setattr(ownership, "unproved", without_line(ownership.unproved))
+    place(world)
+    undone(world, "broken")
+    abandoned(world, "broken=2")
+    abandoned(world, "b")
+    stuck(world, "c", "v3, v4, v5")
+
+
+def without_line(unproved):
+    return lambda found, releases, line, kept: unproved(found, releases, (), kept)
 
 
 def test_a_trial_that_runs_out_of_time_stays_and_blames_nothing(world):
