@@ -393,8 +393,8 @@ class BasedRelease:
 
     @property
     def change(self) -> Edits:
-        """What the committed job has done. The files of another name count as its own."""
-        return self.edits if self.is_own_name else self._request.edits(self._plan.manifest)
+        """What the committed job has done."""
+        return self._plan.change
 
     def _has_lost(self, *, is_known: bool = False) -> bool:
         """End the present try if a reference has moved, and return whether one has."""

@@ -1,7 +1,7 @@
 """Tells whether a later version still has the change of a job, so that the job may wait for that.
 
-The files decide, whoever has made that version. It *has* the change if the job would change nothing
-in it. An earlier version never has it, because only a rollback leads there.
+A later version *has* the change if the job would alter nothing in it. It does not matter which push
+has made that version. An earlier version never has it, because only a rollback leads there.
 """
 
 from __future__ import annotations

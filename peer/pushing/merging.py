@@ -73,6 +73,8 @@ class Plan(NamedTuple):
     """The tags that are merely behind by the lineage, which the commit checks again."""
     passed: tuple[str, ...]
     """The tags that are merely behind by their past moves."""
+    change: Edits
+    """What the job does. The files of another name count as its own."""
 
 
 class Merge:
@@ -171,7 +173,7 @@ class Merge:
                         tag, one, named, path, versions.lineage, is_unmoved=is_unmoved
                     )
                 passed.append(tag)
-        return Plan(result, tuple(behind), tuple(passed))
+        return Plan(result, tuple(behind), tuple(passed), whole)
 
     def _overtaken(self, tag: str, named: Named, what: str, first: FirstTry) -> Conflict:
         base = f"--base {self.reference(tag)} " * self._is_pinned
