@@ -327,7 +327,7 @@ class Forwarding:
             answer = partial(batch.answer, start)
             since_s, deadline_s = times_s
             batched = b"".join(some), len(some), deadline_s, answer
-            self._queue.add_batch(*batched, op=kinds[-1], since_s=since_s, kinds=kinds)
+            self._queue.add_batch(*batched, since_s=since_s, kinds=kinds)
         except P2PError as error:
             if len(some) == 1:
                 batch.answer(start, [error.to_wire()], 0, [0])

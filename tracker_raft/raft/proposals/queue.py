@@ -113,12 +113,11 @@ class ProposalQueue:
         deadline_s: float,
         done: BatchCallback,
         *,
-        op: str = "",
         since_s: float = math.inf,
         kinds: Sequence[str] = (),
     ) -> None:
         """Take in ``count`` operations of another tracker, all or none. ``kinds`` has the name of
-        each."""
+        each. A lease renewal among them gives its priority to the whole batch."""
         if len(packed) > self.operation_bytes_max:
             raise TooLarge(
                 f"{count} operations of {len(packed)} bytes, limit {self.operation_bytes_max}; "
@@ -128,6 +127,7 @@ class ProposalQueue:
         if refusal is not None:
             raise refusal
         control, boundary = self.admission, self._boundary
+        op = RENEW_MANY if RENEW_MANY in kinds else kinds[-1] if kinds else ""
         pending = PendingBatch(packed, count, deadline_s, done, control, op, boundary, since_s)
         if kinds.count(_PUBLISH) < len(kinds):
             size, placed = len(packed) // count, self._placed()

@@ -40,7 +40,7 @@ def test_the_operations_of_one_entry(op, size, names, least, most):
 def test_a_forwarded_batch_counts_each_of_its_operations():
     queue, kinds = new_queue(20), ["report_copies"] * 3 + ["publish"]
     for _ in range(5):
-        queue.add_batch(bytes(400), 4, 9.0, print, op="publish", kinds=kinds)
+        queue.add_batch(bytes(400), 4, 9.0, print, kinds=kinds)
     assert len(queue.take(BUDGET)) == 1
 
 

@@ -16,6 +16,7 @@ from hypothesis import strategies as st
 from tracker_raft.config import WireLimits
 from tracker_raft.errors import BadRequest, NoLeader, UnknownOperation
 from tracker_raft.machine.operations import unknown
+from tracker_raft.protocol.commands import RENEW_MANY
 from tracker_raft.protocol.entries import (
     pack_entry,
     pack_operation,
@@ -473,3 +474,15 @@ def test_a_leader_replaced_by_another_waits_for_it(office: Office) -> None:
     office.now_s += LEADERLESS_S
     office.forwarding.ask_leader(None, 1000)
     assert [answer["error"] for answer in answers] == ["no_leader"]
+
+
+@pytest.mark.parametrize("position", range(3))
+def test_a_forwarded_renewal_overtakes_waiting_writes(office: Office, position: int) -> None:
+    """Broken: under load, the leases of a follower's peers end."""
+    office.lead()
+    operations = [OPEN, OPEN]
+    operations.insert(position, pack_operation(0, 0, 0, {"op": RENEW_MANY}))
+    for number, some in enumerate(([OPEN], operations, [OPEN, OPEN])):
+        message = {"type": "forward", "batch": number, "left_ms": 1000, "ops": some}
+        office.forwarding.received("n2", message)
+    assert [pending.count for pending in office.queue.take(1 << 30)] == [3, 1, 2]
