@@ -73,9 +73,12 @@ def _check_backup(path: Path, as_json: bool) -> None:
 
 def _node_directories(data_dir: Path) -> list[Path]:
     """``data_dir`` itself, or the node directories of the cluster in it."""
+    from tracker_raft.raft.startup.data_directory import contents
+
     if not (data_dir / "cluster.json").exists():
         return [data_dir]
-    places = sorted(one for one in data_dir.iterdir() if one.is_dir() and one.name != DIRECTORY)
+    entries = (data_dir / name for name in contents(data_dir) if name != DIRECTORY)
+    places = [one for one in entries if one.is_dir()]
     if not places:
         raise click.UsageError(f"no node of the cluster in {data_dir} was ever started")
     return places

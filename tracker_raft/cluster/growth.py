@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from dataclasses import replace
+from pathlib import Path
 
 from tracker_raft.cluster import listening, ports, status
 from tracker_raft.cluster.launch import POLL_S, NodeGroup, locked
@@ -16,11 +17,13 @@ from tracker_raft.cluster.process import log_tail
 from tracker_raft.cluster.state import Layout, NodePlace
 from tracker_raft.config import NODE_ID
 from tracker_raft.errors import BadRequest, LocalError, NotFound, P2PError
+from tracker_raft.raft.startup.data_directory import contents
 from tracker_raft.support.system import real_time as time
 
 LOCK_S = 10.0
 STOPS_S = 15.0
 """Time for a removed node to stop by itself; it usually stops at once."""
+_NUMBERED = re.compile(r"n(\d{1,9})")
 Progress = Callable[[str], object]
 
 
@@ -65,19 +68,28 @@ def add(group: NodeGroup, node: str | None, timeout_s: float, report: Progress) 
 
 def _new_place(group: NodeGroup, node: str | None) -> NodePlace:
     if node is None:
-        there = [path.name for path in group.data_dir.iterdir()] + list(group.layout.ids)
-        found = [re.fullmatch(r"n(\d{1,9})", name) for name in there]
+        numbered = [name for name in contents(group.data_dir) if _NUMBERED.fullmatch(name)]
+        taken = [*(name for name in numbered if _is_used(group.data_dir / name)), *group.layout.ids]
+        found = map(_NUMBERED.fullmatch, taken)
         node = f"n{max((int(one[1]) for one in found if one), default=0) + 1}"
     elif not NODE_ID.fullmatch(node):
         raise BadRequest(f"node id {node!r}: expected {NODE_ID.pattern}; nothing was done")
-    elif (group.data_dir / node).exists():
+    elif _is_used(group.data_dir / node):
         raise BadRequest(
-            f"{group.data_dir / node} exists; nothing was done. Choose another id, or remove that "
-            f"directory"
+            f"{group.data_dir / node} exists and is no empty directory; nothing was done. Choose "
+            f"another id, or remove that directory"
         )
     host = listening.network_host(group.layout.nodes)
     (free,) = listening.at_host(group.launch.hosts.places(1), host)
     return NodePlace(node, free.endpoint, free.raft, joined=True)
+
+
+def _is_used(directory: Path) -> bool:
+    """Whether a new node cannot have this data directory."""
+    try:
+        return bool(contents(directory))
+    except OSError:  # a file, or the directory of another user
+        return True
 
 
 def _wait_answers(group: NodeGroup, place: NodePlace, until: float) -> None:

@@ -38,6 +38,7 @@ from tracker_raft.errors import BadRequest, Damaged, LocalError
 from tracker_raft.identity import own_clusters
 from tracker_raft.identity.credentials import DIRECTORY, Credentials
 from tracker_raft.identity.signer_trust import SignerTrust
+from tracker_raft.raft.startup.data_directory import contents
 from tracker_raft.settings import NO_IDENTITY
 from tracker_raft.support.output.log_format import FORMATS, LOG_LEVELS
 from tracker_raft.support.structs import dataclass
@@ -317,8 +318,7 @@ def _start_again(group: NodeGroup, until: float) -> NodeGroup:
 def _start_new(
     directory: Path, nodes: int, base_port: int | None, until: float, launch: Launch
 ) -> NodeGroup:
-    others = sorted(entry.name for entry in directory.iterdir())
-    if others:
+    if others := contents(directory):
         raise LocalError(
             f"{directory} has {others[0]!r} and no {LAYOUT_NAME}, expected an empty directory or "
             f"that of a cluster; nothing was done"

@@ -43,7 +43,7 @@ from tracker_raft.raft.log.directory import Directory
 from tracker_raft.raft.snapshot.file import NAME as SNAPSHOT_NAME
 from tracker_raft.raft.snapshot.file import IncomingSnapshot, Snapshot
 from tracker_raft.raft.startup.bootstrap import bootstrap, next_era
-from tracker_raft.raft.startup.data_directory import LOCK_NAME
+from tracker_raft.raft.startup.data_directory import contents
 from tracker_raft.support.structs import dataclass
 
 CHUNK_BYTES = 1024 * 1024
@@ -295,8 +295,7 @@ def _require_empty(directory: Path) -> None:
         return
     if not directory.is_dir():
         raise LocalError(f"{directory} is not a directory; nothing was done")
-    there = sorted(entry.name for entry in directory.iterdir() if entry.name != LOCK_NAME)
-    if there:
+    if there := contents(directory):
         raise LocalError(
             f"{directory} has {there[0]!r}, expected an empty or missing directory; nothing was "
             f"done. Choose another directory, or stop its tracker and move this one aside"

@@ -18,6 +18,22 @@ log = logging.getLogger(__name__)
 LOCK_NAME = "lock"
 REMOVED_NAME = "removed"
 """File in the data directory of a removed node, with the reason."""
+LOST_AND_FOUND = "lost+found"
+"""The directory that a new ext4 volume has at its top."""
+
+
+def contents(directory: Path) -> list[str]:
+    """Return the sorted names that keep a data directory from being empty. Raises ``OSError``.
+
+    This is the rule of every command. ``lost+found``, dot files and the lock do not count, so a new
+    volume and the home of a service user are empty. So is a directory that does not exist.
+    """
+    try:
+        names = [entry.name for entry in directory.iterdir()]
+    except FileNotFoundError:
+        return []
+    ignored = LOST_AND_FOUND, LOCK_NAME
+    return sorted(name for name in names if name not in ignored and not name.startswith("."))
 
 
 @contextmanager
