@@ -26,6 +26,7 @@ from peer.support.agent_socket.location import (
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.protocol.commands import check_peer
 from tracker_raft.settings import NO_AGENT
+from tracker_raft.support.system.locks import holding, is_held_here
 from tracker_raft.support.system.own_files import (
     FILE_MODE,
     make_directories,
@@ -58,6 +59,11 @@ def owned(store: Path) -> Iterator[str]:
         try:
             fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
+            if is_held_here(fd):
+                raise LocalError(
+                    f"another agent has the store {store}, in this process; nothing was started. "
+                    f"Close that agent, or use another directory"
+                ) from None
             raise LocalError(
                 f"another agent has the store {store}; nothing was started. Name another "
                 f"directory with --store, or stop that agent: p2p-cluster agent --stop --store "
@@ -65,7 +71,8 @@ def owned(store: Path) -> Iterator[str]:
             ) from None
         with explained(f"keep the peer id in {place}"):
             peer = _peer_id(place)
-        yield peer
+        with holding(fd):
+            yield peer
     finally:
         os.close(fd)
 

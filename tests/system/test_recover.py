@@ -167,7 +167,7 @@ def test_the_node_with_the_newest_log_is_chosen(tmp_path: Path) -> None:
     with Recovery(data) as rescue:
         assert rescue.evidence.node != behind
         newest = rescue.evidence
-        with pytest.raises(LocalError, match="in use by another process"), Recovery(data, behind):
+        with pytest.raises(LocalError, match="in use by this process"), Recovery(data, behind):
             pass
     with Recovery(data, behind) as rescue:
         assert rescue.evidence.node == behind

@@ -129,7 +129,7 @@ def test_only_one_process_takes_backups_into_a_directory(tmp_path: Path) -> None
     with BackupDirectory(tmp_path / "b", keep=1).owned():
         assert not left.exists()
         with (
-            pytest.raises(LocalError, match="another process takes backups"),
+            pytest.raises(LocalError, match="this process takes backups"),
             BackupDirectory(tmp_path / "b", keep=1).owned(),
         ):
             pass

@@ -43,7 +43,7 @@ from tracker_raft.settings import NO_IDENTITY
 from tracker_raft.support.output.log_format import FORMATS, LOG_LEVELS
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
-from tracker_raft.support.system.locks import lock_within
+from tracker_raft.support.system.locks import holding, is_held_here, lock_within
 from tracker_raft.support.system.own_files import write_whole
 from tracker_raft.versions import OLDEST
 
@@ -396,7 +396,13 @@ def locked(directory: Path, timeout_s: float) -> Iterator[None]:
     handle = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
         if not lock_within(handle, timeout_s):
+            if is_held_here(handle):
+                raise LocalError(
+                    f"this process is starting or running a tracker in {directory}; nothing was "
+                    f"done. Wait for that start, close that tracker, or use another directory"
+                )
             raise LocalError(f"another process is starting nodes in {directory}; nothing was done")
-        yield
+        with holding(handle):
+            yield
     finally:
         os.close(handle)

@@ -28,6 +28,7 @@ from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import Damaged, LocalError, P2PError, Unsupported
 from tracker_raft.protocol.backup_format import HEAD_BYTES_MAX, BackupHead
 from tracker_raft.support.system.durable import sync_directory
+from tracker_raft.support.system.locks import holder, holding
 from tracker_raft.support.system.own_files import make_directories, open_own
 
 log = logging.getLogger(__name__)
@@ -74,11 +75,12 @@ class BackupDirectory:
                 fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
                 raise LocalError(
-                    f"another process takes backups into {self.path}; nothing was done"
+                    f"{holder(lock.fileno())} takes backups into {self.path}; nothing was done"
                 ) from None
             for part in self.path.glob(f"{NAMES}.part"):  # of a process that was killed
                 part.unlink()
-            yield
+            with holding(lock.fileno()):
+                yield
 
     def stored(self) -> list[StoredBackup]:
         """The backups in the directory. Files without a valid header are no concern of ours."""

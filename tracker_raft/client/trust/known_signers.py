@@ -28,7 +28,7 @@ from tracker_raft.client.trust.delegation import Pinned
 from tracker_raft.errors import BadRequest, Damaged, LocalError
 from tracker_raft.identity import credentials
 from tracker_raft.protocol.commands import PublisherList, namespace_of
-from tracker_raft.support.system.locks import lock_within
+from tracker_raft.support.system.locks import holder, holding, lock_within
 from tracker_raft.support.system.own_files import make_directories, open_own, read_own
 
 FILE_NAME: Final = "known-signers.txt"
@@ -204,11 +204,12 @@ class SharedLines:
             yield
             return
         make_directories(self.path.parent)
-        flags = os.O_RDWR | os.O_CREAT
-        with os.fdopen(open_own(self.path.with_suffix(".lock"), flags), "r+b") as lock:
+        path = self.path.with_suffix(".lock")
+        with os.fdopen(open_own(path, os.O_RDWR | os.O_CREAT), "r+b") as lock:
             if not lock_within(lock.fileno(), LOCK_S):
-                raise LocalError(f"another process keeps {lock.name} locked")
-            yield
+                raise LocalError(f"{holder(lock.fileno())} keeps {path} locked")
+            with holding(lock.fileno()):
+                yield
 
 
 def _filter(name: str, people: Sequence[str]) -> Callable[[str], bool]:

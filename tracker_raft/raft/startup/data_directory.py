@@ -10,7 +10,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from tracker_raft.errors import LocalError, P2PError
-from tracker_raft.support.system import forks
+from tracker_raft.support.system import forks, locks
 from tracker_raft.support.system.own_files import FILE_MODE, make_directories
 
 log = logging.getLogger(__name__)
@@ -66,11 +66,18 @@ def owned(directory: Path) -> Iterator[None]:
             except OSError as error:
                 log.info("only a file in data directory %s can be locked: %s", directory, error)
         except BlockingIOError:
+            if locks.is_held_here(whole):
+                raise LocalError(
+                    f"data directory {directory} is in use by this process; nothing was started. "
+                    f"Call close() of the TrackerNode that runs there, or use another directory. "
+                    f"If no variable has that TrackerNode any more, restart the program"
+                ) from None
             raise LocalError(
                 f"data directory {directory} is in use by another process; nothing was started. A "
                 f"tracker probably runs there already, and each tracker needs its own directory"
             ) from None
-        yield
+        with locks.holding(whole):
+            yield
 
 
 def why_removed(directory: Path) -> str | None:

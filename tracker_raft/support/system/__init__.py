@@ -14,7 +14,7 @@
 * :mod:`cancel`: the token that cancels blocking work; :mod:`bell`: a wait that hears signals
 * :mod:`real_time`: clocks that freezegun and time-machine do not change
 * :mod:`at_exit`: closes what a program has left open
-* :mod:`locks`: waits for the lock of a file
+* :mod:`locks`: waits for the lock of a file, and knows those that this process holds
 * :mod:`forks`: keeps locks, ports and connections out of forked children
 * :mod:`port_range`: the ports that a cluster on this machine may choose
 * :mod:`this_machine`: its name, and what tells one start of it from the next

@@ -271,7 +271,7 @@ def test_one_agent_for_a_store_and_a_user(
     to an agent of somebody else."""
     with running_agent(tmp_path / "store", trackers, socket):
         with (
-            pytest.raises(LocalError, match="another agent has the store"),
+            pytest.raises(LocalError, match=r"another agent has the store .*, in this process"),
             running_agent(tmp_path / "store", trackers, socket.with_name("other")),
         ):
             pass

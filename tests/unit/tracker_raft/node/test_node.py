@@ -22,7 +22,7 @@ def test_a_directory_has_one_process(tmp_path: Path, deleted: bool) -> None:
     with owned(tmp_path / "n1"):
         if deleted:
             (tmp_path / "n1" / LOCK_NAME).unlink()
-        with pytest.raises(LocalError, match="in use by another process"), owned(tmp_path / "n1"):
+        with pytest.raises(LocalError, match="in use by this process"), owned(tmp_path / "n1"):
             pass
     with owned(tmp_path / "n1"):
         pass
