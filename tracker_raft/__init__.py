@@ -120,6 +120,7 @@ if TYPE_CHECKING:
     from tracker_raft.errors import Busy as Busy
     from tracker_raft.errors import Compacted as Compacted
     from tracker_raft.errors import Conflict as Conflict
+    from tracker_raft.errors import Contended as Contended
     from tracker_raft.errors import Damaged as Damaged
     from tracker_raft.errors import Forbidden as Forbidden
     from tracker_raft.errors import Internal as Internal
@@ -186,7 +187,7 @@ else:
             "node.tracker_node": "TrackerNode",
             "config": "Address ClientConfig",
             "errors": "BadArgument BadRequest Busy Compacted Conflict Damaged Forbidden Internal "
-            "LimitReached "
+            "Contended LimitReached "
             "LocalError NoLeader NoTracker NotFound NotTrusted OutcomeUnknown Outdated P2PError "
             "Refused Removed SessionExpired ShuttingDown TooFewHosts TooLarge Unavailable "
             "UnknownOperation Unsupported",

@@ -13,6 +13,7 @@
     │   ├── NotFound                not_found          no such name, version, content or lease
     │   ├── Conflict                conflict           the name has other content
     │   │   └── Outdated            outdated           signed for another version than the next
+    │   │       └── Contended       outdated           other writers used up the time; also ``Busy``
     │   ├── LimitReached            limit_reached      a table of the tracker is full
     │   ├── TooFewHosts             too_few_hosts      too few agents may keep a pushed version
     │   ├── Compacted               compacted          the requested changes are no longer kept
@@ -84,7 +85,10 @@ def _made_again(cls: type[P2PError], arguments: tuple[Any, ...]) -> P2PError:
 
 
 class Refused(P2PError):
-    """The operation did not happen, and repeating it unchanged will not help."""
+    """The operation did not happen, and repeating it unchanged will not help.
+
+    The exception is :class:`Contended`, which is also an :class:`Unavailable`. So catch that first.
+    """
 
     code = "refused"
 
@@ -201,6 +205,18 @@ class Busy(Unavailable):
     code = "busy"
 
 
+class Contended(Outdated, Busy):
+    """Other writers of the same name were ahead until the deadline. Nothing was changed, and the
+    same call may work later.
+
+    It is an :class:`Unavailable`. It is also the :class:`Outdated` that earlier releases raised,
+    and has its code. In JSON, ``retry_after_ms`` tells the two apart.
+    """
+
+    def __init__(self, message: str, *, retry_after_s: float | None = None) -> None:
+        super().__init__(message, retry_after_s=retry_after_s or 0.0)
+
+
 class NoLeader(Unavailable):
     """The tracker can reach no leader."""
 
@@ -293,6 +309,8 @@ def from_wire(reply: dict[str, Any]) -> P2PError:
     cls = BY_CODE.get(code) if isinstance(code, str) else None
     if cls is None:
         return OutcomeUnknown(f"unknown error code {code!r}: {message}")
+    if cls is Outdated and retry_after_s is not None:
+        cls = Contended
     if cls is Compacted:
         oldest = reply.get("oldest")
         oldest = oldest if isinstance(oldest, int) else 0

@@ -37,7 +37,7 @@ from tracker_raft.cli.common import (
 )
 from tracker_raft.cli.selection import trackers_option
 from tracker_raft.client.trust.decision import KEY_CHARS_MIN
-from tracker_raft.errors import Conflict, P2PError
+from tracker_raft.errors import Conflict, Contended, P2PError
 from tracker_raft.protocol.commands import BATCH_FILES_MAX, FileRecord, check_tag
 from tracker_raft.protocol.meta import Metadata
 from tracker_raft.protocol.signatures import Signature
@@ -187,7 +187,9 @@ def share(
                 else:
                     shared = [peer.share(path, name, tag=tag, **options)]
             except Conflict as error:
-                if (name is not None and "@" in name) or isinstance(error, NotWatchable):
+                if (name is not None and "@" in name) or isinstance(
+                    error, NotWatchable | Contended
+                ):
                     raise
                 # The message of the tracker is for every client; this command can name its option.
                 whose = "" if each else _if_anothers(peer, name or share_name(path))

@@ -19,7 +19,7 @@ from tracker_raft.client import Release, Rollout, TrackerClient, Undone
 from tracker_raft.client.calls.steering import cluster_version
 from tracker_raft.client.features import if_supported
 from tracker_raft.client.undo import described, has_completed
-from tracker_raft.errors import Conflict, NotFound, OutcomeUnknown, P2PError, Unsupported
+from tracker_raft.errors import Conflict, Contended, NotFound, OutcomeUnknown, P2PError, Unsupported
 from tracker_raft.protocol.commands import FileRecord, split_reference
 from tracker_raft.protocol.jobs import ReadLineage, Withdraw
 from tracker_raft.support.output.hints import quoted_command
@@ -177,14 +177,15 @@ class Undoing:
                     f"The trackers did not confirm the undo of {reference} ({error}). To be sure, "
                     f"run {_by_hand(reference, record)}"
                 )
-            except (Conflict, NotFound) as error:
-                self.said.append(f"{reference} was not undone: {error}")
             except Cancelled:
                 raise
             except P2PError as error:
-                self.said.append(
-                    f"{reference} was not undone ({error}). Run {_by_hand(reference, record)}"
-                )
+                if isinstance(error, Conflict | NotFound) and not isinstance(error, Contended):
+                    self.said.append(f"{reference} was not undone: {error}")
+                else:
+                    self.said.append(
+                        f"{reference} was not undone ({error}). Run {_by_hand(reference, record)}"
+                    )
 
     def return_tags(self, tags: Sequence[str], moved: Collection[str], record: FileRecord) -> None:
         """After :meth:`undo_all`, take back the ``tags`` that are not placed. They stay with the
@@ -251,7 +252,8 @@ class Undoing:
         try:
             done: Undone = self._patiently(attempt)
         except P2PError as error:
-            if doubts and not isinstance(error, Conflict | Cancelled):
+            is_final = isinstance(error, Conflict | Cancelled) and not isinstance(error, Contended)
+            if doubts and not is_final:
                 raise doubts[0] from error
             raise
         self.undone.append(done)

@@ -49,7 +49,8 @@ def wait_for_agents(
             hosts = f" ({first_few(live)})" if live else ""
             raise TooFewHosts(
                 f"{state}{hosts} after {duration(timeout_s)}; check the agents' logs on the other "
-                f"hosts"
+                f"hosts",
+                retry_after_s=0.0,  # tells a reader of --json that only the time ran out
             )
         if state != shown:
             echo(f"waiting: {state}", err=True)

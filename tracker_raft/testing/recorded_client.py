@@ -124,8 +124,8 @@ class RecordedClient:
                 published = self._tracker.publish(
                     name, **file, replace=replace, deadline_s=self._deadline_s
                 )
-            except Conflict:
-                if replace:
+            except Conflict as error:
+                if replace or isinstance(error, Unavailable):
                     raise
                 over(False)
             else:

@@ -12,7 +12,15 @@ from typing import Final, Protocol, TypeVar
 from peer.fetching.resolver import Resolved
 from peer.support.boundary import BOUNDARY
 from peer.tasks import Pool, Scope
-from tracker_raft.errors import BadRequest, Forbidden, LocalError, NotFound, P2PError, Refused
+from tracker_raft.errors import (
+    BadRequest,
+    Forbidden,
+    LocalError,
+    NotFound,
+    P2PError,
+    Refused,
+    Unavailable,
+)
 from tracker_raft.support.http.conditions import Outcome, evaluate
 from tracker_raft.support.http.connection import HttpConnection
 from tracker_raft.support.http.messages import Part, Request, Response, part_of, said
@@ -24,7 +32,13 @@ READERS_MAX: Final = DATA.connections_max
 """The most threads that read files or wait for their pieces. They start as they are needed."""
 PART_BYTES: Final = 1024 * 1024
 BYTES: Final = "application/octet-stream"
-_STATUS: Final = ((NotFound, 404), (Forbidden, 403), (BadRequest, 400), (Refused, 409))
+_STATUS: Final = (
+    (Unavailable, 503),
+    (NotFound, 404),
+    (Forbidden, 403),
+    (BadRequest, 400),
+    (Refused, 409),
+)
 
 Headers = Sequence[tuple[str, str]]
 

@@ -16,6 +16,7 @@ from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.undo import check_meant, check_movable, is_good, no_way_back
 from tracker_raft.errors import (
     Conflict,
+    Contended,
     Forbidden,
     P2PError,
     Unsupported,
@@ -206,6 +207,8 @@ def cluster_version(client: SteeringCalls, deadline_s: Duration | None = None) -
 def _unless_changed(name: str) -> Iterator[None]:
     try:
         yield
+    except Contended:
+        raise
     except Conflict as error:
         raise _moved_meanwhile(name) from error
 

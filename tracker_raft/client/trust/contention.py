@@ -21,6 +21,7 @@ from tracker_raft.client.transport import interruption
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import (
+    Contended,
     LocalError,
     NoTracker,
     OutcomeUnknown,
@@ -72,7 +73,7 @@ class Contention:
 
     def run(self, name: str, attempt: Callable[[bool], Result], deadline: Deadline) -> Result:
         """Repeat ``attempt`` while it raises :class:`Outdated`. Its argument says that others have
-        probably changed ``name``. Raises :class:`Outdated` if others used up the time."""
+        probably changed ``name``. Raises :class:`Contended` if others used up the time."""
         if len(self._streaks) >= NAMES_MAX:
             self._streaks.clear()
         streak = self._streaks.get(name, 0)
@@ -98,14 +99,14 @@ class Contention:
                     has_met, losses = True, losses + 1
                     # An attempt that the deadline cuts short would have an unknown outcome.
                     if deadline.left_s() <= left_s / 2:
-                        raise Outdated(_story(name, deadline, losses)) from error
+                        raise Contended(_story(name, deadline, losses)) from error
                 except (Unavailable, OutcomeUnknown) as error:
                     if not has_met:
                         raise
                     if isinstance(error, NoTracker) and left_s < min(
                         deadline.seconds / 2, ATTEMPT_S
                     ):
-                        raise Outdated(_story(name, deadline, losses)) from error
+                        raise Contended(_story(name, deadline, losses)) from error
                     error.message += f". Before that, it waited for other writers of {name!r}"
                     error.args = (error.message,)
                     raise

@@ -73,7 +73,7 @@ class SignedWrites:
         replaced."""
 
     def run(self, operation: Write, deadline: Deadline) -> Reply:
-        """Sign and run ``operation``. Raises what it raises, and :class:`Outdated` if others
+        """Sign and run ``operation``. Raises what it raises, and :class:`Contended` if others
         changed the same name until the deadline."""
 
         def attempt(is_stale: bool) -> Reply:

@@ -1,14 +1,25 @@
 """A signed writer waits for its turn, and its error at the deadline tells of the whole call."""
 
+import copy
 from types import SimpleNamespace
 
 import pytest
 
+from peer.gateways.http.responses import refusal
+from tracker_raft.client.calls.steering import _unless_changed
 from tracker_raft.client.transport.call import Call
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.trust.contention import STREAK, Contention
 from tracker_raft.config import Address
-from tracker_raft.errors import NoTracker, OutcomeUnknown, Outdated, UnknownOperation
+from tracker_raft.errors import (
+    Contended,
+    NoTracker,
+    OutcomeUnknown,
+    Outdated,
+    Unavailable,
+    UnknownOperation,
+    from_wire,
+)
 from tracker_raft.protocol.commands import Lookup
 
 
@@ -78,8 +89,20 @@ def test_a_lone_writer_hardly_waits_for_a_leader_that_only_followers_reach():
 
 @pytest.mark.parametrize("last", [LOST, NoTracker("no answer in 1 s")])
 def test_a_writer_that_lost_until_its_deadline_is_told_so(last):
-    with pytest.raises(Outdated, match=r"other writers of 'a' were ahead for 10\.00 s"):
+    with pytest.raises(Outdated, match=r"other writers of 'a' were ahead for 10\.00 s") as raised:
         World().write((4, LOST), (2, LOST), (1.5, LOST), (2.5, last))
+    error = raised.value
+    for same in (error, copy.copy(error), from_wire(error.to_wire())):
+        assert isinstance(same, Unavailable) and isinstance(same, Outdated)
+    assert error.to_wire().items() >= {"error": "outdated", "retry_after_ms": 0}.items()
+    assert not isinstance(from_wire(LOST.to_wire()), Unavailable)
+
+
+def test_no_layer_turns_the_end_of_the_time_into_a_refusal():
+    late = Contended("others were ahead")
+    assert refusal(late).status == 503 and refusal(LOST).status == 409
+    with pytest.raises(Unavailable), _unless_changed("a@stable"):
+        raise late
 
 
 @pytest.mark.parametrize(
