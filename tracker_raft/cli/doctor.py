@@ -42,9 +42,9 @@ _HELP = """\
     problems say what was expected, and what to do.
 
     On this machine it checks open files, disk space and disk sync time. In the cluster it checks
-    members, leader, links, addresses, clocks, versions, certificates, backups, copies and rollouts.
-    Without a cluster, it checks only this machine. On a tracker's machine, pass its --data-dir, and
-    run doctor as its user.
+    members, leader, state hashes, links, addresses, clocks, versions, certificates, backups, copies
+    and rollouts. Without a cluster, it checks only this machine. On a tracker's machine, pass its
+    --data-dir, and run doctor as its user.
 
     'p2p-cluster doctor' also asks this user's running agent for its address, and for the free space
     and the reserve of its store.

@@ -38,7 +38,7 @@ from tracker_raft.versions import NEWEST, OLDEST, SOFTWARE_SINCE
 
 CLIENTS_MAX = WireLimits().client_connections_max
 EXIT_DEGRADED = 3
-"""Exit status when there is a leader, but a member is down or impaired."""
+"""Exit status when there is a leader, but a member is down, impaired or has diverged."""
 SPARE = ("hash", "log", "raft", "applied", "commit", "release", "pid", "heard", "term")
 """Columns omitted on a narrow terminal, in this order."""
 LOOK_S = 5.0
@@ -61,7 +61,8 @@ AGAIN_S = 0.02
     tracker on this machine.
 
     Exit status 1: there is no leader. Exit status 3: a member is down, paused, silent or refused,
-    or has run out of disk space or file descriptors.
+    or has run out of disk space or file descriptors, or members that applied the same entries have
+    different hashes.
 
     \b
     Examples:
@@ -135,7 +136,7 @@ def _show(reports: list[NodeReport], silent: Mapping[str, str]) -> None:
     if (made_s := cluster_status.last_backup_s(reports)) is not None:
         echo(f"last backup: {duration(max(0.0, time.time() - made_s))} ago")
     for node, why in cluster_status.degraded(reports).items():
-        echo(f"degraded: {node} {why}")
+        echo(with_typed_options(f"degraded: {node} {why}"))
     for report in reports:
         for other, reason in (report.get("refused") or {}).items():
             echo(f"{report.node} is not connected to {other}: {reason}")
@@ -258,4 +259,4 @@ def _cell(report: NodeReport, column: str, lag: int | None) -> str:
     value = report.to_json().get(key)
     if value is None:
         return "-"
-    return str(value)[:12] if column == "hash" else str(value)
+    return str(value)[: cluster_status.HASH_CHARS] if column == "hash" else str(value)

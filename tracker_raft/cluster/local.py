@@ -294,6 +294,7 @@ class Cluster:
         "commit", "applied", "state_hash", "snapshot", "log_entries", "log_bytes",
         "leader_silent_ms", "refused", "alive", "paused", "reachable", "lag"}...]}``.
 
+        ``"degraded"`` maps each tracker that is down, impaired or has diverged to the reason.
         Fields that only the node knows are None if it does not answer. Takes at most one second.
         """
         return status.to_json(self.reports())

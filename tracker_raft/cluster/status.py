@@ -8,6 +8,7 @@ Each node is asked directly, with a short time-out and without failover. No answ
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
@@ -21,11 +22,14 @@ from tracker_raft.errors import P2PError
 from tracker_raft.identity import own_clusters
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.settings import NO_IDENTITY, Settings
+from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.structs import dataclass
 from tracker_raft.versions import OLDEST
 
 ASK_TIMEOUT_S = 1.0
 """Time for one node to answer. A live one on this machine needs milliseconds, even under load."""
+HASH_CHARS = 12
+"""The digits of a state hash that people see."""
 
 
 def ask_status(
@@ -116,6 +120,12 @@ class NodeReport:
             return "paused"
         return "serving" if self.reachable else "silent"
 
+    @property
+    def state_hash(self) -> str | None:
+        """The hash of the node's state at the entry ``applied``, in hexadecimal."""
+        found: str | bytes | None = self.get("state_hash")
+        return found.hex() if isinstance(found, bytes) else found
+
     def get(self, key: str) -> Any:
         """Return a field of the node's status, or None if the node did not answer or lacks the
         field."""
@@ -123,7 +133,6 @@ class NodeReport:
 
     def to_json(self) -> dict[str, Any]:
         """A row of ``status --json``. Fields that only the node knows are None if it is silent."""
-        state_hash = self.get("state_hash")
         return {
             "id": self.node,
             "role": self.role,
@@ -134,7 +143,7 @@ class NodeReport:
             "term": self.get("term"),
             "commit": self.get("commit"),
             "applied": self.get("applied"),
-            "state_hash": state_hash.hex() if isinstance(state_hash, bytes) else state_hash,
+            "state_hash": self.state_hash,
             "snapshot": self.get("snapshot"),
             "log_entries": self.get("log_entries"),
             "log_bytes": self.get("log_bytes"),
@@ -301,8 +310,75 @@ def judged(reports: Sequence[NodeReport]) -> list[NodeReport]:
     ]
 
 
+@dataclass(frozen=True, slots=True)
+class Divergence:
+    """Trackers that have applied the same log entry, and have different states."""
+
+    index: int
+    hashes: Mapping[str, str]
+    """The state hash of each tracker that is at this entry."""
+    agreed: str | None
+    """The hash that a majority of the voters has, if there is one."""
+
+    @property
+    def suspects(self) -> list[str]:
+        """The trackers that differ from the majority, or all if no majority agrees."""
+        return [node for node, found in self.hashes.items() if found != self.agreed]
+
+    @property
+    def remedy(self) -> str:
+        if self.agreed is None:
+            return (
+                "No majority agrees at this entry. Pause the writers, start all trackers, and look "
+                "again. If that stays so, stop all trackers, and keep the data of one with "
+                "'p2p-cluster recover DIR'"
+            )
+        remove = " and ".join(quoted_command("remove-node", node) for node in self.suspects)
+        return (
+            f"Run {remove}, then add a tracker with an empty directory. Keep the old directory: it "
+            f"may have writes that the others lack"
+        )
+
+    def __str__(self) -> str:
+        listed = ", ".join(
+            f"{node} has {found[:HASH_CHARS]}" for node, found in self.hashes.items()
+        )
+        return f"the state hashes differ at entry {self.index}: {listed}"
+
+
+def divergences(reports: Sequence[NodeReport]) -> list[Divergence]:
+    """Compare the state hashes of the trackers that have applied the same entry.
+
+    Their releases do not matter: the cluster version defines the hash, and the log sets that
+    version. The entries of clusters with different names have nothing in common.
+    """
+    groups: dict[tuple[str, int], list[NodeReport]] = {}
+    for report in reports:
+        if isinstance(applied := report.get("applied"), int) and report.state_hash:
+            groups.setdefault((str(report.get("cluster")), applied), []).append(report)
+    found = []
+    for (_, index), group in groups.items():
+        hashes = {report.node: str(report.state_hash) for report in group}
+        if len({*hashes.values()}) > 1:
+            voters = set[str]().union(*(_voters(report, reports) for report in group))
+            votes = Counter(hashes[node] for node in voters & hashes.keys())
+            agreed = next((one for one, count in votes.items() if 2 * count > len(voters)), None)
+            found.append(Divergence(index, hashes, agreed))
+    return found
+
+
 def degraded(reports: Sequence[NodeReport]) -> dict[str, str]:
-    """The impaired nodes, with the reason; empty if there is none."""
+    """The nodes that are impaired or have diverged, with the reason; empty if there is none."""
+    found = impaired(reports)
+    for one in divergences(reports):
+        for node in one.suspects:
+            also = f"{found[node]}. It " if node in found else ""
+            found[node] = f"{also}has diverged: {one}. {one.remedy}"
+    return found
+
+
+def impaired(reports: Sequence[NodeReport]) -> dict[str, str]:
+    """The nodes that cannot do their work, with the reason; empty if there is none."""
     found, leader = {}, leader_of(reports)
     for report in reports:
         links = report.get("links")

@@ -11,7 +11,8 @@ from tracker_raft.admin.doctor.raft_addresses import check_recorded, moved_apart
 from tracker_raft.cluster.status import (
     NodeReport,
     changes_of,
-    degraded,
+    divergences,
+    impaired,
     last_backup_s,
     leader_of,
     majority_runs,
@@ -60,6 +61,7 @@ def check_cluster(facts: ClusterFacts) -> list[Diagnosis]:
     return [
         *_members(facts.reports),
         _leader(facts.reports),
+        *_states(facts.reports),
         *_links(facts.reports),
         *_addresses(facts),
         *check_recorded(facts.reports),
@@ -90,9 +92,9 @@ def _advice(addresses: Sequence[Address], for_numbers: str) -> str:
 
 def _members(reports: Sequence[NodeReport]) -> Iterator[Diagnosis]:
     elsewhere = {report.node for report in _unreachable(reports)}
-    impaired = {node: why for node, why in degraded(reports).items() if node not in elsewhere}
-    running = [report.node for report in reports if report.node not in impaired]
-    for node, why in impaired.items():
+    troubled = {node: why for node, why in impaired(reports).items() if node not in elsewhere}
+    running = [report.node for report in reports if report.node not in troubled]
+    for node, why in troubled.items():
         logs = f"'journalctl -u p2p-tracker', 'kubectl logs {node}' or 'p2p-cluster logs {node}'"
         advice = f"See its log ({logs}), and restart it"
         if any(one.node == node and one.get("disk_hangs_ms") for one in reports):
@@ -102,7 +104,7 @@ def _members(reports: Sequence[NodeReport]) -> Iterator[Diagnosis]:
         if 2 * len(running) > len(reports):
             advice += ". The cluster works; do not stop another tracker now"
         yield problem("members", f"{node} {why}", "a running tracker", advice)
-    if not impaired:
+    if not troubled:
         yield ok("members", f"{', '.join(running)} {'are' if running[1:] else 'is'} running")
     if len(reports) == 2:
         advice = "Add a third tracker ('p2p-cluster invite --as tracker'): two tolerate no failure"
@@ -126,6 +128,11 @@ def _leader(reports: Sequence[NodeReport]) -> Diagnosis:
         advice = "Check for trackers that crash, and for a slow machine, disk or network"
         return warning("leader", found, "fewer than 4", advice)
     return ok("leader", f"{leader} is the leader")
+
+
+def _states(reports: Sequence[NodeReport]) -> Iterator[Diagnosis]:
+    for one in divergences(reports):
+        yield problem("state", str(one), "the same hash at the same entry", one.remedy)
 
 
 def _links(reports: Sequence[NodeReport]) -> Iterator[Diagnosis]:

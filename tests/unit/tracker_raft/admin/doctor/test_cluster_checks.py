@@ -222,3 +222,48 @@ def test_a_connection_that_a_clock_prevents_is_not_blamed_on_firewalls() -> None
     why = "it has an expired certificate: compare the clocks of both machines"
     said = wrong("links", facts(lambda node: {"links": [], "refused": dict.fromkeys(NODES, why)}))
     assert said and all("Correct the wrong clock" in one for one in said)
+
+
+def with_states(*states: tuple[int, str], **of_n3: Any) -> ClusterFacts:
+    """Each tracker has applied an entry, and has a state hash that repeats one digit."""
+
+    def change(node: str) -> dict[str, Any]:
+        applied, digit = states[NODES.index(node)]
+        return {"applied": applied, "state_hash": digit * 64, **(of_n3 if node == "n3" else {})}
+
+    return facts(change)
+
+
+@pytest.mark.parametrize(
+    ("given", "suspects", "remedy"),
+    [
+        (with_states((9, "a"), (9, "a"), (9, "b")), ["n3"], "remove-node n3'"),
+        (with_states((9, "b"), (9, "a"), (9, "a")), ["n1"], "remove-node n1'"),
+        (with_states((9, "a"), (9, "a"), (9, "b"), software="0.8.0"), ["n3"], "remove-node n3'"),
+        (with_states((9, "a"), (9, "b"), (9, "c")), ["n1", "n2", "n3"], "recover DIR"),
+        (with_states((9, "a"), (8, "b"), (8, "c")), ["n2", "n3"], "recover DIR"),
+    ],
+)
+def test_unequal_hashes_at_one_entry_are_a_problem(
+    given: ClusterFacts, suspects: list[str], remedy: str
+) -> None:
+    """Broken: trackers give different answers, and both commands exit with 0."""
+    (found,) = (one for one in complaints(given) if one.severity is Severity.PROBLEM)
+    assert found.check == "state" and remedy in str(found)
+    degraded = to_json(given.reports)["degraded"]
+    assert [*degraded] == suspects
+    assert all(f"{node} has " in found.found and remedy in why for node, why in degraded.items())
+
+
+@pytest.mark.parametrize(
+    "given",
+    [
+        with_states((9, "a"), (8, "b"), (7, "c")),
+        with_states((9, "a"), (9, "a"), (8, "b"), software="0.8.0", cluster_version=NEWEST - 1),
+        with_states((9, "a"), (9, "a"), (9, "a"), software=None, state_hash=b"\xaa" * 32),
+        with_states((9, "a"), (9, "a"), (9, "b"), cluster="another"),
+    ],
+)
+def test_hashes_that_cannot_be_compared_or_are_equal_are_no_problem(given: ClusterFacts) -> None:
+    assert "state" not in [one.check for one in complaints(given)]
+    assert to_json(given.reports)["degraded"] == {}
