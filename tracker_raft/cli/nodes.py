@@ -141,7 +141,7 @@ def restart(node: str, data_dir: Path | None) -> None:
 @data_dir_option
 def logs(node: str, lines: int, follow: bool, data_dir: Path | None) -> None:
     cluster = attach(data_dir)
-    path = cluster.log_path(pick(cluster, node))
+    path = cluster.log_path(pick(cluster, node, own=False))
     shown = path.stat().st_size if path.exists() else 0
     for line in log_tail(path, lines):
         echo(line)

@@ -72,11 +72,11 @@ def _not_of_up(data_dir: Path) -> click.UsageError:
     )
 
 
-def pick(cluster: Cluster, node: str) -> str:
-    """Return the id of the node that ``node`` selects, such as ``leader``. An unknown node is a
-    usage error."""
+def pick(cluster: Cluster, node: str, *, own: bool = True) -> str:
+    """Return the id of the node that ``node`` selects, as :meth:`Cluster.pick` does. An unknown
+    node is a usage error."""
     try:
-        return cluster.pick(node)
+        return cluster.pick(node, own=own)
     except BadRequest as error:
         raise click.UsageError(str(error)) from None
 

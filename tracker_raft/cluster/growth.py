@@ -67,13 +67,16 @@ def add(group: NodeGroup, node: str | None, timeout_s: float, report: Progress) 
 
 
 def _new_place(group: NodeGroup, node: str | None) -> NodePlace:
+    guests = group.guests()
     if node is None:
         numbered = [name for name in contents(group.data_dir) if _NUMBERED.fullmatch(name)]
         taken = [*(name for name in numbered if _is_used(group.data_dir / name)), *group.layout.ids]
-        found = map(_NUMBERED.fullmatch, taken)
+        found = map(_NUMBERED.fullmatch, [*taken, *guests])
         node = f"n{max((int(one[1]) for one in found if one), default=0) + 1}"
     elif not NODE_ID.fullmatch(node):
         raise BadRequest(f"node id {node!r}: expected {NODE_ID.pattern}; nothing was done")
+    elif node in guests:
+        raise BadRequest(f"{node} is a member already; nothing was done. Choose another id")
     elif _is_used(group.data_dir / node):
         raise BadRequest(
             f"{group.data_dir / node} exists and is no empty directory; nothing was done. Choose "
@@ -107,16 +110,18 @@ def _wait_answers(group: NodeGroup, place: NodePlace, until: float) -> None:
 
 def remove(group: NodeGroup, node: str, timeout_s: float, report: Progress) -> None:
     """Remove ``node`` from the cluster, wait until it stops, and delete it from ``cluster.json``.
-    Its directory stays."""
+    Its directory stays. A guest is only removed."""
     reload(group)
     place = next((place for place in group.layout.nodes if place.node == node), None)
-    if place is None:
+    if place is None and node not in group.guests():
         raise NotFound(f"no node {node!r}; the nodes are {', '.join(group.layout.ids)}")
     others = [str(one.endpoint) for one in group.layout.nodes if one.node != node]
     if not others:
         raise BadRequest(f"{node} is the only node; nothing was done. 'down' stops it")
     with group.client(others) as client:
         client.remove_node(node, deadline_s=timeout_s, progress=report)
+    if place is None:
+        return
     until = time.monotonic() + STOPS_S
     while group.processes.find(node) is not None and time.monotonic() < until:
         time.sleep(POLL_S)

@@ -14,7 +14,7 @@ import os
 import secrets
 import shutil
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -134,14 +134,38 @@ class NodeGroup:
         self.launch = launch
         self.processes = Processes(data_dir, tied=launch.tied)
         self._identity: Credentials | None = None
+        self._guests: Sequence[NodePlace] = ()
+        """The other members as of the last answer. They may lead while all nodes here are down."""
 
     def running(self) -> list[str]:
         return [node for node in self.layout.ids if self.processes.find(node) is not None]
 
     def reports(self) -> list[NodeReport]:
-        """Ask all nodes for their status, and return their reports in order."""
-        bare = [self.processes.report(place) for place in self.layout.nodes]
-        return status.ask(bare, identity=self.identity)
+        """Ask all members for their status. Return the reports of the nodes in order, then those
+        of the guests (:attr:`NodeReport.is_guest`)."""
+        layout, identity, known = self.layout, self.identity, self._guests
+
+        def unasked(places: Iterable[NodePlace]) -> list[NodeReport]:
+            others = (place for place in places if place.node not in layout.ids)
+            return [NodeReport(place, None, is_guest=True) for place in others]
+
+        bare = [*map(self.processes.report, layout.nodes), *unasked(known)]
+        asked = status.ask(bare, identity=identity)
+        members = status.newest_members(asked) or known
+        self._guests = guests = [place for place in members if place.node not in layout.ids]
+        if new := unasked(place for place in guests if place not in known):
+            asked += status.ask(new, identity=identity)
+        found = [one for one in asked if not one.is_guest or one.place in guests]
+        return [
+            replace(one, linked_with=status.linked_with(one.node, found))
+            if one.is_guest and not one.reachable
+            else one
+            for one in found
+        ]
+
+    def guests(self) -> list[str]:
+        """Ask the nodes for the ids of the members that somebody else has started."""
+        return [report.node for report in self.reports() if report.is_guest]
 
     @property
     def identity(self) -> Credentials | None:
@@ -193,14 +217,13 @@ class NodeGroup:
 
         Raises :class:`LocalError` as soon as one of the nodes exits, with the end of its log.
         """
-        majority = len(self.layout.ids) // 2 + 1
         while True:
             reports = self.reports()
             for report in reports:
                 if report.node in started and not report.alive:
                     raise LocalError(self._why_gone(report.node))
             leader = leader_of(reports)
-            electable = sum(r.condition in ("serving", "silent") for r in reports) >= majority
+            electable = 2 * sum(one.alive and not one.paused for one in reports) > len(reports)
             fresh = [report for report in reports if report.node in started]
             if electable and leader is not None:
                 ready = all(report.get("leader") == leader for report in fresh)

@@ -51,6 +51,8 @@ from tracker_raft.support.system.own_files import require_own_directory
 STOP_GRACE_S = 10.0
 RESTART_TIMEOUT_S = 30.0
 LOCK_TIMEOUT_S = 2.0
+TAKE_OVER_S = 60.0
+"""The time limit for moving the leadership from a guest to a tracker of the cluster."""
 
 
 _clusters: weakref.WeakSet[Cluster] = weakref.WeakSet()
@@ -91,6 +93,19 @@ def _not_running(node: str) -> LocalError:
     return LocalError(f"{node} is not running; nothing was done. restart({node!r}) starts it")
 
 
+def _not_own(node: str) -> BadRequest:
+    return BadRequest(
+        f"{node} is a member, but this cluster has not started it; nothing was done. Its owner "
+        f"stops it, and has its log"
+    )
+
+
+def _should_follow(report: NodeReport) -> bool:
+    if report.is_guest:
+        return report.reachable and report.shut_out is None
+    return report.alive and not report.paused
+
+
 @checked_methods
 class Cluster:
     """The tracker processes of one data directory. Made by :meth:`up` or :meth:`attach`.
@@ -98,6 +113,10 @@ class Cluster:
     A context manager: leaving it stops a cluster of :meth:`up` and removes its temporary directory.
     A detached or attached cluster keeps running. Not thread-safe, except that ``leader`` and
     ``status`` may be called at any time. In a forked child, leaving the block stops nothing.
+
+    A *guest* is a member that somebody else has started, such as a test's :class:`TrackerNode`.
+    Reports and waits include guests, and a guest may lead. Faults never hit one: a fault of
+    ``"leader"`` first moves the leadership from a guest to a tracker of this cluster.
 
     Example:
         >>> with Cluster.up(3) as cluster:
@@ -266,13 +285,15 @@ class Cluster:
 
     @property
     def nodes(self) -> tuple[str, ...]:
-        """Ids of all nodes, in order: ``("n1", "n2", "n3")``."""
+        """Ids of all nodes, in order: ``("n1", "n2", "n3")``. Guests are not among them."""
         return self.layout.ids
 
     def endpoint(self, node: str) -> str:
         """Return the address at which ``node`` serves clients. An unknown node raises
         :class:`BadRequest`."""
-        return str(self._place(node).endpoint)
+        if (node := self.pick(node)) in self.nodes:
+            return str(self._place(node).endpoint)
+        return next(str(one.place.endpoint) for one in self.reports() if one.node == node)
 
     def pid(self, node: str) -> int | None:
         """Return the process id of ``node``, or None if it does not run."""
@@ -284,8 +305,8 @@ class Cluster:
         return self._processes.log_path(self._place(node).node)
 
     def reports(self) -> list[NodeReport]:
-        """Ask all nodes for their state, and return their reports in order. This takes at most one
-        second."""
+        """Ask all members for their state. Return the reports of :attr:`nodes` in order, then
+        those of the guests. This takes at most one second, or two if a guest is new."""
         return self._group.reports()
 
     def status(self) -> dict[str, Any]:
@@ -295,7 +316,8 @@ class Cluster:
         "leader_silent_ms", "refused", "alive", "paused", "reachable", "lag"}...]}``.
 
         ``"degraded"`` maps each tracker that is down, impaired or has diverged to the reason.
-        Fields that only the node knows are None if it does not answer. Takes at most one second.
+        Fields that only the node knows are None if it does not answer. It takes as long as
+        :meth:`reports`.
         """
         return status.to_json(self.reports())
 
@@ -327,33 +349,44 @@ class Cluster:
                 raise LocalError(f"no leader within {deadline_s} s: {said}")
             time.sleep(POLL_S)
 
-    def pick(self, node: str) -> str:
+    def pick(self, node: str, *, own: bool = False) -> str:
         """Return the id of the tracker that ``node`` selects. ``node`` is an id, ``leader`` for the
         current leader, or ``follower`` for a running tracker that does not lead. All methods accept
         the three forms.
+
+        The result may be a guest, unless ``own`` is set. Then ``leader`` moves the leadership away
+        from a guest, and the id of a guest is an error. ``follower`` is never a guest.
 
         Raises :class:`BadRequest` for an unknown node. Raises :class:`LocalError` if there is no
         leader, at once if none can be elected.
         """
         if node in self.nodes:
             return node
+        reports = self.reports()
+        if any(report.node == node for report in reports):
+            if own:
+                raise _not_own(node)
+            return node
         if node not in targets.ROLES:
             known = ", ".join(self.nodes)
             raise BadRequest(f"no node {node!r}; the nodes are {known}, 'leader' or 'follower'")
-        if node == "follower" and len(self.nodes) == 1:
+        if node == "follower" and len(reports) == 1:
             raise BadRequest("a cluster of one tracker has no follower; start three, or add nodes")
-        reports = self.reports()
-        if sum(report.alive and not report.paused for report in reports) <= len(reports) // 2:
+        running = sum(report.alive and not report.paused for report in reports)
+        if running <= len(reports) // 2 and leader_of(reports) is None:
             raise LocalError(
                 f"no leader: {'; '.join(map(str, reports))}. Restart or resume trackers by their "
                 f"ids until a majority runs"
             )
-        leader = self.leader()
-        return leader if node == "leader" else targets.follower_of(leader, self.reports())
+        if node == "follower":
+            return targets.follower_of(self.leader(), self.reports())
+        return self._own_leader() if own else self.leader()
 
     @_timeout_s_too
     def wait_ready(self, deadline_s: Duration = 30.0) -> str:
         """Wait until every running tracker knows the leader. Paused trackers do not count.
+
+        A guest counts if it answers and the leader accepts it, so a closed one delays nothing.
 
         Args:
             deadline_s: Fail after this time, such as ``"30s"``.
@@ -370,9 +403,9 @@ class Cluster:
         deadline_s = in_seconds(deadline_s)
         until = time.monotonic() + deadline_s
         while True:
-            reports = self.reports()
+            reports = status.judged(self.reports())
             leader = leader_of(reports)
-            live = [report for report in reports if report.alive and not report.paused]
+            live = filter(_should_follow, reports)
             if leader is not None and all(report.get("leader") == leader for report in live):
                 return leader
             if time.monotonic() >= until:
@@ -425,7 +458,7 @@ class Cluster:
         """
         deadline_s = in_seconds(deadline_s)
         if node in targets.ROLES:
-            node = self.pick(node)
+            node = self.pick(node, own=True)
         growth.remove(self._group, node, deadline_s, progress)
         self._members_changed()
         return node
@@ -442,7 +475,7 @@ class Cluster:
         """Add a node as :meth:`add_node`, then remove ``node``. Returns the id of the new node."""
         deadline_s = in_seconds(deadline_s)
         until = time.monotonic() + deadline_s
-        node = self.pick(node)
+        node = self.pick(node, own=node in targets.ROLES)
         added = growth.add(self._group, new, deadline_s, progress)
         try:
             growth.remove(self._group, node, max(1.0, until - time.monotonic()), progress)
@@ -471,7 +504,7 @@ class Cluster:
             >>> node = cluster.kill("leader")
             >>> cluster.restart(node)
         """
-        node = self.pick(node)
+        node = self.pick(node, own=True)
         self._processes.kill(node)
         return node
 
@@ -491,7 +524,7 @@ class Cluster:
         Example:
             >>> cluster.pause("n2")
         """
-        node = self.pick(node)
+        node = self.pick(node, own=True)
         if not self._processes.pause(node):
             raise _not_running(node)
         return node
@@ -516,7 +549,7 @@ class Cluster:
         """
         if node not in self.nodes and node in targets.ROLES:
             node = targets.to_resume(node, self.reports())
-        node = self.pick(node)
+        node = self.pick(node, own=True)
         if not self._processes.signal(node, signal.SIGCONT):
             raise _not_running(node)
         return node
@@ -541,7 +574,7 @@ class Cluster:
             >>> cluster.terminate("n2", grace_s="5s")
         """
         grace_s = in_seconds(grace_s)
-        node = self.pick(node)
+        node = self.pick(node, own=True)
         self._processes.terminate([node], grace_s)
         return node
 
@@ -572,7 +605,7 @@ class Cluster:
         deadline_s = in_seconds(deadline_s)
         if node not in self.nodes and node in targets.ROLES:
             node = targets.to_restart(node, self.reports())
-        place = self._place(node)
+        place = self._place(self.pick(node, own=True))
         until = time.monotonic() + deadline_s
         with locked(self.data_dir, deadline_s):
             self._processes.kill(place.node)
@@ -674,4 +707,24 @@ class Cluster:
 
     def _place(self, node: str) -> NodePlace:
         node = self.pick(node)
-        return next(place for place in self.layout.nodes if place.node == node)
+        for place in self.layout.nodes:
+            if place.node == node:
+                return place
+        raise _not_own(node)
+
+    def _own_leader(self) -> str:
+        """Return the leader, after it has moved from a guest to one of :attr:`nodes`."""
+        until, failure = time.monotonic() + TAKE_OVER_S, ""
+        while (leader := self.leader()) not in self.nodes:
+            if (left_s := until - time.monotonic()) <= 0:
+                raise LocalError(
+                    f"the guest {leader} still leads after {TAKE_OVER_S:g} s{failure}; name one of "
+                    f"{', '.join(self.nodes)} instead of 'leader'"
+                )
+            successor = targets.follower_of(leader, self.reports())
+            try:
+                self.transfer_leadership(successor, deadline_s=left_s)
+            except P2PError as error:  # the guest may have just been closed
+                failure = f" ({error})"
+                time.sleep(POLL_S)
+        return leader

@@ -9,8 +9,9 @@ Each node is asked directly, with a short time-out and without failover. No answ
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
@@ -83,6 +84,9 @@ class NodeReport:
     linked_with: tuple[str, ...] = ()
     """The members that are connected to this tracker. It is set only for a remote tracker that did
     not answer."""
+    is_guest: bool = False
+    """Whether this member of a local cluster was started by somebody else, as a test's
+    ``TrackerNode`` is. The cluster only asks it, and never signals it."""
 
     @property
     def node(self) -> str:
@@ -181,7 +185,8 @@ def ask(
     """Ask all nodes at once for their status, within ``timeout_s``, and return the reports in
     ``bare`` with it filled in.
 
-    Dead and paused nodes are not asked.
+    Dead and paused nodes are not asked. Guests always are, because only their answer shows that
+    they run.
     """
     with ThreadPoolExecutor(max(1, len(bare))) as pool:
         return list(pool.map(lambda report: _ask_one(report, timeout_s, identity), bare))
@@ -190,17 +195,17 @@ def ask(
 def _ask_one(
     report: NodeReport, timeout_s: float | None, identity: Credentials | None
 ) -> NodeReport:
-    place, pid, paused = report.place, report.pid, report.paused
-    if pid is None or paused:
+    place = report.place
+    if (report.pid is None and not report.is_guest) or report.paused:
         return report
     try:
         said = ask_status(place.endpoint, timeout_s, identity)
     except P2PError as error:
-        return NodeReport(place, pid, paused, problem=_reason(error))
+        return replace(report, problem=_reason(error))
     if said.get("node") != place.node:
         problem = f"{place.endpoint} is answered by node {said.get('node')!r}"
-        return NodeReport(place, pid, paused, problem=problem)
-    return NodeReport(place, pid, paused, said)
+        return replace(report, problem=problem)
+    return replace(report, pid=said.get("pid") if report.is_guest else report.pid, said=said)
 
 
 def ask_trackers(
@@ -285,17 +290,33 @@ def with_all_members(
     newest = max(reports, key=lambda report: report.get("applied") or 0, default=None)
     leading = next((report for report in reports if report.node == leader), newest)
     found = {report.node: report for report in reports}
-    for row in (leading.get("members") if leading is not None else None) or ():
-        try:
-            node, endpoint = str(row["node"]), Address.parse(str(row["endpoint"]))
-            place = NodePlace(node, endpoint, Address.parse(str(row["raft"])))
-        except (KeyError, TypeError, P2PError):
-            continue  # a member that never announced its client address
-        if node not in found:
-            why = silent.get(endpoint, "it is not known at this address")
-            linked = tuple(one.node for one in reports if node in (one.get("links") or ()))
-            found[node] = NodeReport(place, None, problem=why, linked_with=linked)
+    for place in () if leading is None else _members(leading):
+        if place.node not in found:
+            why = silent.get(place.endpoint, "it is not known at this address")
+            linked = linked_with(place.node, reports)
+            found[place.node] = NodeReport(place, None, problem=why, linked_with=linked)
     return [found[node] for node in sorted(found)]
+
+
+def newest_members(reports: Sequence[NodeReport]) -> list[NodePlace] | None:
+    """Return the newest list of members that a node knows, or None if no node names any."""
+    naming = [report for report in reports if report.get("members")]
+    if not naming:
+        return None
+    newest = max(naming, key=lambda one: (one.get("members_index") or 0, one.get("applied") or 0))
+    return [*_members(newest)]
+
+
+def _members(report: NodeReport) -> Iterator[NodePlace]:
+    for row in report.get("members") or ():
+        with suppress(KeyError, TypeError, P2PError):  # it never announced its client address
+            endpoint, raft = Address.parse(str(row["endpoint"])), Address.parse(str(row["raft"]))
+            yield NodePlace(str(row["node"]), endpoint, raft)
+
+
+def linked_with(node: str, reports: Sequence[NodeReport]) -> tuple[str, ...]:
+    """Return the nodes that are connected to ``node``."""
+    return tuple(one.node for one in reports if node in (one.get("links") or ()))
 
 
 def judged(reports: Sequence[NodeReport]) -> list[NodeReport]:

@@ -11,12 +11,13 @@ ROLES = ("leader", "follower")
 
 
 def follower_of(leader: str, reports: Sequence[NodeReport]) -> str:
-    """The first tracker after ``leader`` that follows it, or else the first one that runs.
+    """The first tracker after ``leader`` that follows it, or else the first one that runs. It is
+    never a guest.
 
     Raises :class:`LocalError` if all others are down or paused.
     """
     at = [report.node for report in reports].index(leader)
-    others = [*reports[at + 1 :], *reports[:at]]
+    others = [one for one in (*reports[at + 1 :], *reports[:at]) if not one.is_guest]
     following = [report for report in others if report.get("leader") == leader]
     running = [report for report in others if report.alive and not report.paused]
     if not running:
@@ -42,5 +43,5 @@ def to_restart(role: str, reports: Sequence[NodeReport]) -> str:
     """Return the target that ``restart`` means by ``role``. For ``follower``, prefer a tracker that
     is down, because killing another one could cost the majority. Otherwise return ``role``
     itself."""
-    down = [report.node for report in reports if not report.alive]
+    down = [report.node for report in reports if not (report.alive or report.is_guest)]
     return down[0] if down and role == "follower" else role

@@ -252,7 +252,7 @@ class ChaosCluster(Cluster):
         for report in self.reports():
             if report.paused:
                 self.resume(report.node)
-            if not report.alive:
+            if not (report.alive or report.is_guest):
                 self.restart(report.node, wait=False, deadline_s=deadline_s)
         leader = self.wait_ready(deadline_s=deadline_s)
         self.agents.start(*self.agents.names)
@@ -302,6 +302,8 @@ class ChaosCluster(Cluster):
         if self.network.disturbed or any(
             self._switches(node).get() != UNDISTURBED for node in self.nodes
         ):
+            return False
+        if any(report.is_guest for report in reports):
             return False
         status = to_json(reports)
         return status["leader"] is not None and not status["degraded"]

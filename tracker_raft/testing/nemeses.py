@@ -10,6 +10,9 @@ minority and majority include the leader. Each fault gives the nodes that it con
 block ends, however it does, the fault ends too, and every node runs and follows the leader before
 the next line is reached; :class:`~tracker_raft.errors.LocalError` says which one does not.
 
+No fault hits a member that the test has started itself. If such a guest leads, a fault that
+includes the leader first moves the leadership to one of the cluster's own trackers.
+
 Those of processes, files and members take any :class:`~tracker_raft.Cluster`; those of network,
 disk and clock take a :class:`~tracker_raft.testing.ChaosCluster`.
 """
@@ -51,15 +54,19 @@ def choose(cluster: Cluster, who: str) -> Nodes:
     are those of :meth:`Cluster.pick <tracker_raft.Cluster>`."""
     groups = ("follower", "minority", "majority", "all")
     if who not in groups:
-        return (cluster.pick(who),)
+        return (cluster.pick(who, own=True),)
     nodes = cluster.nodes
-    first = nodes.index(cluster.leader(deadline_s=READY_S))
-    from_leader = nodes[first:] + nodes[:first]
+    cluster.leader(deadline_s=READY_S)
     if who == "follower":
         return (cluster.pick(who),)
-    size = len(nodes) // 2 + 1
-    minority = from_leader[: max(1, len(nodes) - size)]
-    return {"minority": minority, "majority": from_leader[:size], "all": nodes}[who]
+    if who == "all":
+        return nodes
+    first = nodes.index(cluster.pick("leader", own=True))
+    from_leader = nodes[first:] + nodes[:first]
+    guests = [report for report in cluster.reports() if report.is_guest]
+    size = (len(nodes) + len(guests)) // 2 + 1
+    spare = len(nodes) + sum(guest.alive for guest in guests) - size
+    return from_leader[: size if who == "majority" else max(1, spare)]
 
 
 @contextmanager
@@ -193,7 +200,7 @@ def rolling_restart(cluster: Cluster) -> Iterator[Nodes]:
         ...     record = client.lookup("models/a")
     """
     leader = cluster.leader(deadline_s=READY_S)
-    nodes = (*(node for node in cluster.nodes if node != leader), leader)
+    nodes = tuple(sorted(cluster.nodes, key=lambda node: node == leader))
     with _healing(cluster):
         for node in nodes:
             cluster.terminate(node)

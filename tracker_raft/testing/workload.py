@@ -207,7 +207,9 @@ class Workload:
         while True:
             nodes = self._cluster.status()["nodes"]
             evidence.replicas = {
-                one["id"]: (one["applied"] or 0, str(one["state_hash"])) for one in nodes
+                one["id"]: (one["applied"] or 0, str(one["state_hash"]))
+                for one in nodes
+                if one["reachable"] or one["id"] in self._cluster.nodes  # a guest may be closed
             }
             if len(set(evidence.replicas.values())) == 1 or time.monotonic() >= until:
                 return evidence
