@@ -63,7 +63,11 @@ from peer.transfer.protocol.tls import PeerTls
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.references import Reference, record_of, reference_of
-from tracker_raft.client.tracker_client import AddressesOrCluster, addresses_and_identity
+from tracker_raft.client.tracker_client import (
+    AddressesOrCluster,
+    addresses_and_identity,
+    selecting,
+)
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.protocol.commands import (
@@ -211,6 +215,8 @@ class Peer:
     host: Host
     sources: Sources
     _lingering: Lingering | None = None
+    _selecting: tuple[str, ...] = ()
+    """The options that the commands in its errors get, as for its client."""
 
     def __init__(
         self,
@@ -236,6 +242,7 @@ class Peer:
         signed_by: str | Sequence[str] = (),
     ) -> None:
         self.id = check_peer(peer_id) if peer_id is not None else _new_peer_id()
+        source = trackers
         trackers, identity = addresses_and_identity(trackers, identity)
         trackers = () if client is not None and trackers is None else trackers
         meant = settings or Settings.load()
@@ -264,6 +271,9 @@ class Peer:
         self.trackers = adapted(TrackerClient(settings=meant) if client is None else client)
         """Internal: the client for the trackers, adapted to one interface whatever the type of
         ``client``."""
+        if client is None:  # a forked child builds the peer again, from addresses
+            self.trackers._selecting = self._selecting or selecting(source, self.trackers)
+        self._selecting = self.trackers._selecting
         asked = self.trackers  # a reference to this peer would keep it from being collected
         location = TrackerLocation(asked.configured, lambda: asked.endpoints)
         try:

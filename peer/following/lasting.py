@@ -33,6 +33,7 @@ from tracker_raft.client.transport.outages import (
 )
 from tracker_raft.errors import Forbidden, NoTracker, NotTrusted, P2PError, Refused
 from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.support.output.hints import complete
 from tracker_raft.support.system.cancel import interrupted_by
 
 START_S: Final = 3.0
@@ -70,9 +71,10 @@ class Lasting:
                 try:
                     with interrupted_by(stop), reporting_outages():
                         fetched = next(versions, None)
-                except P2PError:
+                except P2PError as error:
                     if stop.is_set():
                         return
+                    complete(error, self._client._selecting)
                     raise
                 if fetched is None:
                     return
@@ -142,6 +144,7 @@ class Lasting:
             self.outage.failed("this host's stored version is in use")
 
     def _failed(self, record: FileRecord, error: P2PError) -> None:
+        complete(error, self._client._selecting)
         if self._options.on_failed is not None:
             self._options.on_failed(record, error)
         else:
@@ -175,6 +178,7 @@ class Lasting:
             self._fetcher.resolver.check_kept(kept.record, self._options.signed_by)
             fetched = self._to.reopen(kept, stop)
         except P2PError as error:
+            complete(error, self._client._selecting)
             why = error if isinstance(error, NotTrusted) else f"{kept.path} has changed or is gone"
             self._start.began(f"cannot begin with v{version} of the last run: {why}", "fails")
             return None

@@ -131,7 +131,27 @@ class HasTrackers(Protocol):
     def identity(self) -> Credentials | None: ...
 
 
+@runtime_checkable
+class _Embedded(Protocol):
+    """It stands for :class:`~tracker_raft.TrackerNode`, which this layer cannot import."""
+
+    def wait_stopped(self) -> bool: ...
+
+
 AddressesOrCluster: TypeAlias = Sequence[str | Address] | HasTrackers
+
+
+def selecting(trackers: object, client: TrackerClient) -> tuple[str, ...]:
+    """If ``trackers`` is an embedded tracker, return the options with which a command reaches its
+    cluster as ``client`` does. Otherwise return none."""
+    if not isinstance(trackers, _Embedded):
+        return ()
+    own = cast(HasTrackers, trackers).identity
+    used = None if client.identity is None else client.identity.directory.absolute()
+    if own is not None and used == own.directory:
+        return "--data-dir", str(own.directory.parent)
+    addresses = ",".join(map(str, client.configured))
+    return "--trackers", addresses, "--identity", str(used or NO_IDENTITY)
 
 
 def addresses_and_identity(
@@ -242,6 +262,8 @@ class TrackerClient(
     """The time-outs and retries of this client."""
     identity: Credentials | None
     tickets: Tickets | None
+    _selecting: tuple[str, ...] = ()
+    """The options that the commands in its errors get; see :func:`selecting`."""
 
     def __init__(
         self,
@@ -261,6 +283,7 @@ class TrackerClient(
         if not isinstance(cast(object, trackers), Iterable | HasTrackers | None):
             kind = type(trackers).__name__
             raise BadArgument(f"trackers is of type {kind}, expected addresses or a Cluster")
+        source = trackers
         if isinstance(trackers, HasTrackers):
             identity = identity or trackers.identity or NO_IDENTITY
             trackers = trackers.endpoints
@@ -287,6 +310,8 @@ class TrackerClient(
             self.tickets = Tickets(self.identity.principal, clock)
             self._requester.known_trackers.on_learned = SavedTrackers(self.identity, given).add
         self._watches = Watches(self._requester, self._renewal)
+        if source is not trackers:
+            self._selecting = selecting(source, self)
 
     @property
     def configured(self) -> tuple[Address, ...]:

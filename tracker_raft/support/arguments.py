@@ -6,6 +6,9 @@ of ``p2p.toml`` (:mod:`tracker_raft.support.values`). A wrong value raises :clas
 
 An annotation is read when its argument is first given, so an import costs almost nothing. After
 that, a value of the plain type costs one look-up.
+
+If the object of a method has ``_selecting``, the wrapper adds these options to the commands that an
+error suggests. A wrapper of its own would slow each call, and shift the line that warnings name.
 """
 
 from __future__ import annotations
@@ -35,7 +38,7 @@ from typing import (
     overload,
 )
 
-from tracker_raft.errors import BadArgument, BadRequest
+from tracker_raft.errors import BadArgument, BadRequest, P2PError
 from tracker_raft.support import deprecated
 from tracker_raft.support.checks import brief
 from tracker_raft.support.labels import join_labels
@@ -385,7 +388,14 @@ def checked(function: _Function, forwards_to: type | None = None) -> _Function:
             form, value = forms[name], named[name]
             if type(value) not in form.plain and not (type(value) in form.numbers and value >= 0):
                 named[name] = _read(form, name, value)
-        return function(*arguments, **named)
+        try:
+            return function(*arguments, **named)
+        except P2PError as error:
+            if first and arguments and (options := getattr(arguments[0], "_selecting", ())):
+                from tracker_raft.support.output.hints import complete  # few programs need it
+
+                complete(error, options)
+            raise
 
     return cast(_Function, call)
 

@@ -3,7 +3,8 @@
 A message may come from a tracker, an agent or the library, and none of them knows how the user
 selected the cluster. So messages leave those options out, and :func:`with_options` adds them when
 the message is printed. It finds a command in quotes, backticks or parentheses, or after a colon at
-the end of the text.
+the end of the text. A client of an embedded tracker does the same when it raises an error
+(:func:`complete`), because that tracker is not the default cluster of its machine.
 
 A command for another person or host stays as it is, because this user's paths mean nothing there.
 Such a hint says so: "an operator", "an owner", "ask", "runs COMMAND", "COMMAND on ... hosts".
@@ -16,10 +17,20 @@ import shlex
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from tracker_raft.errors import NotTrusted, P2PError
 from tracker_raft.support.system.user_dirs import APP
 
 SELECTING: Final = ("--trackers", "--data-dir", "--config", "--identity", "--store")
 """The options that select a cluster, an identity for it, or a store."""
+WITHOUT_TRACKERS: Final = frozenset(
+    {
+        *("chaos", "completion", "demo", "down", "downloads", "help", "hf-cache", "join", "kill"),
+        *("logs", "node", "pause", "recover", "restart", "restore", "resume", "save-authorities"),
+        *("store", "up", "verify"),
+    }
+)
+"""The commands that lack ``--trackers``, or have a subcommand that does. All others take each option
+that selects a cluster."""
 
 _WORDS: Final = rf"""{APP}(?: (?:[\w@%+=:,./-]+|'[^']*'(?:"'"'[^']*')*))+"""
 """The pattern of a ``p2p-cluster`` command line, quoted as :func:`shlex.join` writes it."""
@@ -66,3 +77,19 @@ def with_options(
         return command_line(*words[:end], *options, *words[end:])
 
     return re.sub(_COMMAND, completed, text) if APP in text else text
+
+
+def complete(error: P2PError, options: Sequence[str]) -> None:
+    """Add ``options``, which select a cluster, to the commands that ``error`` suggests to the
+    owner of this program. A second call changes nothing."""
+
+    def completed(text: str) -> str:
+        return with_options(
+            text,
+            lambda words: () if words[0] in WITHOUT_TRACKERS else options,
+            fetches=isinstance(error, NotTrusted),  # a push quotes other hosts in other errors
+        )
+
+    if options and (message := completed(error.message)) != error.message:
+        error.args = tuple(message if one == error.message else one for one in error.args)
+        error.message, error.lines = message, tuple(map(completed, error.lines))
