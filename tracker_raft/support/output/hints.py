@@ -29,8 +29,8 @@ WITHOUT_TRACKERS: Final = frozenset(
         *("store", "up", "verify"),
     }
 )
-"""The commands that lack ``--trackers``, or have a subcommand that does. All others take each option
-that selects a cluster."""
+"""The commands that lack ``--trackers``, or have a subcommand that does. All others take each
+option that selects a cluster."""
 
 _WORDS: Final = rf"""{APP}(?: (?:[\w@%+=:,./-]+|'[^']*'(?:"'"'[^']*')*))+"""
 """The pattern of a ``p2p-cluster`` command line, quoted as :func:`shlex.join` writes it."""
