@@ -27,7 +27,8 @@ Applications use these calls of :class:`TrackerClient`::
 
 :class:`AsyncTrackerClient` has the calls that read, tag and place, for asyncio.
 
-:class:`TrackerNode` runs a tracker inside your program, and :func:`join` joins a cluster as a user.
+:class:`TrackerNode` runs a tracker inside your program, with a secret from :func:`new_secret`.
+:func:`join` joins a cluster as a user.
 
 Tests use ``kill``, ``pause``, ``resume`` and ``restart`` of :class:`Cluster`. An error says whether
 the operation happened: :class:`Refused` (no), :class:`Unavailable` (no, but try again) or
@@ -65,6 +66,7 @@ from tracker_raft.support import exports, former_modules
 from tracker_raft.versions import SOFTWARE
 
 if TYPE_CHECKING:
+    from tracker_raft.admin.backup.authorities import secret_of as secret_of
     from tracker_raft.client import AgentRecord as AgentRecord
     from tracker_raft.client import Assignment as Assignment
     from tracker_raft.client import Assignments as Assignments
@@ -143,6 +145,7 @@ if TYPE_CHECKING:
     from tracker_raft.errors import UnknownOperation as UnknownOperation
     from tracker_raft.errors import Unsupported as Unsupported
     from tracker_raft.identity.credentials import Credentials as Credentials
+    from tracker_raft.identity.secret import new_secret as new_secret
     from tracker_raft.identity.signer_trust import SignerTrust as SignerTrust
     from tracker_raft.node.tracker_node import TrackerNode as TrackerNode
     from tracker_raft.protocol.changes import Change as Change
@@ -201,6 +204,8 @@ else:
             "client.calls.invitations": "InvitationStream",
             "cluster.status": "NodeReport",
             "identity.credentials": "Credentials",
+            "identity.secret": "new_secret",
+            "admin.backup.authorities": "secret_of",
             "identity.signer_trust": "SignerTrust",
             "protocol.meta": "Meta",
             "protocol.operation": "Operation",

@@ -321,6 +321,11 @@ class NodeConfig:
     timing: RaftTiming = field(default_factory=RaftTiming)
     limits: WireLimits = field(default_factory=WireLimits)
     snapshots: SnapshotPolicy = field(default_factory=SnapshotPolicy)
+    by_secret: bool = False
+    """This node was given the cluster's secret. With an empty directory it waits until it is added,
+    or until all ``members`` have met and none of them has a history."""
+    join_answered: bool = False
+    """A member of a cluster has answered at an address that this node was told to join."""
 
     def __post_init__(self) -> None:
         if not NODE_ID.fullmatch(self.node):

@@ -50,7 +50,7 @@ META_ENV: Final = "P2P_SWITCH_META_"
 """The prefix of the environment variables that pass a version's metadata to a switch command. The
 key follows in upper case."""
 SECRETS: Final = frozenset(
-    {"P2P_JOIN", "P2P_NODE_JOIN", "HF_TOKEN", "HUGGING_FACE_HUB_TOKEN"}
+    {"P2P_JOIN", "P2P_NODE_JOIN", "P2P_NODE_SECRET", "HF_TOKEN", "HUGGING_FACE_HUB_TOKEN"}
     | {"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"}
 )
 """The environment variables that are withheld from switch commands, because a command's last line

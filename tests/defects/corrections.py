@@ -36,7 +36,8 @@ from tracker_raft.raft.log.directory import Storage
 from tracker_raft.raft.log.journal import SegmentJournal
 from tracker_raft.raft.log.segments import PREFIX, Identity, SegmentFiles
 from tracker_raft.raft.membership.identity import NodeHello
-from tracker_raft.raft.membership.members import AllowedNodes, Membership, Refusal
+from tracker_raft.raft.membership.members import AllowedNodes, Membership
+from tracker_raft.raft.membership.refusals import Refusal
 from tracker_raft.raft.pipeline import LogPipeline
 from tracker_raft.raft.proposals.forwarding import Forwarding
 from tracker_raft.raft.proposals.queue import ProposalQueue

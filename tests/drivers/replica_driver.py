@@ -15,16 +15,15 @@ from waiting import LIMIT_S
 from tracker_raft.config import Address, Member, NodeConfig, RaftTiming, SnapshotPolicy, WireLimits
 from tracker_raft.errors import P2PError
 from tracker_raft.machine import TrackerMachine
-from tracker_raft.node.tracker import as_founded
 from tracker_raft.protocol.commands import Level
 from tracker_raft.protocol.entries import pack_operation
 from tracker_raft.raft.log.directory import Directory, ThreadWriter
 from tracker_raft.raft.log.journal import SEGMENT_BYTES
 from tracker_raft.raft.log.segments import Identity
-from tracker_raft.raft.membership.known_identities import KnownIdentities
 from tracker_raft.raft.proposals.pending import Position, opened
 from tracker_raft.raft.replica import Replica
 from tracker_raft.raft.startup.load import recover
+from tracker_raft.raft.startup.stored_members import StoredMembers
 from tracker_raft.raft.transport.links import TcpLinks
 
 Answered = tuple[dict[str, Any], Position]
@@ -64,10 +63,10 @@ class Node:
         identity = Identity("test", config.node, storage_id or f"birth of {config.node}")
         self.recovered = recover(self.storage, identity, segment_bytes=segment_bytes)
         self.journal = self.recovered.journal
-        known = KnownIdentities(self.memory)
-        config = as_founded(config, known)
+        stored = StoredMembers(self.memory, self.recovered)
+        config = stored.applied_to(config)
         storage_id = self.journal.identity.storage_id
-        self.links = TcpLinks(config, f"boot of {config.node}", storage_id, known)
+        self.links = TcpLinks(config, f"boot of {config.node}", storage_id, stored.known)
         self.writer = ThreadWriter(loop.call_soon_threadsafe)
         self.replica = Replica(
             config,
@@ -77,6 +76,7 @@ class Node:
             links=self.links,
             scheduler=loop,
             on_fatal=self.fatal.append,
+            history=stored.history,
         )
         self.links.owner = self.replica
 

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 from tests.sim.disk import FAST_S, SimDisk, SimWriter
@@ -25,8 +26,9 @@ from tracker_raft.raft.log.inline_sync import STALL_S
 from tracker_raft.raft.log.journal import SegmentJournal
 from tracker_raft.raft.log.segments import Identity
 from tracker_raft.raft.membership.identity import NodeHello
+from tracker_raft.raft.membership.stored_history import StoredHistory
 from tracker_raft.raft.replica import STOPS, Replica
-from tracker_raft.raft.startup.load import recover
+from tracker_raft.raft.startup.load import LoadedState, recover
 from tracker_raft.server.renewals import Renewals
 from tracker_raft.server.watches import Watches
 from tracker_raft.support.boundary import Boundary
@@ -89,6 +91,8 @@ class SimNode:
         self.port = 1
         """It never matters where a node is; it matters what is written down of it."""
         self.met: dict[str, str] = {}
+        self.history: StoredHistory | None = None
+        """Without that file, a node restarts as one whose cluster an older release has founded."""
 
     @property
     def storage_id(self) -> str:
@@ -133,11 +137,10 @@ class SimNode:
         self._check_durable(recovered.journal)
         self.journal = recovered.journal
         cluster.world.counts["a torn batch cut off"] += recovered.journal.bytes_cut > 0
-        config = cluster.config(self)
+        config = self._config(recovered)
         storage_id = recovered.journal.identity.storage_id
         me = NodeHello(self.node, f"{self.runs}", "127.0.0.1:1", storage_id, (), raft=self.raft)
-        links = SimLinks(cluster.network, process, self.runs, me, self.met)
-        self.links = links
+        links = self.links = self._links(process, me)
         links.hints = [one.node for one in config.members if one.node != self.node]
         boundary = SimBoundary(process, cluster.defects)
         self.replica = Replica(
@@ -150,6 +153,7 @@ class SimNode:
             on_fatal=self._failed,
             boundary=boundary,
             wall_ms=lambda: 1_700_000_000_000 + round(process.time() * 1000),
+            history=self.history,
         )
         links.owner = self.replica
         self.watches = Watches(process, self.replica, WireLimits(), boundary)
@@ -159,6 +163,12 @@ class SimNode:
             recovered.journal.sync()
         cluster.network.join(links)
         cluster.started(self)
+
+    def _config(self, recovered: LoadedState) -> NodeConfig:
+        return self.cluster.config(self)
+
+    def _links(self, process: Process, me: NodeHello) -> SimLinks:
+        return SimLinks(self.cluster.network, process, self.runs, me, self.met)
 
     def _check_durable(self, journal: SegmentJournal) -> None:
         """Raises :class:`Violation` when the newest entry that was durable when the process before
@@ -302,10 +312,13 @@ class SimCluster:
         # As with --join, the settings name the other nodes. A node that waits to join accepts the
         # lists that these show, and nobody else's.
         names = (*self.ids, *SPARES) if node.joining else self.ids
+        return replace(self.config_of(node.node, names), joining=node.joining)
+
+    def config_of(self, node: str, names: Iterable[str]) -> NodeConfig:
         members = tuple(Member(name, Address("127.0.0.1", 1)) for name in names)
         here = Address("127.0.0.1", 1)
         return NodeConfig(
-            node.node,
+            node,
             Path(),
             members,
             here,
@@ -314,7 +327,6 @@ class SimCluster:
             cluster=CLUSTER,
             timing=self.timing,
             snapshots=SNAPSHOTS,
-            joining=node.joining,
         )
 
     def start(self) -> None:

@@ -19,8 +19,10 @@ from tracker_raft.protocol import wire
 from tracker_raft.raft.interfaces import Reconnect
 from tracker_raft.raft.membership import attested
 from tracker_raft.raft.membership.configuration import NodeFacts
+from tracker_raft.raft.membership.history import History
 from tracker_raft.raft.membership.identity import NOT_SAID, NodeHello
-from tracker_raft.raft.membership.members import AllowedNodes, Refusal, TrustedNodes, lost_memory
+from tracker_raft.raft.membership.members import AllowedNodes, TrustedNodes
+from tracker_raft.raft.membership.refusals import Refusal, lost_memory
 from tracker_raft.versions import OLDEST
 
 FRAME_BYTES_MAX = 8 * 1024 * 1024
@@ -309,22 +311,33 @@ class SimLinks:
             members=allowed.in_force.configuration.voters,
             index=allowed.in_force.index,
             joining=allowed.joining,
+            history=allowed.history,
         )
         before, self.others = self.others, [member.node for member in allowed.others]
         if allowed.joining:
             self.others += [node for node in self.hints if node not in self.others]
-        for node, hello in self._told.items():
-            connection = self.live.get(node)
-            refusal = self.judge(hello)
-            if connection is not None and node in self._up and refusal is not None:
-                if refusal.removed and (there := self.network.nodes.get(node)) is not None:
-                    self.network._show(self, there)
-                self._up.pop(node)
-                self.network.break_link(connection, told=self)
-                self.network.world.after(0.0, self.process, self.owner.link_down, node)
+        for node in self._told:
+            self._judge_again(node)
         self._trusted = None
         if self.joined:
             self.network.dial_all(self, [node for node in self.others if node not in before])
+
+    def _judge_again(self, node: str) -> None:
+        connection = self.live.get(node)
+        refusal = self.judge(self._told[node])
+        if connection is not None and node in self._up and refusal is not None:
+            if refusal.removed and (there := self.network.nodes.get(node)) is not None:
+                self.network._show(self, there)
+            self._up.pop(node)
+            self.network.break_link(connection, told=self)
+            self.network.world.after(0.0, self.process, self.owner.link_down, node)
+
+    def history_of(self, node: str) -> History | None:
+        return self._told[node].history if node in self._up else None
+
+    def restated(self, node: str, history: History) -> None:
+        self._told[node] = replace(self._told[node], history=history)
+        self._judge_again(node)
 
     @property
     def trusted(self) -> TrustedNodes:
@@ -368,7 +381,7 @@ class SimLinks:
         if said is None:
             return NodeFacts(self.met.get(node, ""))
         present = said is self.me or (node in self._up and self.is_member(node))
-        return NodeFacts(said.storage_id, said.raft, said.endpoint, present)
+        return NodeFacts(said.storage_id, said.raft, said.endpoint, present, said.joining)
 
     def drop(self, node: str, reason: str) -> None:
         raise Violation(Rule.MALFORMED, f"{self.node} drops its link with {node}: {reason}")

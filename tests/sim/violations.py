@@ -46,6 +46,8 @@ class Rule(StrEnum):
     RUNS_ON = "a removed node that runs on"
     UNFINISHED_CHANGE = "a change of the members that never ends"
     STOPPED_AS_REMOVED = "a member that stopped as if it was removed"
+    TWO_HISTORIES = "trackers with different histories that act as one cluster"
+    NO_REMEDY = "a refusal without a remedy that works"
     EXCEPTION = "an exception"
 
 

@@ -30,6 +30,7 @@ ROWS: Final = (
     (Task.MEMBERS, "tracker_raft.cli.members", "add-node remove-node replace-node"),
     (Task.MEMBERS, "tracker_raft.cli.leadership", "transfer-leadership"),
     (Task.ACCESS, "tracker_raft.cli.access", "invite join certs revoke rotate-ca"),
+    (Task.ACCESS, "tracker_raft.cli.secret", "new-secret show-secret"),
     (Task.ACCESS, "tracker_raft.cli.trust", "trust"),
     (Task.ACCESS, "tracker_raft.cli.user", "user"),
     (Task.ACCESS, "tracker_raft.cli.namespace", "namespace"),

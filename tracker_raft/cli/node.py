@@ -10,6 +10,7 @@ import sys
 import threading
 import time
 from contextlib import ExitStack
+from pathlib import Path
 from typing import Any
 
 import click
@@ -58,7 +59,14 @@ does in a stopped process, and that wakes no waiting thread."""
       RestartPreventExitStatus=3
 
     \b
-    A cluster of several machines begins with one tracker, which others join:
+    Several machines get the same members and secret, and start in any order:
+      p2p-cluster new-secret > cluster.secret
+      p2p-cluster node --id n1 --data-dir /var/lib/p2p/n1 --listen 10.0.0.1:7000 \\
+          --secret-file cluster.secret --member n1=10.0.0.1:7001 \\
+          --member n2=10.0.0.2:7001 --member n3=10.0.0.3:7001
+
+    \b
+    Or a cluster begins with one tracker, which others join:
       p2p-cluster node --id n1 --data-dir /var/lib/p2p/n1 --listen 10.0.0.1:7000
       p2p-cluster invite --as tracker --data-dir /var/lib/p2p/n1
       p2p-cluster node --id n2 --data-dir /var/lib/p2p/n2 --listen 10.0.0.2:7000 --join TOKEN
@@ -115,7 +123,17 @@ does in a stopped process, and that wakes no waiting thread."""
     metavar="ID=HOST:PORT",
     help="A voter, and the address where the other trackers reach it. Give it once for each "
     "member, including this node. In the environment, separate them by spaces. Default: a single "
-    "node.",
+    "node. The list counts only until the cluster is founded; 'add-node' and 'remove-node' change "
+    "its voters.",
+)
+@click.option(
+    "--secret-file",
+    cls=OrVariable,
+    envvar="P2P_NODE_SECRET_FILE",
+    type=given_path,
+    metavar="FILE",
+    help="The file with the cluster's secret, from 'new-secret'. The cluster gets an identity, and "
+    "is founded once all of --member have met. Default: the secret in $P2P_NODE_SECRET, if any.",
 )
 @click.option(
     "--join",
@@ -158,7 +176,7 @@ does in a stopped process, and that wakes no waiting thread."""
 )
 @trust_option(
     "The option applies only at the first start of a cluster; 'trust' changes it later. "
-    "Default: pinned."
+    "Default: pinned, or what the secret says: cluster for a new one."
 )
 @click.option(
     "--http",
@@ -227,6 +245,7 @@ does in a stopped process, and that wakes no waiting thread."""
 def node(
     node: str,
     join: str | None,
+    secret_file: Path | None,
     election_timeout_ms: float,
     log_level: str,
     log_format: str,
@@ -240,7 +259,8 @@ def node(
         end_with_parent(parent_pipe)
     try:
         timeout_s = election_timeout_ms / 1000
-        WholeProcess(node, join=join, election_timeout_s=timeout_s, **options).run()
+        secret = secret_file or os.environ.get("P2P_NODE_SECRET", "").strip() or None
+        WholeProcess(node, join=join, secret=secret, election_timeout_s=timeout_s, **options).run()
     except P2PError as error:
         if log_format == "text":
             raise
@@ -249,7 +269,10 @@ def node(
 
 
 class WholeProcess(TrackerNode):
-    """A tracker that has its process to itself, and so may tune it."""
+    """A tracker that has its process to itself, and so may tune it. It keeps running when the
+    others refuse it: a service manager would only start it again."""
+
+    _is_embedded = False
 
     def run(self) -> None:
         """Serve until SIGTERM, SIGINT or SIGHUP. Raises the error that stopped the tracker."""

@@ -289,7 +289,8 @@ def child_environment() -> dict[str, str]:
     from tracker_raft.cluster import import_path
 
     environment = dict(os.environ)
-    environment.pop("P2P_NODE_TRUST", None)  # the identities of a local cluster have its choice
+    for name in ("P2P_NODE_TRUST", "P2P_NODE_SECRET", "P2P_NODE_SECRET_FILE"):
+        environment.pop(name, None)  # a local cluster has an identity of its own
     inherited = environment.get("PYTHONPATH", "").split(os.pathsep)
     # An empty item means the working directory, usually by mistake ($PYTHONPATH:/x).
     places = import_path.for_child([Path(place).absolute() for place in inherited if place])

@@ -11,6 +11,7 @@ Terms
   client's certificate can never pass as that of a tracker. A *rollover* replaces both.
 * *Credentials* are the key and the certificates of one principal, in a directory.
 * A *join token* holds the addresses of the trackers, and a secret that earns a certificate.
+* The *secret* of a cluster holds both authorities, so that each tracker can admit itself.
 * A *ticket* proves to a peer that another peer may have the pieces of a content.
 
 Modules, in reading order
@@ -24,7 +25,7 @@ Modules, in reading order
    :mod:`.validity` compares a certificate's dates with clocks.
 4. :mod:`.authority` is one authority, :mod:`.issuer` holds both, and :mod:`.rollover` replaces
    them. The first imports all of ``cryptography``, which takes up to 76 ms, so clients that only
-   connect never load it.
+   connect never load it. :mod:`.secret` writes both as one line of text.
 5. :mod:`.signing` signs publications and verifies them, and :mod:`.signer_trust` says whose
    signatures a host accepts. :mod:`.tickets` issues and checks tickets.
 """

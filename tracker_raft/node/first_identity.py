@@ -1,17 +1,20 @@
-"""Gives a tracker its identity before it starts: that of a new cluster, or one from a join line."""
+"""Gives a tracker its identity before it starts: that of a new cluster, or one from a join token or
+a secret."""
 
 from __future__ import annotations
 
 import logging
+import shlex
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
-from tracker_raft.config import Address, is_loopback
+from tracker_raft.config import Address, NodeConfig, is_loopback
 from tracker_raft.errors import BadRequest, LocalError, P2PError
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.join_line import ADDRESSES_MAX, JoinLine
 from tracker_raft.identity.renewal import renew_own
+from tracker_raft.identity.secret import MARKER, ClusterSecret
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.support.system import real_time
 
@@ -39,10 +42,10 @@ def is_wanted(
         return False
     if members > 1:
         raise BadRequest(
-            "a new cluster begins with one tracker, which creates the certificate authorities. "
-            "Start that tracker without --member. Start the others with --join and a token from "
-            "'invite --as tracker'. Nothing was started. --insecure starts all trackers at once, "
-            "without authentication"
+            "the members of a new cluster need the same certificate authorities. Give each of them "
+            "the same secret from 'new-secret', with --secret-file. Or start one tracker without "
+            "--member, and the others with --join and a token from 'invite --as tracker'. Nothing "
+            "was started. --insecure starts all trackers without authentication"
         )
     return True
 
@@ -62,13 +65,71 @@ def _was_started(data_dir: Path) -> bool:
         storage.close()
 
 
+def is_blank(data_dir: Path) -> bool:
+    """Whether the directory has no entry of any cluster."""
+    # Imported here: it loads the consensus code.
+    from tracker_raft.raft.startup import unused
+
+    return not data_dir.is_dir() or unused.is_blank(data_dir)
+
+
+def _require_fitting(data_dir: Path, *, by_secret: bool) -> None:
+    """Raise :class:`LocalError` if a certificate from a token or a secret would cut a used
+    directory off from its own cluster, or put it into another."""
+    # Imported here: they load the consensus code.
+    from tracker_raft.raft.startup.stored_members import founded_its_own
+    from tracker_raft.raft.startup.unused import use_of
+
+    if (use := use_of(data_dir)) is None or (use.is_alone and by_secret):
+        return
+    if use.is_alone:
+        raise founded_its_own(data_dir)
+    if not use.had_identity:
+        raise LocalError(
+            f"{data_dir} belongs to a cluster without identity, so no secret or join token "
+            f"fits it; nothing was started. Start it as before. 'p2p-cluster identity --help' says "
+            f"how to turn identity on for all its trackers, and 'show-secret' then prints a secret"
+        )
+
+
+def take_secret(config: NodeConfig, secret: ClusterSecret, trust: SignerTrust | None) -> None:
+    """Make the tracker's credentials from ``secret``, unless its directory has better ones. Raises
+    :class:`LocalError`."""
+    directory = config.identity
+    assert directory is not None
+    if (found := Credentials.found(directory)) is None:
+        _require_fitting(config.data_dir, by_secret=True)
+    elif found.is_of(secret.clusters[0]):  # the present secret, or an outdated one
+        return
+    elif not is_blank(config.data_dir):
+        if any(map(found.is_of, secret.clusters)):  # the secret is newer than the directory
+            return
+        raise LocalError(
+            f"{config.data_dir} belongs to another cluster than the secret; nothing was started. "
+            f"'p2p-cluster show-secret --data-dir {shlex.quote(str(config.data_dir))}' prints the "
+            f"secret of that cluster. To join the other one instead, move the directory aside"
+        )
+    secret.admit(directory, config.node, trust)
+
+
+def require_secret(config: NodeConfig, own: Credentials) -> None:
+    """Raise :class:`LocalError` if the tracker has only waited so far, with a secret that it now
+    lacks. It could found a second cluster with the keys of the first."""
+    if (own.directory / MARKER).exists() and is_blank(config.data_dir):
+        raise LocalError(
+            f"{config.node} was first started with a secret, and has no log yet; nothing was "
+            f"started. Give it the secret again, or empty {config.data_dir} to begin a new cluster"
+        )
+
+
 def choose_trust(
-    own: Credentials, data_dir: Path, trust: SignerTrust, line: JoinLine | None
+    own: Credentials, config: NodeConfig, trust: SignerTrust, line: JoinLine | None
 ) -> None:
     """Apply ``--trust`` if this tracker begins a cluster. Otherwise the cluster has chosen."""
     if own.signer_trust is trust:
         return
-    if line is None and not _was_started(data_dir):
+    data_dir = config.data_dir
+    if is_blank(data_dir) if config.by_secret else line is None and not _was_started(data_dir):
         own.keep_signer_trust(trust)
     else:
         log.warning(
@@ -109,6 +170,7 @@ def prepare(directory: Path, node: str, line: JoinLine | None, advertised: Addre
             # Imported here: it loads the client, which a running tracker does not need.
             from tracker_raft.client.trust.joining import join_as_tracker
 
+            _require_fitting(directory.parent, by_secret=False)
             log.info(
                 "joined the cluster as %s; the other trackers refuse its connections until it has "
                 "added itself, which needs no command",

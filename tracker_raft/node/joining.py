@@ -12,6 +12,7 @@ from pathlib import Path
 from tracker_raft.config import Address, Member, NodeConfig
 from tracker_raft.errors import BadRequest, LocalError, P2PError, Refused
 from tracker_raft.identity.credentials import Credentials
+from tracker_raft.node.first_identity import is_blank
 from tracker_raft.protocol.plain_words import reworded
 from tracker_raft.raft.startup.data_directory import known_cluster
 from tracker_raft.settings import NO_IDENTITY, Settings, addresses_among
@@ -50,6 +51,7 @@ def as_joining(
 ) -> NodeConfig:
     """The configuration of a node that waits to join the cluster of ``trackers``."""
     name, others = ask_cluster(trackers, config.data_dir, identity)
+    config = replace(config, join_answered=bool(others))  # one that waits too names no members
     listed = {member.node for member in config.members}  # --member knows of trackers that moved
     others = tuple(member for member in others if member.node not in listed)
     _require_reachable(config, trackers, others)
@@ -118,7 +120,7 @@ def require_joined(config: NodeConfig, identity: Credentials) -> None:
     Without ``--join`` it would begin another cluster, which clients take for the right one.
     """
     others = [one for one in identity.trackers() if one != config.client_advertised]
-    if others and len(config.members) == 1 and known_cluster(config.data_dir) is None:
+    if others and len(config.members) == 1 and is_blank(config.data_dir):
         text = ",".join(map(str, others))
         raise LocalError(
             f"{config.node} belongs to the cluster of {text}, and has no log of it; nothing was "

@@ -16,6 +16,7 @@ from tracker_raft.config import DEFAULT_CLUSTER, Address, HttpConfig, Member, No
 from tracker_raft.errors import BadRequest
 from tracker_raft.identity import credentials
 from tracker_raft.identity.join_line import SCHEME, JoinLine
+from tracker_raft.identity.secret import FAMILY, ClusterSecret, read_secret
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.node import listening
 from tracker_raft.node.first_identity import is_wanted
@@ -33,6 +34,11 @@ _ARGUMENTS: Final = {
     "--insecure": "insecure=True",
     "--secure": "secure=True",
     "--member": "members=",
+    "--secret-file": "secret=",
+    "'add-node'": "add_node()",
+    "'remove-node'": "remove_node()",
+    "'replace-node'": "replace_node()",
+    "'new-secret'": "new_secret()",
     "'invite --as tracker'": "invite('tracker')",
     "'p2p-cluster invite --as tracker' prints": "invite('tracker') returns",
 }
@@ -51,6 +57,7 @@ class Start:
     trackers: Sequence[Address]
     line: JoinLine | None
     trust: SignerTrust | None
+    secret: ClusterSecret | None = None
 
     def why_unreachable(self) -> str:
         """Say so if a new tracker would give a cluster on other machines a loopback address."""
@@ -88,10 +95,12 @@ class NodeOptions:
     http_cert: Path | None
     http_key: Path | None
     election_timeout_s: float
+    secret: str | bytes | Path | None = None
 
     def resolve(self) -> Start:
         """Decide how the tracker starts. This reads the data directory and resolves host names, but
         writes nothing. Raises :class:`BadRequest`."""
+        secret = self._read_secret()
         line = JoinLine.parse(self.join) if self.join and SCHEME in self.join else None
         cluster = self.cluster
         if cluster is None:
@@ -99,6 +108,7 @@ class NodeOptions:
         config = node_config(
             *(self.node, self.data_dir, self.listen, self.raft_listen, self.members),
             *(self.advertise, cluster, self.insecure, self.secure, line),
+            by_secret=secret is not None,
         )
         port = config.client_bind.port
         http = http_config(self.http, self.http_open, port, self.http_cert, self.http_key)
@@ -111,7 +121,20 @@ class NodeOptions:
             trackers = addresses_of(self.join) if line is None else line.trackers
         if why := listening.records_number(config):
             log.warning("%s", why)
-        return Start(listening.as_meant(config, trackers), trackers, line, self.trust)
+        return Start(listening.as_meant(config, trackers), trackers, line, self.trust, secret)
+
+    def _read_secret(self) -> ClusterSecret | None:
+        if self.join is not None and FAMILY in self.join:
+            raise BadRequest("--join has the cluster's secret; give that to --secret-file instead")
+        if self.secret is None:
+            return None
+        if self.join is not None:
+            raise BadRequest(
+                "a secret and --join cannot be combined: with the secret, give --member instead"
+            )
+        if self.insecure:
+            raise BadRequest("a secret and --insecure cannot be combined; omit one of them")
+        return read_secret(self.secret)
 
 
 def as_arguments(message: str) -> str:
@@ -124,6 +147,8 @@ def as_arguments(message: str) -> str:
         )
 
     message = re.sub(r"--id (\S+) --cluster (\S+),", r"node='\1' and cluster='\2',", message)
+    message = re.sub(r"with --join (\S+:\d+)\b", r"with join='\1'", message)
+    message = re.sub(r"with --cluster (\S+) and", r"with cluster='\1' and", message)
     return re.sub(rf"(?<![\w/-])(?:{_OPTION}|{_COMMAND})(?![\w/-])", argument, message)
 
 
@@ -138,6 +163,8 @@ def node_config(
     insecure: bool,
     secure: bool = False,
     line: JoinLine | None = None,
+    *,
+    by_secret: bool = False,
 ) -> NodeConfig:
     """Build a tracker's configuration from the options of ``node``. Raises :class:`BadRequest`."""
     client_bind = Address.parse(listen)
@@ -169,7 +196,8 @@ def node_config(
         ids = ", ".join(voter.node for voter in voters)
         raise BadRequest(f"members {ids}: this node, {node!r}, is not among them")
     place = data_dir.absolute() / credentials.DIRECTORY
-    has_identity = credentials.are_in(place) or (
+    has_identity = credentials.are_in(place) or by_secret
+    has_identity = has_identity or (
         not insecure and is_wanted(data_dir, line, (client_bind, raft_bind), len(voters), secure)
     )
     return NodeConfig(
@@ -182,6 +210,7 @@ def node_config(
         cluster=cluster,
         insecure=insecure,
         identity=place if has_identity else None,
+        by_secret=by_secret,
     )
 
 

@@ -20,18 +20,20 @@ from typing import Any, NoReturn
 
 from tracker_raft.admin.monitoring.monitor import Monitor
 from tracker_raft.admin.monitoring.source import DiskFacts, TrackerParts
-from tracker_raft.config import Member, NodeConfig
+from tracker_raft.config import NodeConfig
 from tracker_raft.errors import LocalError, Removed
 from tracker_raft.identity.credentials import DIRECTORY, Credentials
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.identity.protection import Protection
+from tracker_raft.node.standing import Standing
 from tracker_raft.raft.log.directory import Directory, DiskWriter, ThreadWriter
 from tracker_raft.raft.log.inline_sync import DiskTrust
 from tracker_raft.raft.log.segments import Identity
-from tracker_raft.raft.membership.known_identities import KnownIdentities
 from tracker_raft.raft.replica import Replica
 from tracker_raft.raft.startup.data_directory import REMOVED_NAME, why_removed
 from tracker_raft.raft.startup.load import recover
+from tracker_raft.raft.startup.stored_members import StoredMembers
+from tracker_raft.raft.startup.unused import forget_other_name
 from tracker_raft.raft.transport.link_tls import LinkTls
 from tracker_raft.raft.transport.links import TcpLinks
 from tracker_raft.server.admin import Admin
@@ -106,44 +108,20 @@ def credentials_of(config: NodeConfig) -> Credentials | None:
     return credentials
 
 
-def as_founded(config: NodeConfig, known: KnownIdentities) -> NodeConfig:
-    """Return ``config`` with the founding members that the data directory was first started with.
-
-    After that, the log defines the members, and the configuration only their addresses. Another
-    list would define another cluster. The first addresses are kept too, to detect members that have
-    moved.
-    """
-    if config.joining:
-        return config
-    listed = {member.node: member for member in config.members}
-    if not known.founding:
-        known.founding = tuple(f"{one.node}={one.raft}" for one in config.members)
-        return config
-    founded = tuple(map(Member.parse, known.founding))
-    founders = {member.node: member for member in founded}
-    if founders.keys() == listed.keys():
-        return replace(config, founded=founded)
-    log.warning(
-        "started with members %s, but the cluster was founded with %s: use 'add-node' and "
-        "'remove-node' to change members",
-        ", ".join(listed),
-        ", ".join(founders),
-    )
-    members = tuple(listed.get(node, founder) for node, founder in founders.items())
-    if config.node not in founders:
-        raise LocalError(
-            f"node {config.node!r} is not among the founding members {', '.join(founders)} of this "
-            f"directory; nothing was started"
-        )
-    return replace(config, members=members, founded=founded)
-
-
 class Tracker:
     """One tracker. It creates its parts and connects them. Only :attr:`leads` may be read outside
     its event loop."""
 
-    def __init__(self, config: NodeConfig) -> None:
-        self.config = config
+    def __init__(
+        self, config: NodeConfig, *, is_embedded: bool = False, may_rename: bool = False
+    ) -> None:
+        """Prepare a tracker. An embedded one stops when it is shut out, so that its program learns
+        of it. ``may_rename`` lets an empty one take the name of the cluster that it finds."""
+        self.config = self._given = config
+        self.is_embedded = is_embedded
+        self._may_rename = may_rename
+        self._new_name: str | None = None
+        self._standing: Standing | None = None
         self.boot = secrets.token_hex(8)
         self.boundary = Boundary()
         self._stop = asyncio.Event()
@@ -160,6 +138,15 @@ class Tracker:
         Raises :class:`LocalError` (a port is in use, the disk failed), :class:`Damaged` or
         :class:`Unsupported` (invalid data in the directory), or :class:`Removed`.
         """
+        await self._serve(loaded, bound)
+        if self._new_name is not None:
+            log.info("starts again as a tracker of cluster %s", self._new_name)
+            self.config = replace(self._given, cluster=self._new_name)
+            self._monitoring = None
+            self._stop.clear()
+            await self._serve(lambda: None, lambda: None)
+
+    async def _serve(self, loaded: Callable[[], None], bound: Callable[[], None]) -> None:
         config = self.config
         loop = asyncio.get_running_loop()
         loop.set_exception_handler(self._unhandled)
@@ -167,12 +154,15 @@ class Tracker:
             raise Removed(f"{reason}; nothing was started")
         async with AsyncExitStack() as parts:
             storage = parts.enter_context(closing(Directory(config.data_dir)))
+            if config.by_secret:
+                forget_other_name(storage, config.cluster)
             identity = Identity(config.cluster, config.node, storage_id=secrets.token_hex(8))
             recovered = recover(storage, identity)
             loaded()
             # A second handle: identities are written on the event loop, the journal by the writer.
-            known = KnownIdentities(parts.enter_context(closing(Directory(config.data_dir))))
-            config = self.config = as_founded(config, known)
+            beside = parts.enter_context(closing(Directory(config.data_dir)))
+            stored = StoredMembers(beside, recovered)
+            config = self.config = stored.applied_to(config)
             storage_id = recovered.journal.identity.storage_id
             protection = Protection(credentials_of(config))
             held = os.open(config.data_dir, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
@@ -180,7 +170,7 @@ class Tracker:
             writer = ThreadWriter(loop.call_soon_threadsafe, DiskTrust(), loop.time)
             parts.callback(writer.close)
             tls = LinkTls(protection, self._is_revoked, self._has_certificate)
-            links = TcpLinks(config, self.boot, storage_id, known, self.boundary, tls)
+            links = TcpLinks(config, self.boot, storage_id, stored.known, self.boundary, tls)
             parts.push_async_callback(links.close)
             if cut_bytes := recovered.journal.bytes_cut:
                 log.warning("journal: cut off %d bytes of a torn write", cut_bytes)
@@ -194,10 +184,13 @@ class Tracker:
                 on_fatal=self._failed,
                 boundary=self.boundary,
                 wall_ms=lambda: real_time.time_ns() // 1_000_000,
+                history=stored.history,
             )
             parts.callback(replica.close)
             links.owner = replica
-            own, control, server = self._make_server(replica, links, protection)
+            standing = self._standing = Standing(config, replica, links, self, loop.time)
+            parts.callback(standing.close)
+            own, control, server = self._make_server(replica, links, protection, standing)
             parts.callback(control.close)
             parts.push_async_callback(server.close)
             parts.callback(replica.close)  # first, so that the server sends its refusals
@@ -213,7 +206,7 @@ class Tracker:
             own.start()
             monitoring.start()
             control.stats = monitoring.stats_for
-            self._serves(writer, loop, held)
+            parts.callback(self._serves(writer, loop, held))
             bound()
             await self._stop.wait()
             await self._leave(control, server)
@@ -222,7 +215,19 @@ class Tracker:
 
     def stop(self) -> None:
         """Make :meth:`serve` transfer leadership, finish the requests in progress, and return."""
+        self._may_rename, self._new_name = False, None
         self._stop.set()
+
+    def shut_out(self, reason: str) -> None:
+        if self.is_embedded:
+            self._failed(reason)
+        else:
+            log.error("this tracker cannot take part: %s", reason)
+
+    def rename(self, cluster: str) -> None:
+        if self._may_rename:
+            self._may_rename, self._new_name = False, cluster
+            self._stop.set()
 
     @property
     def leads(self) -> bool:
@@ -231,7 +236,7 @@ class Tracker:
 
     def why_not_ready(self) -> str:
         """Say what this tracker waits for before it is a full member, or return an empty text."""
-        if self._monitoring is None:
+        if self._monitoring is None or self._standing is None:
             return "it is still starting"
         source = self._monitoring.source
         replica, links = source.replica, source.links
@@ -239,7 +244,7 @@ class Tracker:
         others = [node for node in members if node != self.config.node]
         refusals = "".join(f"; {why}" for why in dict.fromkeys(links.refused.values()))
         if not replica.membership.votes:
-            return f"the cluster has not added it as a voter{refusals}"
+            return f"{self._standing.why_waiting()}{refusals}"
         if replica.leader is None:
             missing = ", ".join(node for node in others if not links.linked(node))
             return (
@@ -253,7 +258,7 @@ class Tracker:
         return ""
 
     def _make_server(
-        self, replica: Replica, links: TcpLinks, protection: Protection
+        self, replica: Replica, links: TcpLinks, protection: Protection, standing: Standing
     ) -> tuple[OwnIdentity, Admin, Server]:
         """Create the tracker's own identity, its handler of control operations, and the server for
         clients."""
@@ -264,7 +269,7 @@ class Tracker:
         server = Server(
             config,
             replica=replica,
-            trackers=lambda: links.trackers,
+            trackers=lambda: links.trackers or standing.trackers,
             admin=control.request,
             boundary=self.boundary,
             protection=protection,
@@ -288,14 +293,18 @@ class Tracker:
             await control.leave()
             await server.drain(DRAIN_S)
 
-    def _serves(self, writer: DiskWriter, loop: asyncio.AbstractEventLoop, held: int) -> None:
+    def _serves(
+        self, writer: DiskWriter, loop: asyncio.AbstractEventLoop, held: int
+    ) -> Callable[[], None]:
         """Log that the tracker serves, and stop it when its data directory is gone. The writer's
-        thread checks that, because a hanging disk must not block the event loop."""
-        config = self.config
+        thread checks that, because a hanging disk must not block the event loop. Return the
+        function that ends the checks."""
+        config, ended = self.config, asyncio.Event()
         log.info("serving clients on %s, trackers on %s", config.client_bind, config.raft_bind)
 
         def look() -> None:
-            writer.run(partial(self._look_at_disk, held), looked)
+            if not ended.is_set():
+                writer.run(partial(self._look_at_disk, held), looked)
 
         def looked(error: OSError | None) -> None:
             if error is None:
@@ -304,6 +313,7 @@ class Tracker:
                 self._failed(str(error))
 
         look()
+        return ended.set
 
     def _look_at_disk(self, held: int) -> None:
         """Refresh the facts about the disk. Raises :class:`OSError` if the data directory is no

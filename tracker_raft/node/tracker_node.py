@@ -69,18 +69,23 @@ class TrackerNode:
         data_dir: The directory for its data. A tracker that is already there starts again.
         listen: The address for clients, as ``host:port``. Beyond loopback, a new cluster gets an
             identity.
-        join: A join token from :meth:`invite` or ``p2p-cluster invite --as tracker``. Only the
-            first start uses it up, so pass it at every start. For a cluster without identity, give
-            the addresses of its trackers, and call ``add_node`` of a client.
-        members: The founding members of a cluster without identity, including this one. It maps
-            each id to the address for the other trackers, not to that for clients. Without
-            ``members`` and ``join``, this tracker founds a cluster alone.
+        members: The founders of the cluster, including this one. It maps each id to the address
+            for the other trackers, not to that for clients. Once the cluster is founded, the list
+            only gives addresses; ``add_node`` and ``remove_node`` of a client change the voters.
+            Without ``members`` and ``join``, this tracker founds a cluster alone.
+        secret: The cluster's secret from :func:`new_secret`, or the ``Path`` of a file that has it.
+            The cluster gets an identity, and is founded once all ``members`` have met with empty
+            directories. Later, an empty directory waits for ``add_node`` or ``replace_node``.
+        join: Instead of ``secret``, a join token from :meth:`invite` or ``p2p-cluster invite --as
+            tracker``. Only the first start uses it up, so pass it at every start. For a cluster
+            without identity, give the addresses of its trackers, and call ``add_node`` of a client.
         raft_listen: The address for the other trackers. None means its own address in ``members``,
             or the port after that of ``listen``.
         advertise: The address for clients that is announced to others. None means ``listen``.
         secure: Give a new cluster an identity even on loopback.
         insecure: Allow listening beyond loopback without an identity. Nobody is authenticated.
         trust: Whose signatures the hosts of a new cluster accept: ``"pinned"`` or ``"cluster"``.
+            None means ``"cluster"`` with a new secret, and ``"pinned"`` without one.
         cluster: The name of the cluster. None means the name in ``data_dir``, or ``"p2p"``.
         http: The address for health checks, metrics and the live page, or ``"off"``. None means
             loopback, with the port of ``listen`` plus 80, or another one if that is in use.
@@ -90,7 +95,8 @@ class TrackerNode:
         election_timeout_s: Replace a leader that is silent for this time. Use the same value on all
             trackers.
         on_failure: A function that gets the error when the running tracker stops by itself, as
-            after a disk failure. It is called once, in the tracker's thread.
+            after a disk failure, or when the others refuse it for good. It is called once, in the
+            tracker's thread.
 
     Raises:
         BadArgument: An argument has a wrong type or form.
@@ -101,6 +107,8 @@ class TrackerNode:
         ...     print(node.is_leader, list(node.client.files()))
     """
 
+    _is_embedded = True
+
     def __init__(
         self,
         node: str = "n1",
@@ -109,6 +117,7 @@ class TrackerNode:
         listen: str | Address = "127.0.0.1:7000",
         join: str | Sequence[str | Address] | None = None,
         members: Mapping[str, str | Address] | Sequence[str] | None = None,
+        secret: str | bytes | os.PathLike[str] | None = None,
         raft_listen: str | Address | None = None,
         advertise: str | Address | None = None,
         secure: bool = False,
@@ -143,6 +152,9 @@ class TrackerNode:
             http_cert=None if http_cert is None else Path(http_cert).absolute(),
             http_key=None if http_key is None else Path(http_key).absolute(),
             election_timeout_s=in_seconds(election_timeout_s),
+            secret=Path(secret).expanduser().absolute()
+            if isinstance(secret, os.PathLike)
+            else secret,
         )
         self._on_failure = on_failure
         self._pid = os.getpid()
@@ -170,7 +182,8 @@ class TrackerNode:
 
         Raises:
             BadRequest: The settings are invalid, or would let strangers in.
-            LocalError: A port or the directory is in use, or no tracker of ``join`` answers.
+            LocalError: A port or the directory is in use, no tracker of ``join`` answers, or the
+                settings contradict what the directory has stored.
             Forbidden: The join token is used up, has expired, or is not for a tracker.
             Conflict: The cluster that it joins has a member with this id.
             NoTracker: No tracker of the join token answers within 20 seconds.
@@ -273,7 +286,8 @@ class TrackerNode:
                 self._raise_error()
                 raise LocalError(f"tracker {self.id} was stopped before it was ready")
             if time.monotonic() >= until_s:
-                raise NoLeader(f"tracker {self.id} is not ready after {seconds:g} s: {why}")
+                late = NoLeader(f"tracker {self.id} is not ready after {seconds:g} s: {why}")
+                raise self._worded(late)
 
     async def await_ready(self, deadline_s: Duration = 30.0) -> None:
         """Wait as :meth:`wait_ready` does, without blocking the event loop."""
@@ -290,7 +304,7 @@ class TrackerNode:
 
         Raises:
             Removed: An operator has removed the tracker from its cluster. Do not start it again.
-            LocalError: Its disk failed, or it could not go on safely.
+            LocalError: Its disk failed, the others refuse it for good, or it cannot go on safely.
 
         Example:
             >>> has_stopped = node.wait_stopped(timeout_s=0)
@@ -341,7 +355,7 @@ class TrackerNode:
         """A client of the cluster with this tracker's identity. It fails over to the other
         trackers, as any client does, and closes with this one."""
         # Imported here: the command needs no client, and each module delays its failover.
-        from tracker_raft.client import TrackerClient
+        from tracker_raft.client.tracker_client import TrackerClient, selecting
 
         config = self._started()
         if self._is_closed:
@@ -351,6 +365,7 @@ class TrackerNode:
         if pid not in self._clients:  # a client connects at its first call
             places = [*self.endpoints, str(joining.local_address(config))]
             made = TrackerClient(places, identity=self.identity or "none", settings=Settings())
+            made._selecting = selecting(self, made)
             self._clients.setdefault(pid, made)
         return self._clients[pid]
 
@@ -383,8 +398,8 @@ class TrackerNode:
         """
         if self.identity is None:
             raise Unsupported(
-                "this cluster has no identity, so it has no join tokens. Found it with secure=True "
-                "in a new data directory, or give its founders members= instead of join="
+                "this cluster has no identity, so it has no join tokens. Found it with secret= or "
+                "secure=True in a new directory, or give its founders members= instead of join="
             )
         line = JoinLine.parse(self.client.join_line(role, name=name, uses=uses, valid_s=valid_s))
         config = self._started()
@@ -508,7 +523,8 @@ class TrackerNode:
             self._bound.set()
 
         async def serve() -> None:
-            tracker = Tracker(config)
+            may_rename = config.by_secret and self._options.cluster is None
+            tracker = Tracker(config, is_embedded=self._is_embedded, may_rename=may_rename)
             self._running = asyncio.get_running_loop(), tracker
             if self._stopping.is_set():
                 tracker.stop()
@@ -564,16 +580,19 @@ def _prepared(start: Start) -> tuple[NodeConfig, Credentials | None]:
     config, identity = start.config, None
     if config.identity is not None:
         with owned(config.data_dir):
+            if start.secret is not None:
+                first_identity.take_secret(config, start.secret, start.trust)
             identity = first_identity.prepare(
                 config.identity, config.node, start.line, config.client_advertised
             )
             if start.trust is not None:
-                first_identity.choose_trust(identity, config.data_dir, start.trust, start.line)
+                first_identity.choose_trust(identity, config, start.trust, start.line)
     elif start.trust is SignerTrust.CLUSTER:
         log.warning("--trust has no effect: a cluster without identity signs nothing")
     if start.trackers:
         return joining.as_joining(config, start.trackers, identity), identity
-    if identity is not None:
+    if identity is not None and start.secret is None:
+        first_identity.require_secret(config, identity)
         joining.require_joined(config, identity)
     return config, identity
 

@@ -21,6 +21,7 @@ from tracker_raft.raft.engine.engine import Engine
 from tracker_raft.raft.interfaces import Links
 from tracker_raft.raft.log.journal import SegmentJournal
 from tracker_raft.raft.membership.configuration import is_members, read_command
+from tracker_raft.raft.reconfiguration.history_keeper import HistoryKeeper
 from tracker_raft.raft.transport.outgoing import Outgoing
 from tracker_raft.raft.wakeups import StepKind
 
@@ -87,6 +88,7 @@ class Dispatcher:
         links: Links,
         outgoing: Outgoing,
         elections: ElectionDriver,
+        history: HistoryKeeper,
         receivers: tuple[Receiver, ...],
     ) -> None:
         self._engine = engine
@@ -95,6 +97,7 @@ class Dispatcher:
         self._links = links
         self._gate, self._epochs = outgoing.gate, outgoing.epochs
         self._elections = elections
+        self._history = history
         self._receivers = receivers
         self._votes: tuple[int, set[str]] = 0, set()
         """A term, and the nodes that voted for this node in it. PySyncObj alone would count a
@@ -102,24 +105,27 @@ class Dispatcher:
 
     def received(self, node: str, message: Message) -> None:
         """Route a message from the linked ``node``, or ignore it if that node may not send it."""
-        if not self._is_allowed(node, message.get("type")):
+        if not self._is_allowed(node, message):
             return
         if filters.is_raft(message):
             self.raft_message(node, message)
         else:
             self._hand_on(node, message)
 
-    def _is_allowed(self, node: str, kind: object) -> bool:
+    def _is_allowed(self, node: str, message: Message) -> bool:
+        kind = message.get("type")
         match REQUIRED.get(kind) if isinstance(kind, str) else None:
             case "member":
                 return self._links.is_member(node)
             case "voter":
                 return node in self._engine.voters and self._links.is_member(node)
             case "leader":
-                return self._links.may_lead(node)
+                is_allowed = self._links.may_lead(node)
             case "candidate":
-                return self._links.may_campaign(node)
-        return True
+                is_allowed = self._links.may_campaign(node)
+            case _:
+                return True
+        return is_allowed and (not self._history.is_wary or self._history.admits(node, message))
 
     def _hand_on(self, node: str, message: Message) -> None:
         kind = message.get("type")

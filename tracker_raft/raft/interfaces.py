@@ -13,6 +13,7 @@ from typing import Any, Protocol
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.membership.configuration import NodeFacts
+from tracker_raft.raft.membership.history import History
 from tracker_raft.raft.membership.members import AllowedNodes
 
 
@@ -92,6 +93,12 @@ class Links(Protocol):
 
     def known_storage_id(self, node: str) -> str:
         """The storage id of ``node`` as it was first met; empty if it never was."""
+
+    def history_of(self, node: str) -> History | None:
+        """Return the last statement of the linked ``node``, or None if it makes none."""
+
+    def restated(self, node: str, history: History) -> None:
+        """Record a new statement of ``node``, and close its link if that makes it a stranger."""
 
     def report_problem(self, node: str, reason: str) -> None:
         """Report to operators why a message of ``node`` cannot be accepted. The link stays open."""

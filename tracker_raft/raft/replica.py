@@ -42,6 +42,7 @@ from tracker_raft.raft.engine.engine import Engine, Role
 from tracker_raft.raft.interfaces import Links, Scheduler
 from tracker_raft.raft.log.directory import DiskWriter, Storage
 from tracker_raft.raft.membership.members import IndexedConfiguration, membership_at_start
+from tracker_raft.raft.membership.stored_history import StoredHistory
 from tracker_raft.raft.pipeline import LogPipeline
 from tracker_raft.raft.proposals.admission import AdmissionControl
 from tracker_raft.raft.proposals.logical_clock import ReadingClock
@@ -49,6 +50,7 @@ from tracker_raft.raft.proposals.pending import ReplyCallback
 from tracker_raft.raft.proposals.proposals import Proposals
 from tracker_raft.raft.proposals.read_index import ReadDone
 from tracker_raft.raft.reconfiguration.applier import ConfigurationApplier
+from tracker_raft.raft.reconfiguration.history_keeper import HistoryKeeper
 from tracker_raft.raft.reconfiguration.leader import Done as ChangeDone
 from tracker_raft.raft.reconfiguration.leader import Reconfiguration
 from tracker_raft.raft.snapshot.file import Snapshot, SnapshotDone
@@ -90,9 +92,11 @@ class Replica:
         on_fatal: Callable[[str], None],
         boundary: Boundary | None = None,
         wall_ms: Callable[[], int] = int,
+        history: StoredHistory | None = None,
     ) -> None:
         """Build the replica's parts from the ``recovered`` state, and request the first step.
-        ``wall_ms`` gives the Unix time that dates new versions. By default they get no date."""
+        ``wall_ms`` gives the Unix time that dates new versions. By default they get no date.
+        ``history`` is the file for the history of this directory. By default none is kept."""
         self.config = config
         self.boundary = boundary or Boundary(scheduler.time)
         self.machine = recovered.machine
@@ -105,6 +109,7 @@ class Replica:
         self._on_fatal = on_fatal
         self._closed = False
         self.membership = membership_at_start(config, journal, recovered.members)
+        self.membership.history = recovered.history(history)
         self._disk_hangs_s = 0.0
         self._timeout = timeout = ElectionTimeout(config.timing.election_timeout_s)
         self._steps = steps = StepScheduler(scheduler, timeout, self)
@@ -123,7 +128,8 @@ class Replica:
         self.snapshots = SnapshotManager(
             config, self, storage, writer, journal, links, scheduler, durable=recovered.snapshot
         )
-        listeners = self._elections, self._proposals, self._divergence
+        self._history = HistoryKeeper(config, self.membership, engine, journal, links, history)
+        listeners = self._elections, self._proposals, self._divergence, self._history
         self._applier = ConfigurationApplier(
             config, self.membership, engine, journal, links, listeners
         )
@@ -155,10 +161,10 @@ class Replica:
             self.snapshots,
             self._applier,
             self._divergence,
+            self._history,
         )
-        return Dispatcher(
-            self.engine, self.journal, self.links, self._outgoing, self._elections, receivers
-        )
+        parts = self._outgoing, self._elections, self._history
+        return Dispatcher(self.engine, self.journal, self.links, *parts, receivers)
 
     def _make_pipeline(self) -> LogPipeline:
         return LogPipeline(
@@ -169,6 +175,7 @@ class Replica:
             self._elections,
             self._transfer,
             self._applier,
+            self._history,
             self._steps,
         )
 
@@ -262,6 +269,11 @@ class Replica:
         be the leader."""
         self._reconfiguration.remove(node, deadline_s, done)
         self.kick()
+
+    def wait_to_join(self) -> None:
+        """Stop being a founder, and wait to be added to the cluster of the listed members. The log
+        must be empty."""
+        self._steps.guarded(self._applier.wait_to_join)
 
     def transfer_leadership(self, target: str | None, patience_s: float, done: Done) -> None:
         """Transfer this node's leadership to ``target``, or with None to the member that is most up
@@ -449,6 +461,7 @@ class Replica:
     def link_up(self, node: str, *, other_run: bool) -> None:
         self._steps.guarded(self.engine.link_up, node)
         self._elections.link_up(node, other_run=other_run)
+        self._history.link_up(node)
         self._applier.link_up(node)
         self.kick()
 

@@ -254,7 +254,7 @@ class Admin:
         """The reply to ``status``; ``docs/internals/protocol.md`` lists the fields."""
         config, replica, links = self._config, self._replica, self._links
         status = replica.status()
-        elections = status.elections
+        elections, history = status.elections, replica.membership.history
         own = next(m for m in config.members if m.node == config.node)
         return {
             "node": config.node,
@@ -302,6 +302,7 @@ class Admin:
             # 'add-node' needs the storage id of a joining node; that of a member stays secret.
             "birth": links.me.storage_id if links.me.joining else fingerprint(links.me.storage_id),
             "joining": links.me.joining,
+            "history": history.mark if history.firm else None,
             "votes": replica.membership.votes,
             "members": self._members(elections.behind),
             "members_index": replica.membership.index,

@@ -476,15 +476,15 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._wants_members = not self._is_stranger and wire.has_feature(message, MEMBERS_FEATURE)
         self._knows_wide_tags = wire.has_feature(message, wide_tags.FEATURE)
         self._decoder.frame_bytes_max = self.server.limits.client_frame_bytes_max
-        self._sent_members = self.server.members_index()
         ok = {"protocol": PROTOCOL_VERSION} if self._is_stranger else self.server.hello()
+        self._sent_members = self.server.members_index() if ok.get("trackers", True) else -1
         self._say({"id": number, "ok": ok})
 
     def notify_members(self) -> None:
         """Send the addresses of the trackers, if they are new and the client accepts
         notifications."""
         index = self.server.members_index()
-        if self.greeted and self._wants_members and self._sent_members != index:
+        if self.greeted and self._wants_members and index and self._sent_members != index:
             self._sent_members = index
             self._say({"trackers": (index, self.server.trackers())})
 
@@ -509,9 +509,10 @@ class ClientConnection(asyncio.BufferedProtocol):
         answer = {"id": number, **reply}
         if at != NOWHERE:
             answer["at"] = at
-        if self._sent_members != index and not self._is_stranger:
+        is_new = self._sent_members != index and not self._is_stranger
+        if is_new and (trackers := self.server.trackers()):  # one that waits to join may know none
             self._sent_members = index
-            answer["trackers"] = index, self.server.trackers()
+            answer["trackers"] = index, trackers
         self._say(answer)
 
     def _note_error(self, number: int, reply: dict[str, Any], at: Position) -> dict[str, Any]:

@@ -28,10 +28,12 @@ from tracker_raft.identity import authority, credentials, own_clusters, signer_t
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.issuer import Issuer
 from tracker_raft.identity.principal import AccessRole
+from tracker_raft.identity.secret import ClusterSecret
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol.backup_format import MAGIC, BackupHead
 from tracker_raft.protocol.signatures import Signature
+from tracker_raft.support.arguments import checked
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.durable import sync_directory
 from tracker_raft.support.system.own_files import write_whole
@@ -159,6 +161,29 @@ def authorities_in(data_dir: Path) -> SavedAuthorities:
         places=layout.nodes if layout else (),
         operator=None if operator is None else _name_and_key(operator),
     )
+
+
+@checked
+def secret_of(data_dir: str | os.PathLike[str]) -> str:
+    """Return the present secret of a cluster with identity, however it was founded.
+
+    After ``rotate-ca``, a tracker with an empty directory needs it. Whoever has it can act as any
+    member of the cluster.
+
+    Args:
+        data_dir: The directory of one of its trackers, which need not be running.
+
+    Returns:
+        One line of text, as from :func:`new_secret`.
+
+    Raises:
+        NotFound: The directory is not that of a tracker with identity.
+
+    Example:
+        >>> secret = secret_of("n1")
+    """
+    saved = authorities_in(Path(data_dir).expanduser().absolute())
+    return ClusterSecret(saved.issuer, saved.former, saved.trust).text()
 
 
 def _name_and_key(own: Credentials) -> tuple[str, bytes]:

@@ -29,6 +29,8 @@ CHANGE_S = 60.0
 """The default deadline of a membership change, including the time for a new node to catch up."""
 ATTEMPT_S = 2.0
 """How long the leader may take to answer one request for a membership change."""
+NOTICE_S = 3.0
+"""How long a new tracker may take to notice that the cluster does not have it as a member."""
 
 Progress = Callable[[str], object]
 
@@ -65,7 +67,8 @@ class MemberCalls:
         deadline_s: Duration = CHANGE_S,
         progress: Progress | None = None,
     ) -> str:
-        """Add the node at the client address ``endpoint``, started with ``node --join``.
+        """Add the node at the client address ``endpoint``. It runs with an empty directory, and
+        with the cluster's secret or ``--join``.
 
         Returns its id once it votes. Raises :class:`BadRequest` if the node does not wait to join
         this cluster. :class:`Unavailable` and :class:`OutcomeUnknown` name the steps that were
@@ -96,8 +99,8 @@ class MemberCalls:
         deadline_s: Duration = CHANGE_S,
         progress: Progress | None = None,
     ) -> str:
-        """Replace ``node`` by the node at ``endpoint``, started with ``node --join``; returns its
-        id.
+        """Replace ``node`` by the node at ``endpoint``, which runs as for :meth:`add_node`. Returns
+        its id.
 
         The new node is added and votes before the old one is removed, unless both have the same id.
         Raises the errors of both steps; the text names the steps that were done. Raises
@@ -107,10 +110,13 @@ class MemberCalls:
         removal = commands.RemoveNode(node)
         deadline, requester = self._deadline(deadline_s), self._requester
         report = progress or (lambda text: None)
-        new = str(_status(requester, address, deadline)["node"])
+        status = _status(requester, address, deadline)
+        new = str(status["node"])
         if new == node:
-            _change(requester, removal, deadline, report)
-            report(f"the old {node} is removed")
+            _require_same_cluster(address, status, leader_soon(requester, deadline)[1])
+            if status.get("joining") or status.get("leader") is None:  # else it is done already
+                _change(requester, removal, deadline, report)
+                report(f"the old {node} is removed")
             return _add(requester, address, deadline, report)
         there = [one.node for one in _members(leader_soon(requester, deadline)[1])]
         if node not in there and new not in there:  # with the new one there, the old one was
@@ -187,6 +193,22 @@ def _change(
         requester.pause(PAUSE_S)
 
 
+def _require_same_cluster(address: Address, status: dict[str, Any], leader: dict[str, Any]) -> None:
+    """Raise :class:`BadRequest` if the ``status`` of the node at ``address`` shows another cluster
+    than that of the ``leader``."""
+    if status.get("cluster") != leader.get("cluster"):
+        raise BadRequest(
+            f"{address} belongs to cluster {status.get('cluster')!r}, expected "
+            f"{leader.get('cluster')!r}; nothing was done"
+        )
+    marks = {status.get("history"), leader.get("history")}
+    if len(marks) > 1 and all(marks):
+        raise BadRequest(
+            f"{address} has the history of another cluster; nothing was done. Move its directory "
+            f"aside, and start it with an empty one, and with the cluster's secret or --join"
+        )
+
+
 def _add(requester: Requester, address: Address, deadline: Deadline, report: Progress) -> str:
     try:
         status = _status(requester, address, deadline)
@@ -195,19 +217,20 @@ def _add(requester: Requester, address: Address, deadline: Deadline, report: Pro
             f"the new node does not answer at {address} ({error.message}); nothing was done. Start "
             f"it there with 'node --join'"
         ) from error
-    node, birth = str(status.get("node")), str(status.get("birth") or "")
+    node = str(status.get("node"))
     _, leading = leader_soon(requester, deadline)
-    known = next((one for one in _members(leading) if one.node == node), None)
-    if status.get("cluster") != leading.get("cluster"):
-        raise BadRequest(
-            f"{address} belongs to cluster {status.get('cluster')!r}, expected "
-            f"{leading.get('cluster')!r}; nothing was done"
-        )
-    if not status.get("joining") and known is None:
-        raise BadRequest(
-            f"node {node!r} at {address} does not wait to join; nothing was done. Start it with "
-            f"--join and an empty directory"
-        )
+    _require_same_cluster(address, status, leading)
+    if all(one.node != node for one in _members(leading)):
+        noticing = deadline.within(NOTICE_S)
+        while not (status.get("joining") or status.get("history", "") is not None or noticing.over):
+            requester.pause(PAUSE_S)
+            status = _status(requester, address, deadline)
+        if not status.get("joining"):
+            raise BadRequest(
+                f"node {node!r} at {address} does not wait to join; nothing was done. Start it "
+                f"with an empty directory, and with the cluster's secret or --join"
+            )
+    birth = str(status.get("birth") or "")
     operation = commands.AddNode(node, birth, str(status["raft"]), str(status["endpoint"]))
     _change(requester, operation, deadline, report)
     report(f"{node} is added as a learner")

@@ -4,5 +4,7 @@
 * :mod:`members`: the configuration in force, read from the log as it grows
 * :mod:`attested`: configurations that other nodes show, and their proof
 * :mod:`identity`: the hello between trackers
+* :mod:`history`: what a tracker states about its log's origin; :mod:`stored_history` keeps it
+* :mod:`refusals`: why a tracker is not linked
 * :mod:`known_identities`: the storage ids of other nodes, kept on disk
 """

@@ -53,6 +53,8 @@ class NodeFacts:
     present: bool = True
     """Whether the node is linked now, as the intended member. Otherwise these facts are from its
     last report."""
+    joining: bool = False
+    """Whether the node waited to join when it was linked."""
 
 
 @dataclass(frozen=True, slots=True)

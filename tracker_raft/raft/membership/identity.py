@@ -6,6 +6,7 @@ from tracker_raft.config import NODE_ID, PROTOCOL_VERSION, Address
 from tracker_raft.errors import BadRequest, Unsupported
 from tracker_raft.protocol.entries import INDEX_MAX
 from tracker_raft.protocol.wire import Message
+from tracker_raft.raft.membership.history import History
 from tracker_raft.support.structs import dataclass
 from tracker_raft.versions import NEWEST, OLDEST, SOFTWARE
 
@@ -15,6 +16,10 @@ removal notice to an address where any node may be by now."""
 TEXT_MAX = 300
 MEMBERS_MAX = 64
 VERSION_MAX = 2**31
+
+
+class OtherCluster(BadRequest):
+    """A hello names another cluster."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +48,8 @@ class NodeHello:
     """Whether the sender waits to become a member."""
     raft: str = ""
     """The address at which other trackers reach the sender, as the sender reports it."""
+    history: History | None = None
+    """The sender's statement about its history. An older release makes none."""
 
     def to_wire(self, cluster: str) -> Message:
         return {
@@ -60,6 +67,7 @@ class NodeHello:
             "index": self.index,
             "joining": self.joining,
             "raft": self.raft,
+            "history": None if self.history is None else self.history.to_wire(),
         }
 
     @classmethod
@@ -73,7 +81,7 @@ class NodeHello:
             raise BadRequest(f"another connection protocol; this version speaks {PROTOCOL_VERSION}")
         if message.get("cluster") != cluster:
             found = str(message.get("cluster"))[:64]
-            raise BadRequest(f"cluster {found!a}, expected {cluster!r}")
+            raise OtherCluster(f"cluster {found!a}, expected {cluster!r}")
         node, boot, endpoint, storage_id = (_text(message, key) for key in TEXTS)
         if not NODE_ID.fullmatch(node):
             raise BadRequest("hello with a malformed node id")
@@ -104,6 +112,7 @@ class NodeHello:
         if not all(type(flag) is bool for flag in flags):
             raise BadRequest("hello with a flag that is neither true nor false")
         probe, joining = flags
+        history = message.get("history")
         return cls(
             *(node, boot, endpoint, storage_id, members, probe),
             software=software,
@@ -111,6 +120,7 @@ class NodeHello:
             index=index,
             joining=joining,
             raft=raft,
+            history=None if history is None else History.from_wire(history),
         )
 
 

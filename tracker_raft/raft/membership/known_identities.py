@@ -28,6 +28,7 @@ import msgpack
 
 from tracker_raft.errors import BadRequest, Damaged, LocalError, Unsupported
 from tracker_raft.raft.log.directory import Storage
+from tracker_raft.raft.membership.refusals import lost_memory
 
 FORMAT = 1
 NAME = "members"
@@ -63,10 +64,7 @@ class KnownIdentities:
         if known is None:
             self._keep({**self.storage_ids, node: storage_id})
         elif known != storage_id:
-            raise BadRequest(
-                f"node {node!r} has lost its memory: its directory was made anew, and is not the "
-                f"one that is known here. It must not vote; remove it and add a new member"
-            )
+            raise BadRequest(lost_memory(node).reason)
 
     def _keep(self, storage_ids: dict[str, str]) -> None:
         if NAME_NEW in self._storage.names():

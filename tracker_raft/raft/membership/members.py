@@ -16,6 +16,7 @@ Rules (PySyncObj's defect S14)
 
 Whom a node believes (``docs/internals/architecture.md`` has the argument)
 ----------------------------------------------------------
+* A node with another history is never linked (:mod:`tracker_raft.raft.membership.history`).
 * A node is linked if its directory, by id and storage id, is a member in a configuration that this
   node holds: the one in force, the settled one, or a shown one that is *vouched for*. A longer log
   alone is no reason.
@@ -28,7 +29,7 @@ Whom a node believes (``docs/internals/architecture.md`` has the argument)
 * A node that waits to join has no configuration. It trusts the nodes that its settings name and
   that answer at their addresses there (:mod:`tracker_raft.raft.transport.links`). It accepts a
   configuration that has its own storage id and is sealed by one of them, or that is shown at such
-  an address.
+  an address. With a secret it also votes for them, because they may be founding the cluster.
 """
 
 from __future__ import annotations
@@ -47,7 +48,10 @@ from tracker_raft.raft.membership.configuration import (
     is_members,
     read_command,
 )
+from tracker_raft.raft.membership.history import History
 from tracker_raft.raft.membership.identity import NodeHello
+from tracker_raft.raft.membership.refusals import Cause, Refusal, lost_memory, other_history
+from tracker_raft.raft.membership.stored_history import Origin
 from tracker_raft.support.structs import dataclass
 
 
@@ -58,15 +62,6 @@ class IndexedConfiguration:
 
     index: int
     configuration: Configuration
-
-
-@dataclass(frozen=True, slots=True)
-class Refusal:
-    """Why a node is not to be linked."""
-
-    reason: str
-    removed: bool = False
-    """Whether the refused node was removed from the cluster, and must stop."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,6 +78,8 @@ class AllowedNodes:
     """Whether this node is still waiting to become a member."""
     gone: tuple[ClusterMember, ...] = ()
     """Members that were removed and may not know it."""
+    history: History = History()
+    by_secret: bool = False
 
     @property
     def _placed(self) -> tuple[Configuration, Configuration]:
@@ -118,6 +115,8 @@ class AllowedNodes:
         """Return why the node that sent ``hello`` must not be linked, or None. The caller still
         checks whether a founding member is the known one, and whom a node that waits to join
         trusts."""
+        if hello.history is not None and self.history.is_foreign(hello.history):
+            return other_history(hello.node, self.node)
         members = [
             s
             for configuration in self._placed
@@ -134,7 +133,8 @@ class AllowedNodes:
             return None
         if members:
             return lost_memory(hello.node)
-        return Refusal(f"node {hello.node!r} is not a member; 'add-node' makes it one")
+        reason = f"node {hello.node!r} is not a member; 'add-node' makes it one"
+        return Refusal(reason, cause=Cause.NO_MEMBER)
 
     def _judge_list(self, hello: NodeHello) -> Refusal | None:
         """Return a refusal if this node and the sender were started with different members, and
@@ -146,7 +146,8 @@ class AllowedNodes:
             return None
         return Refusal(
             f"node {hello.node!r} was started with members {', '.join(hello.members)}, "
-            f"{self.node!r} with {', '.join(own)}"
+            f"{self.node!r} with {', '.join(own)}",
+            cause=Cause.OTHER_LIST,
         )
 
 
@@ -174,8 +175,11 @@ class TrustedNodes:
 
         self.members = {node for node in storage_ids if is_member(in_force, node, votes=False)}
         """Members in force: their votes and acknowledgements count."""
+        founding = allowed.joining and allowed.by_secret
         self.candidates = {
-            node for node in storage_ids if is_member(in_force, node, votes=True) or is_shown(node)
+            node
+            for node in storage_ids
+            if founding or is_member(in_force, node, votes=True) or is_shown(node)
         }
         """Voters in force, or in a shown configuration: they may request votes."""
         self.leaders = self.candidates | {
@@ -183,14 +187,6 @@ class TrustedNodes:
         }
         """The linked nodes that may lead. They include a voter whose removal is not committed yet.
         A node that waits to join accepts any node that it is linked with."""
-
-
-def lost_memory(node: str) -> Refusal:
-    """Return the refusal for a ``node`` that came back with a new data directory."""
-    return Refusal(
-        f"node {node!r} has lost its memory: its directory was made anew, and is not the one that "
-        f"is known here. It must not vote; remove it and add a new member"
-    )
 
 
 class Membership:
@@ -204,6 +200,9 @@ class Membership:
         self._node = config.node
         self._storage_id = storage_id
         self._joining = config.joining
+        self._by_secret = config.by_secret
+        self.history = History()
+        """This node's statement about its history."""
         listed = () if config.joining else config.founded or config.members
         self._founding = IndexedConfiguration(
             0, bootstrap_configuration((one.node, str(one.raft)) for one in listed)
@@ -218,6 +217,20 @@ class Membership:
         """The newest configuration that another node showed and that is not known to be
         committed."""
         self._gone: dict[tuple[str, int], ClusterMember] = {}
+
+    def wait_to_join(self) -> None:
+        """Give up the voters of the settings, because they are a cluster without this node. The log
+        must be empty."""
+        self._joining = True
+        self._founding = IndexedConfiguration(0, Configuration())
+        self.restarted(None)
+
+    @property
+    def origin(self) -> Origin:
+        """How this node came to its cluster."""
+        if self._joining:
+            return Origin.JOINED
+        return Origin.ALONE if len(self._founding.configuration.members) == 1 else Origin.FOUNDER
 
     # -- the log ---------------------------------------------------------------------------------
 
@@ -393,7 +406,11 @@ class Membership:
         # If the same node is a member again at the same address, the old directory does not run.
         again = {(member.node, member.raft) for member in self._settled.configuration.members}
         gone = tuple(s for s in self._gone.values() if (s.node, s.raft) not in again)
-        return AllowedNodes(self._node, self._placed[-1], self._settled, shown, joining, gone)
+        return AllowedNodes(
+            *(self._node, self._placed[-1], self._settled, shown, joining, gone),
+            history=self.history,
+            by_secret=self._by_secret,
+        )
 
     def hello(self, me: NodeHello) -> NodeHello:
         """Return the hello ``me``, updated with this node's current view of the members."""

@@ -77,6 +77,12 @@ class ConfigurationApplier:
         self._changed()
         self._stop_if_removed()
 
+    def wait_to_join(self) -> None:
+        """Drop the voters of the settings (:meth:`Membership.wait_to_join`)."""
+        self._engine.step_down()
+        self.membership.wait_to_join()
+        self._changed()
+
     def _changed(self) -> None:
         """Tell the engine, the listeners and the links which configuration is now in force."""
         membership = self.membership

@@ -236,7 +236,7 @@ class Reconfiguration:
         incarnation: int,
         done: Done,
     ) -> None:
-        if problem := too_early(MEMBERS, self._host.machine.version):
+        if problem := self._too_early(new):
             raise problem
         waiting = _Waiting(deadline_s, {}, done)
 
@@ -252,6 +252,17 @@ class Reconfiguration:
         index = self._engine.append(new.command(), settled)
         waiting.reply = {"node": node, "incarnation": incarnation, "index": index}
         log.info("entry %d: %s; voters are %s", index, text, ", ".join(new.voters))
+
+    def _too_early(self, new: Configuration) -> P2PError | None:
+        """Return a refusal if a member of ``new`` may be unable to read a list of members.
+
+        The cluster version rises only while all members are linked. So it must not keep the leader
+        from removing a member that can never be linked again.
+        """
+        others = [node for node in new.nodes if node != self._node]
+        if all(too_early(MEMBERS, self._links.newest_version(node)) is None for node in others):
+            return None
+        return too_early(MEMBERS, self._host.machine.version)
 
     def step(self, now_s: float) -> None:
         """Expire overdue membership changes. On the leader, also promote learners and log new
@@ -276,13 +287,23 @@ class Reconfiguration:
         before, since_s = self._moved
         if moved != before:
             self._moved = moved, now_s
-        elif moved and now_s - since_s >= MOVED_S and self._not_now() is None:
-            allowed = too_early(MEMBERS, self._host.machine.version) is None
-            if allowed and is_majority(self._live(), new.voters):
-                where = ", ".join(f"{node} is at {raft}" for node, (raft, _) in moved.items())
-                self._append_configuration(
-                    new, where, now_s, self._node, 0, lambda reply, error: None
-                )
+        elif (waiting := self._waiting_founders(configuration)) and self._may_write(new):
+            text = f"{', '.join(waiting)} votes"
+            self._append_configuration(new, text, now_s, self._node, 0, lambda reply, error: None)
+        elif moved and now_s - since_s >= MOVED_S and self._may_write(new):
+            where = ", ".join(f"{node} is at {raft}" for node, (raft, _) in moved.items())
+            self._append_configuration(new, where, now_s, self._node, 0, lambda reply, error: None)
+
+    def _may_write(self, new: Configuration) -> bool:
+        is_allowed = self._not_now() is None and self._too_early(new) is None
+        return is_allowed and is_majority(self._live(), new.voters)
+
+    def _waiting_founders(self, configuration: Configuration) -> list[str]:
+        """Return the founders that first came with a secret or a join token. Such a node votes only
+        once the log has its storage id."""
+        unnamed = (member.node for member in configuration.members if not member.storage_id)
+        facts = ((node, self._links.identity(node)) for node in unnamed)
+        return [node for node, fact in facts if fact.present and fact.joining]
 
     def _elsewhere(
         self, configuration: Configuration, new: Configuration

@@ -11,9 +11,12 @@ from tracker_raft.errors import Damaged, LocalError
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.raft.log.directory import Storage
 from tracker_raft.raft.log.head import ADVICE
-from tracker_raft.raft.log.journal import SEGMENT_BYTES, SegmentJournal
+from tracker_raft.raft.log.journal import NO_OP, SEGMENT_BYTES, SegmentJournal
 from tracker_raft.raft.log.segments import Identity
+from tracker_raft.raft.membership.configuration import Configuration, is_members, read_command
+from tracker_raft.raft.membership.history import History, digest
 from tracker_raft.raft.membership.members import IndexedConfiguration
+from tracker_raft.raft.membership.stored_history import StoredHistory
 from tracker_raft.raft.snapshot import file
 from tracker_raft.raft.snapshot.file import Snapshot
 from tracker_raft.support.structs import dataclass
@@ -31,6 +34,40 @@ class LoadedState:
     def members(self) -> IndexedConfiguration | None:
         """The snapshot's member list. It is None while the members still come from the settings."""
         return None if self.snapshot is None else self.snapshot.members
+
+    def logged_members(self) -> Configuration | None:
+        """Return the newest list of members in the log or the snapshot, if there is one."""
+        start = self.members
+        for command, index, _ in reversed(self.journal.entries):
+            if is_members(command) and (start is None or index > start.index):
+                return read_command(command)
+        return None if start is None else start.configuration
+
+    def has_writes(self) -> bool:
+        """Whether the log proves that its cluster has committed an entry. A leader appends nothing
+        but its no-op until then, and only the founding with a secret comes before that."""
+        if self.snapshot is not None and self.snapshot.term:
+            return True
+        entries = self.journal.entries
+        return any(one[0] != NO_OP for one in entries[2 if self._founding() else 1 :])
+
+    def _founding(self) -> bytes:
+        """Return the entry with which a secret has founded the cluster, if the log begins so."""
+        entries = self.journal.entries
+        return next((one[0] for one in entries[1:2] if one[1] == 2 and is_members(one[0])), b"")
+
+    def history(self, stored: StoredHistory | None) -> History:
+        """Return the history with which this directory starts."""
+        if stored is not None and stored.origin is not None:
+            return History(stored.mark, firm=True)
+        if self.snapshot is not None and not self.snapshot.term:  # all restore the same state
+            restored = f"{self.journal.identity.cluster} {self.machine.state_hash}"
+            return History(digest(restored.encode()), firm=True)
+        if founding := self._founding():
+            return History(digest(founding), firm=self.has_writes())
+        if self.journal.last_index > 1:
+            return History(firm=self.has_writes())
+        return History(digest(self.journal.identity.storage_id.encode()))
 
 
 def recover(

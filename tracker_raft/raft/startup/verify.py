@@ -6,9 +6,9 @@ from tracker_raft.errors import P2PError
 from tracker_raft.raft.log import head, records
 from tracker_raft.raft.log.directory import Storage
 from tracker_raft.raft.log.segments import PREFIX, Identity
-from tracker_raft.raft.membership.known_identities import KnownIdentities
 from tracker_raft.raft.snapshot import file
 from tracker_raft.raft.startup.load import recover
+from tracker_raft.raft.startup.stored_members import StoredMembers
 from tracker_raft.support.structs import dataclass
 
 
@@ -69,7 +69,7 @@ def verify(storage: Storage) -> Findings:
         return Findings(problem="no journal: this is not the directory of a node that ever ran")
     try:
         found = recover(ReadOnly(storage), identity)
-        KnownIdentities(ReadOnly(storage))
+        StoredMembers(ReadOnly(storage), found)
     except P2PError as error:
         return Findings(identity.cluster, identity.node, len(names), problem=str(error))
     journal, snapshot = found.journal, found.snapshot

@@ -16,15 +16,14 @@ from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.protocol import wire
 from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.membership import attested
-from tracker_raft.raft.membership.identity import NOT_SAID, NodeHello, client_refused
-from tracker_raft.raft.membership.members import Refusal
+from tracker_raft.raft.membership.identity import NOT_SAID, NodeHello, OtherCluster, client_refused
+from tracker_raft.raft.membership.refusals import Cause, Refusal
 from tracker_raft.raft.transport.link_tls import is_secure
 from tracker_raft.raft.transport.probes import ProbeHost
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.net import tcp
 from tracker_raft.support.net.admission import ConnectionSlot
 from tracker_raft.support.net.raft_port import CLIENT_PORT_KEY
-from tracker_raft.support.net.tls import explain
 from tracker_raft.support.output.rare_log import RareLog
 
 log = logging.getLogger(__name__)
@@ -87,6 +86,7 @@ class LinkHost(ProbeHost, Protocol):
     def probed_by(self, hello: NodeHello) -> None: ...
     def accepted(self, link: TrackerLink) -> None: ...
     def note_refusal(self, node: str, reason: str, *, joins: bool = False) -> None: ...
+    def note_tls_error(self, node: str, reason: str, error: ssl.SSLError) -> None: ...
 
 
 class TrackerLink(asyncio.BufferedProtocol):
@@ -202,7 +202,13 @@ class TrackerLink(asyncio.BufferedProtocol):
                 port = self.links.config.client_advertised.port
                 self.send({**client_refused(self.links.me), CLIENT_PORT_KEY: port})
                 self.flush()
-            self._hello_received(NodeHello.from_wire(message, self.links.config.cluster))
+            try:
+                hello = NodeHello.from_wire(message, self.links.config.cluster)
+            except OtherCluster as error:
+                self.tell_refused(Refusal(error.message, cause=Cause.OTHER_NAME))
+                self._ignore_more(error.message)
+            else:
+                self._hello_received(hello)
         elif self.hello.probe:
             raise BadRequest("another message behind a probe")
         else:
@@ -285,9 +291,9 @@ class TrackerLink(asyncio.BufferedProtocol):
             and not refusal.removed
             and hello.index > self.links.me.index
         )
-        if ask or refusal.removed or hello.joining or hello.node in self.links.others:
-            self.tell_refused(refusal, ask=ask)
-        if hello.node in self.links.others and hello.storage_id != NOT_SAID:
+        is_notice = hello.storage_id == NOT_SAID  # it does not ask for a link
+        self.tell_refused(replace(refusal, cause=None) if is_notice else refusal, ask=ask)
+        if hello.node in self.links.others and not is_notice:
             self.links.note_refusal(hello.node, refusal.reason, joins=hello.joining)
         if not ask:
             self._ignore_more(refusal.reason)
@@ -299,6 +305,8 @@ class TrackerLink(asyncio.BufferedProtocol):
         """Send the reason why there is no link. A removed node is shown the configuration."""
         me = replace(self.links.me, storage_id=NOT_SAID).to_wire(self.links.config.cluster)
         said: Message = {**me, "type": "refused", "reason": refusal.reason}
+        if refusal.cause is not None:
+            said["cause"] = refusal.cause.value
         if refusal.removed and (shown := self.links.shown_list()) is not None:
             said["shown"] = shown
         self.send({**said, "show": True} if ask else said)
@@ -364,7 +372,7 @@ class TrackerLink(asyncio.BufferedProtocol):
     def connection_lost(self, exc: Exception | None) -> None:
         self._transport = None
         if self.expected is not None and self.hello is None and isinstance(exc, ssl.SSLError):
-            self.links.note_refusal(self.expected, f"no TLS connection: {explain(exc)}")
+            self.links.note_tls_error(self.expected, "no TLS connection", exc)
         if self._timer is not None:
             self._timer.cancel()
         self.links.gone(self)

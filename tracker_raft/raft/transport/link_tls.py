@@ -14,6 +14,7 @@ from tracker_raft.errors import BadRequest
 from tracker_raft.identity.credentials import Trust
 from tracker_raft.identity.principal import AccessRole, Principal
 from tracker_raft.identity.protection import Protection
+from tracker_raft.support.net.blocking_tls import date_refusal, is_outdated
 from tracker_raft.support.net.raft_port import RAFT_PROTOCOL
 
 
@@ -82,6 +83,12 @@ class LinkTls:
         from tracker_raft.identity.authority import certified_key
 
         return certified_key(transport.get_extra_info("ssl_object").getpeercert(True))
+
+
+def is_of_another_authority(error: ssl.SSLError) -> bool:
+    """Whether a handshake has failed because one side does not accept the other's authority."""
+    is_refused = isinstance(error, ssl.SSLCertVerificationError) or is_outdated(error)
+    return is_refused and not date_refusal(error)
 
 
 def is_secure(transport: asyncio.BaseTransport) -> bool:

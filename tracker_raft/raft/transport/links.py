@@ -31,18 +31,14 @@ from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.interfaces import Reconnect
 from tracker_raft.raft.membership import attested
 from tracker_raft.raft.membership.configuration import NodeFacts
+from tracker_raft.raft.membership.history import History
 from tracker_raft.raft.membership.identity import NOT_SAID, NodeHello
 from tracker_raft.raft.membership.known_identities import KnownIdentities
-from tracker_raft.raft.membership.members import (
-    AllowedNodes,
-    Membership,
-    Refusal,
-    TrustedNodes,
-    lost_memory,
-)
+from tracker_raft.raft.membership.members import AllowedNodes, Membership, TrustedNodes
+from tracker_raft.raft.membership.refusals import Cause, HeardRefusal, Refusal, lost_memory, plain
 from tracker_raft.raft.transport import precedence, probes
 from tracker_raft.raft.transport.link import LinkOwner, TrackerLink
-from tracker_raft.raft.transport.link_tls import LinkTls
+from tracker_raft.raft.transport.link_tls import LinkTls, is_of_another_authority
 from tracker_raft.raft.transport.port import RaftPort
 from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.boundary import Boundary
@@ -56,7 +52,6 @@ log = logging.getLogger(__name__)
 PING_PERIOD_S = 1.0
 SILENCE_MAX_S = 4.0
 """A link without any message for this long is closed; both sides ping every second."""
-REASON_MAX = 500
 RECEIVE_BYTES = 256 * 1024
 ALONE_S = 10.0
 """How long a tracker may have no link before it logs a warning. It warns again each time that
@@ -126,6 +121,8 @@ class TcpLinks:
         """The callback that returns the fields of a ping to a node, other than its type."""
         self.on_ping: Callable[[str, Message], None] = lambda node, message: None
         """The callback that takes the pings of linked trackers."""
+        self.on_refused: Callable[[str, HeardRefusal], None] = lambda node, refusal: None
+        """The callback that takes each lasting refusal of this node. Refusals are repeated."""
         self._update_trusted()
         self._port = RaftPort(config, lambda place: TrackerLink(self, None, place), self.tls)
 
@@ -232,23 +229,36 @@ class TcpLinks:
         index, joining = allowed.in_force.index, allowed.joining
         voters = allowed.in_force.configuration.voters
         self.me = replace(self.me, members=voters, index=index, joining=joining)
+        self.me = replace(self.me, history=allowed.history)
         others = [member.node for member in allowed.others]
         if joining:
             others += self._settings
         self.others = dict.fromkeys(others)
         for link in list(self._live.values()):
-            if link.hello is None:
-                continue
-            refusal = self.judge(link.hello, dialled=link.expected is not None)
-            if refusal is not None:
-                if refusal.removed:
-                    link.tell_refused(refusal)
-                link.close(refusal.reason)
+            self._judge_again(link)
         self._update_trusted()
         self._forget_the_gone()
         if self._started:
             self._keep_all_dialled()
             self._announce_self()
+
+    def _judge_again(self, link: TrackerLink) -> None:
+        if link.hello is None:
+            return
+        refusal = self.judge(link.hello, dialled=link.expected is not None)
+        if refusal is not None:
+            if refusal.removed:
+                link.tell_refused(refusal)
+            link.close(refusal.reason)
+
+    def history_of(self, node: str) -> History | None:
+        link = self._live.get(node)
+        return None if link is None or link.hello is None else link.hello.history
+
+    def restated(self, node: str, history: History) -> None:
+        if (link := self._live.get(node)) is not None and link.hello is not None:
+            link.hello = self._hellos[node] = replace(link.hello, history=history)
+            self._judge_again(link)
 
     def _forget_the_gone(self) -> None:
         known = {self.config.node, *self.others, *self._live}
@@ -262,7 +272,7 @@ class TcpLinks:
         if said is None:
             return NodeFacts(storage_id=self._known.storage_ids.get(node, ""))
         present = said is self.me or (node in self._live and self.is_member(node))
-        return NodeFacts(said.storage_id, said.raft, said.endpoint, present)
+        return NodeFacts(said.storage_id, said.raft, said.endpoint, present, said.joining)
 
     def is_member(self, node: str) -> bool:
         """Return whether the process linked as ``node`` has that member's data directory, so that
@@ -380,18 +390,19 @@ class TcpLinks:
             self._known.check(node, storage_id)
         except OSError as error:
             return Refusal(f"{self.me.node!r} cannot remember its members: {error}")
-        except BadRequest as error:
-            return Refusal(error.message)
+        except BadRequest:
+            return lost_memory(node)
         return None
 
     def _judge_for_joining(self, hello: NodeHello, *, dialled: bool) -> Refusal | None:
         """Return why this node, which waits to join, refuses the sender of ``hello``, or None. It
-        trusts only the nodes that answer at the addresses in its settings."""
+        trusts only the nodes that answer at the addresses in its settings. With a secret, their
+        certificates are enough: two nodes that wait would never answer each other."""
         if hello.node not in self._settings:
             return Refusal(
                 f"{self.me.node!r} waits to join, and its settings do not name {hello.node!r}"
             )
-        if dialled:
+        if dialled or (self.config.by_secret and hello.storage_id != NOT_SAID):
             self._vouched[hello.node] = hello.storage_id
         if self._vouched.get(hello.node) == hello.storage_id:
             return None
@@ -403,9 +414,17 @@ class TcpLinks:
         reason = plain(message.get("reason"))
         joins = message.get("joining") is True
         self.note_refusal(node, f"{node} refuses this node: {reason}", joins=joins)
+        if message.get("node", node) == node and (heard := HeardRefusal.of(message)) is not None:
+            self.on_refused(node, heard)
         if isinstance(shown := message.get("shown"), dict):
             asked = self.allowed.joining and node in self._settings
             self.owner.list_shown(shown, asked=asked)
+
+    def note_tls_error(self, node: str, reason: str, error: ssl.SSLError) -> None:
+        """Record that the handshake with ``node`` has failed. ``reason`` begins the text."""
+        self.note_refusal(node, reason := f"{reason}: {explain(error)}")
+        if is_of_another_authority(error):
+            self.on_refused(node, HeardRefusal(Cause.OTHER_AUTHORITY, reason))
 
     def note_refusal(self, node: str, reason: str, *, joins: bool = False) -> None:
         """Keep the reason why there is no link with ``node`` for operators, and log it when it
@@ -491,7 +510,7 @@ class TcpLinks:
                 async with asyncio.timeout(self.config.limits.hello_timeout_s):
                     link = await sockets.connect(lambda: TrackerLink(self, node), address, tls)
             except ssl.SSLError as error:
-                self.note_refusal(node, f"no TLS connection with {address}: {explain(error)}")
+                self.note_tls_error(node, f"no TLS connection with {address}", error)
             except (OSError, TimeoutError):
                 pass
             else:
@@ -593,8 +612,3 @@ class TcpLinks:
                 ", ".join(self.others),
                 now_s - self._alone_s,
             )
-
-
-def plain(text: object) -> str:
-    """Return another node's text, shortened and without unprintable characters, for the log."""
-    return "".join(c if c.isprintable() else "?" for c in str(text)[:REASON_MAX])

@@ -10,6 +10,7 @@ from tracker_raft.config import NodeConfig
 from tracker_raft.errors import Forbidden, LocalError, P2PError
 from tracker_raft.protocol import wire
 from tracker_raft.raft.membership.configuration import CLUSTER_MEMBERS_MAX
+from tracker_raft.raft.membership.refusals import Cause
 from tracker_raft.raft.transport.link_tls import LinkTls
 from tracker_raft.support.net.acceptor import Acceptor
 from tracker_raft.support.net.admission import Admission, AdmissionLimits, ConnectionSlot
@@ -31,7 +32,8 @@ def refusal(client_port: int, error: P2PError) -> bytes:
         f"this is a Raft port, and clients are served at port {client_port}; {error.message}"
     )
     said = {"id": 0, **error.to_wire(), "type": "refused", "reason": error.message}
-    return wire.encode({**said, CLIENT_PORT_KEY: client_port}, REFUSAL_BYTES_MAX)
+    said |= {"cause": Cause.OTHER_AUTHORITY.value, CLIENT_PORT_KEY: client_port}
+    return wire.encode(said, REFUSAL_BYTES_MAX)
 
 
 class RaftPort:

@@ -26,7 +26,7 @@ WITHOUT_TRACKERS: Final = frozenset(
     {
         *("chaos", "completion", "demo", "down", "downloads", "help", "hf-cache", "join", "kill"),
         *("logs", "node", "pause", "recover", "restart", "restore", "resume", "save-authorities"),
-        *("store", "up", "verify"),
+        *("new-secret", "show-secret", "store", "up", "verify"),
     }
 )
 """The commands that lack ``--trackers``, or have a subcommand that does. All others take each

@@ -70,7 +70,7 @@ def test_the_advice_of_each_client_reaches_the_cluster(tmp_path, secure):
     ):
         client.publish("team/notes", **placeholder("one"))
         client.place("team/notes")
-        for one in (client, copy, own.client):
+        for one in (client, copy, own.client, node.client):
             with pytest.raises(P2PError, match="no good version") as refusal:
                 one.undo_rollout("team/notes")
             assert "v1" in follow(str(refusal.value), "ls")

@@ -21,7 +21,7 @@ class Case:
         self.member = Member(directory, others=("n2", "n3", "n4", "n5"))
         self.links = Mock()
         journal = self.member.journal
-        parts: dict[str, Any] = {name: Mock() for name in ("outgoing", "elections")}
+        parts: dict[str, Any] = {name: Mock() for name in ("outgoing", "elections", "history")}
         self.inbox = Dispatcher(self.member.engine, journal, self.links, receivers=(), **parts)
         for node in self.member.nodes:
             self.member.engine.link_up(node)

@@ -1,0 +1,84 @@
+"""Why one tracker does not link with another, as the refusing side says it and as the refused side
+hears it. Pure."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from enum import StrEnum
+
+from tracker_raft.errors import BadRequest
+from tracker_raft.protocol.wire import Message
+from tracker_raft.raft.membership.history import History
+from tracker_raft.support.structs import dataclass
+
+REASON_MAX = 500
+
+
+class Cause(StrEnum):
+    """The kinds of refusal that last until an operator acts."""
+
+    NO_MEMBER = "no member"
+    LOST_MEMORY = "lost memory"
+    OTHER_LIST = "other list"
+    OTHER_HISTORY = "other history"
+    OTHER_NAME = "other name"
+    OTHER_AUTHORITY = "other authority"
+
+
+@dataclass(frozen=True, slots=True)
+class Refusal:
+    """Why a node is not to be linked."""
+
+    reason: str
+    removed: bool = False
+    """Whether the refused node was removed from the cluster, and must stop."""
+    cause: Cause | None = None
+    """The kind of the refusal, or None if it may pass by itself."""
+
+
+@dataclass(frozen=True, slots=True)
+class HeardRefusal:
+    """A lasting refusal of this node, and what the refusing node said about itself."""
+
+    cause: Cause
+    reason: str
+    firm: bool = False
+    """Whether the refusing node has a history."""
+    cluster: str = ""
+    endpoint: str = ""
+
+    @classmethod
+    def of(cls, message: Message) -> HeardRefusal | None:
+        """Decode a ``refused`` message. Return None if it names no cause that is known here."""
+        firm = False
+        with suppress(BadRequest):
+            firm = History.from_wire(message.get("history")).firm
+        cause = next((one for one in Cause if one == message.get("cause")), None)
+        reason, cluster, endpoint = (
+            plain(message.get(key, "")) for key in ("reason", "cluster", "endpoint")
+        )
+        return None if cause is None else cls(cause, reason, firm, cluster, endpoint)
+
+
+def lost_memory(node: str) -> Refusal:
+    """Return the refusal for a ``node`` that came back with a new data directory."""
+    return Refusal(
+        f"node {node!r} has lost its memory: its directory was made anew, and is not the one that "
+        f"is known here. It must not vote; remove it and add a new member",
+        cause=Cause.LOST_MEMORY,
+    )
+
+
+def other_history(node: str, own: str) -> Refusal:
+    """Return the refusal for a ``node`` whose log is a stranger to that of ``own``."""
+    return Refusal(
+        f"{node!r} and {own!r} have different histories: their directories belong to clusters that "
+        f"were founded separately. Give each tracker the directory of the cluster that you want to "
+        f"keep. One that has none needs an empty directory, and 'replace-node' or 'add-node'",
+        cause=Cause.OTHER_HISTORY,
+    )
+
+
+def plain(text: object) -> str:
+    """Return another node's text, shortened and without unprintable characters, for the log."""
+    return "".join(c if c.isprintable() else "?" for c in str(text)[:REASON_MAX])
