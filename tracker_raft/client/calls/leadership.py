@@ -23,12 +23,14 @@ def find_leader(requester: Requester, deadline: Deadline) -> tuple[Address, dict
     """Return the leader's address and status. Raises :class:`NoLeader` when no tracker leads.
 
     A deposed leader may not know yet that it is, so the one with the highest term counts. While
-    the trackers name a leader and one of them does not answer, all are asked again.
+    the trackers name a leader and one of them does not answer, all are asked again. A tracker
+    with another history than the client's present one belongs to another cluster, and is ignored.
     """
     first = requester.call(commands.Status(), deadline)  # it has the addresses of all trackers
     is_led = bool(first.body.get("leader"))
     while True:
         said, problems = _ask_all(requester, deadline)
+        said = {at: one for at, one in said.items() if not are_strangers(one, first.body)}
         if leaders := [one for one in said.items() if _leads(one[1])]:
             return max(leaders, key=lambda leader: leader[1]["term"])
         if said:
@@ -72,6 +74,12 @@ def _ask_all(
         if any(map(_leads, said.values())):
             break
     return said, problems
+
+
+def are_strangers(one: dict[str, Any], other: dict[str, Any]) -> bool:
+    """Whether the status replies of two trackers show different histories."""
+    marks = one.get("history"), other.get("history")
+    return all(marks) and marks[0] != marks[1]
 
 
 def _leads(status: dict[str, Any]) -> bool:

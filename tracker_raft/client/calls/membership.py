@@ -10,7 +10,13 @@ from collections.abc import Callable
 from typing import Any
 
 from tracker_raft.client.calls.decode import address_of, count_of, flag_of
-from tracker_raft.client.calls.leadership import AGAIN, PAUSE_S, find_leader, leader_soon
+from tracker_raft.client.calls.leadership import (
+    AGAIN,
+    PAUSE_S,
+    are_strangers,
+    find_leader,
+    leader_soon,
+)
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.dial import ConnectionLost
 from tracker_raft.client.transport.requester import Requester
@@ -136,14 +142,19 @@ class MemberCalls:
 
 def _status(requester: Requester, address: Address, deadline: Deadline) -> dict[str, Any]:
     """Return the status of the node at ``address``. A node that accepts the connection may be busy,
-    so it has until the deadline."""
+    so it has until the deadline. It may be the first to refuse a certificate after 'rotate-ca'."""
+    may_renew = True
     while True:
         try:
             left_s = deadline.left_s()
             return requester.ask(address, commands.Status(), deadline, attempt_s=left_s).body
         except NoTracker as error:
             lost = error.__cause__  # a TLS handshake has a limit of its own
-            if deadline.over or not (isinstance(lost, ConnectionLost) and lost.silent):
+            if not isinstance(lost, ConnectionLost):
+                raise
+            if lost.outdated and may_renew and requester.renew(deadline):
+                may_renew = False
+            elif deadline.over or not lost.silent:
                 raise
 
 
@@ -201,8 +212,7 @@ def _require_same_cluster(address: Address, status: dict[str, Any], leader: dict
             f"{address} belongs to cluster {status.get('cluster')!r}, expected "
             f"{leader.get('cluster')!r}; nothing was done"
         )
-    marks = {status.get("history"), leader.get("history")}
-    if len(marks) > 1 and all(marks):
+    if are_strangers(status, leader):
         raise BadRequest(
             f"{address} has the history of another cluster; nothing was done. Move its directory "
             f"aside, and start it with an empty one, and with the cluster's secret or --join"
