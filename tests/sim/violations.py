@@ -47,6 +47,7 @@ class Rule(StrEnum):
     UNFINISHED_CHANGE = "a change of the members that never ends"
     STOPPED_AS_REMOVED = "a member that stopped as if it was removed"
     TWO_HISTORIES = "trackers with different histories that act as one cluster"
+    SECOND_FOUNDING = "a secret that founds a cluster although a listed member has a history"
     NO_REMEDY = "a refusal without a remedy that works"
     EXCEPTION = "an exception"
 
