@@ -29,6 +29,7 @@ from tracker_raft.raft.membership.members import AllowedNodes, Membership
 from tracker_raft.raft.proposals import forwarding
 from tracker_raft.raft.reconfiguration.leader import Reconfiguration
 from tracker_raft.raft.snapshot.manager import SnapshotManager
+from tracker_raft.raft.startup.stored_members import StoredMembers
 from tracker_raft.raft.transport.append_epochs import AppendEpochs
 from tracker_raft.server import backups, owners, requests, watches
 from tracker_raft.support.net import sockets
@@ -45,6 +46,7 @@ RAFT = "unit/tracker_raft/raft/"
 POLICY = f"{RAFT}election/test_policy.py::"
 EPOCHS = f"{RAFT}transport/test_append_epochs.py::"
 ROUNDS = "unit/tracker_raft/server/test_connection.py::"
+EDITED = "integration/tracker_raft/node/test_edited_options.py::"
 
 LIBRARY = "study of PySyncObj"
 """Its source was read, and experiments were made with it, before it was used here."""
@@ -334,6 +336,17 @@ RECORD: dict[str, dict[str, Defect]] = {
             ByTest(
                 without.ONLY_A_FILE_IS_LOCKED,
                 "unit/tracker_raft/node/test_node.py::test_a_directory_has_one_process[True]",
+                "DID NOT RAISE LocalError",
+            ),
+        ),
+        "longer-list": Defect(
+            "A lone tracker was restarted with a list of three. The two new ones had founded a "
+            "cluster, and it followed their log with its own state.",
+            "2027-01-04",
+            TRIAL,
+            ByTest(
+                never(StoredMembers, "_check_options"),
+                f"{EDITED}test_a_lone_tracker_refuses_a_longer_list_and_grows_by_add_node[False]",
                 "DID NOT RAISE LocalError",
             ),
         ),

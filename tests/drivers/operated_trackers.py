@@ -356,7 +356,17 @@ class Site:
             assert tracker.runs, f"{tracker} must serve, and has ended: {tracker.said()[-1000:]}"
 
     def _reasons(self, tracker: Tracker) -> list[str]:
-        return [*self.status.get(tracker, {}).get("refused", {}).values()]
+        """The refusals in its status. A stranger's directory may call nobody here, and only refuse
+        the callers, so for a used directory their status counts too."""
+        own = [*self.status.get(tracker, {}).get("refused", {}).values()]
+        if tracker.disk.history is None:
+            return own
+        return own + [
+            said["refused"][row["node"]]
+            for said in self.status.values()
+            for row in said["members"]
+            if row["raft"] == tracker.entry[1] and row["node"] in said["refused"]
+        ]
 
     def outcome(self, tracker: Tracker) -> str:
         """Wait until a tracker with a doubtful set-up has ended, serves, or knows of a refusal."""

@@ -22,7 +22,9 @@ LISTED, ADDED, TOKEN, SECRET = MODES = "listed", "added", "token", "secret"
 
 GROW = r"add-node|--join"
 REPLACE = r"replace-node|remove-node|remove it and add|invite|new (join )?token"
-PUT_BACK = r"aside|\bback\b|(right|own|another) (data )?directory|--id |out of the list"
+PUT_BACK = (
+    r"aside|\bback\b|(right|own|another) (data )?directory|the directory of the cluster|--id "
+)
 OPTIONS = r"aside|without|remove|drop|omit|only one|not both|show-secret|out of the list"
 """Patterns for the remedies that the operator then applies."""
 
@@ -254,8 +256,9 @@ class Operator:
                 self.site.write(tracker)
 
     def expect_end(self, tracker: Tracker, remedy: str) -> None:
+        site = self.site
+        site.until(lambda: not tracker.runs or site.serves(tracker), f"{tracker} refuses to start")
         (outcome,) = self.judge([tracker], remedy)
-        self.site.look()
         assert outcome == ENDED, f"{tracker} must refuse to start, and {outcome}"
 
 

@@ -20,7 +20,7 @@ import struct
 import tempfile
 import zlib
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, fields, replace
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -52,8 +52,10 @@ from tracker_raft.raft.log.head import Head
 from tracker_raft.raft.log.journal import SegmentJournal
 from tracker_raft.raft.log.segments import Identity, Segment
 from tracker_raft.raft.membership import configuration
+from tracker_raft.raft.membership.history import History
 from tracker_raft.raft.membership.identity import NodeHello
 from tracker_raft.raft.membership.known_identities import KnownIdentities
+from tracker_raft.raft.membership.stored_history import StoredHistory
 from tracker_raft.raft.proposals import forwarding
 from tracker_raft.raft.snapshot import file as snapshots
 from tracker_raft.raft.startup.verify import verify
@@ -243,7 +245,8 @@ def raft(data: bytes) -> None:
 
 def _hellos() -> list[bytes]:
     me = NodeHello("n2", "boot", "127.0.0.1:1", "b", ("n1", "n2"), raft="127.0.0.1:2")
-    return packed(me.to_wire(CLUSTER))
+    stating = replace(me, history=History("mark", True, (("n1", "digest"),), ("n1", "n2")))
+    return packed(me.to_wire(CLUSTER), stating.to_wire(CLUSTER))
 
 
 @target(BadRequest, seeds=_hellos)
@@ -656,6 +659,16 @@ def known_members(data: bytes) -> None:
     known = KnownIdentities(Memory({"members": struct.pack(">I", zlib.crc32(data)) + data}))
     with contextlib.suppress(BadRequest):
         known.check("n2", "b")
+
+
+def _histories() -> list[bytes]:
+    return packed({"format": 1, "birth": "b", "mark": "mark", "role": "alone"})
+
+
+@target(Damaged, Unsupported, seeds=_histories)
+def stored_history(data: bytes) -> None:
+    """The file with the mark of a directory's history, with its right checksum."""
+    StoredHistory(Memory({"members.history": struct.pack(">I", zlib.crc32(data)) + data}), "b")
 
 
 @target(

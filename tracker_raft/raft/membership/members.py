@@ -437,6 +437,6 @@ def removal(node: str, source: str) -> str:
     removal."""
     return (
         f"node {node!r} was removed from the cluster (says {source}). Its directory is of no use "
-        f"to it any more: to come back it needs an empty one, and --join with a new line. Without "
-        f"an identity, it needs 'add-node' instead of the line"
+        f"to it any more: to come back it needs an empty one, and --join with a new join token. "
+        f"With the cluster's secret, or without an identity, it needs 'add-node' instead of a token"
     )
