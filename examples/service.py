@@ -1,11 +1,13 @@
-"""A service that embeds its tracker, and reports each new version: service.py ID ADDRESS [TOKEN]
+"""A service that embeds its tracker, and reports each new version: service.py ID ID=HOST:PORT...
 
-Start the first one without a token. It prints one for two more services, and one for users. Once
-those have joined, give the first one their token too, so that it never founds a second cluster.
+All instances get the same list, and the secret from 'p2p-cluster new-secret' in the variable
+SERVICE_SECRET. Start them in any order. Each listens for clients at its address in the list, and
+for the other trackers at the next port. Each prints a join token for users.
 """
 
 import asyncio
 import logging
+import os
 import signal
 import sys
 
@@ -16,16 +18,22 @@ async def report_changes(node: TrackerNode) -> None:
     """The service's own work. It goes on while any two of three services run."""
     await node.await_ready("1h")
     async with AsyncTrackerClient(node) as client, client.watch() as changes:
-        if len((await client.status())["members"]) == 1:
-            print("services:", await asyncio.to_thread(node.invite, "tracker", uses=2))
-            print("users:", await asyncio.to_thread(node.invite, "publisher", uses=10))
+        print("users:", await asyncio.to_thread(node.invite, "publisher", uses=10))
         print("ready")
         async for change in changes:
             print(change.file.versioned, change.kind, "(I lead)" if node.is_leader else "")
 
 
-async def serve(node_id: str, address: str, token: str | None = None) -> None:
-    node = TrackerNode(node_id, data_dir=node_id, listen=address, join=token, secure=True)
+def next_port(address: str) -> str:
+    host, _, port = address.rpartition(":")
+    return f"{host}:{int(port) + 1}"
+
+
+async def serve(me: str, *instances: str) -> None:
+    listen = dict(one.split("=") for one in instances)
+    members = {name: next_port(address) for name, address in listen.items()}
+    secret = os.environ.get("SERVICE_SECRET", "")
+    node = TrackerNode(me, data_dir=me, listen=listen[me], members=members, secret=secret)
     for number in (signal.SIGINT, signal.SIGTERM):
         asyncio.get_running_loop().add_signal_handler(number, node.stop)
     async with node:

@@ -50,7 +50,8 @@ def test_the_ten_lines_of_python_run_as_written(tmp_path: Path) -> None:
 @pytest.mark.full
 def test_the_embedded_trackers_run_as_written(own_machine: Path) -> None:
     _, program, _ = blocks("python")
-    program = re.sub(r":70\d0", lambda _: f":{free_pair()}", program)
+    free = {first: free_pair() for first in ("700", "701", "702")}
+    program = re.sub(r":(70\d)(\d)", lambda one: f":{free[one[1]] + int(one[2])}", program)
     said = python("-W", "error", "-c", program, cwd=own_machine)
     assert said == "still here\n"
     assert f"It prints `{said.strip()}`" in README

@@ -11,6 +11,8 @@ import pytest
 from ports import free_pair
 from waiting import LIMIT_S, wait_until
 
+from tracker_raft import new_secret
+
 EXAMPLES = Path(__file__).parents[2] / "examples"
 
 
@@ -48,12 +50,13 @@ def two_ports():
 @pytest.mark.seconds(30)
 def test_two_people_share_through_three_services_of_which_one_dies(tmp_path):
     with ExitStack() as stack:
-        first = Program(stack, tmp_path / "s1", "service.py", "n1", two_ports())
-        services_line, users_line = first.says(r"services: (\S+)\nusers: (\S+)\nready").groups()
-        others = [
-            Program(stack, tmp_path / node, "service.py", node, two_ports(), services_line)
-            for node in ("n2", "n3")
-        ]
+        listed = [f"{node}={two_ports()}" for node in ("n1", "n2", "n3")]
+        secret = new_secret()
+        first, *others = (
+            Program(stack, tmp_path / node, "service.py", node, *listed, SERVICE_SECRET=secret)
+            for node in ("n1", "n2", "n3")
+        )
+        users_line = first.says(r"users: (\S+)\nready")[1]
         for one in others:
             one.says("ready")
         ann = Program(stack, tmp_path / "ann", "sharing.py", users_line, P2P_UP="100k")

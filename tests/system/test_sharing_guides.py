@@ -15,7 +15,7 @@ DOCS = Path(__file__).parents[2] / "docs"
 def run_page(page, home, monkeypatch):
     text = (DOCS / page).read_text(encoding="utf-8")
     program = "\n".join(re.findall(r"^```python\n(.*?)^```$", text, re.MULTILINE | re.DOTALL))
-    free = {first: free_pair() for first in ("700", "701", "702")}
+    free = {first: free_pair() for first in ("700", "701", "702", "703")}
     program = re.sub(r":(70\d)(\d)", lambda one: f":{free[one[1]] + int(one[2])}", program)
     monkeypatch.setenv("HOME", str(home))
     return python("-W", "error", "-c", program, cwd=home, limit_s=170)
