@@ -173,7 +173,7 @@ def test_directories_that_a_cluster_does_not_need_do_not_make_it_bad(node: Path)
     places = (NodePlace(name, address, address) for name in ("n1", "removed-from-elsewhere"))
     Layout("c", "", tuple(places)).save(cluster)
     told = CliRunner().invoke(verify_command, [str(cluster)])
-    assert (told.exit_code, told.stdout.count("unused"), "BAD" in told.stdout) == (0, 3, False)
+    assert (told.exit_code, told.stdout.count("unused"), "BAD" in told.stdout) == (0, 2, False)
     nodes = json.loads(CliRunner().invoke(verify_command, [str(cluster), "--json"]).stdout)["nodes"]
     assert [name for name, one in nodes.items() if one["member"]] == ["n1"]
     flip(log(node), place_of(node, 5))

@@ -122,6 +122,9 @@ class TrackerStatus(TypedDict):
     """The log entry that set these members, or 0."""
     members_settled: NotRequired[bool]
     """Whether that entry is committed."""
+    history: NotRequired[str | None]
+    """Names the founding that this tracker's log goes back to. It is None before the first commit,
+    and empty if a release before 0.10.0 has founded the cluster."""
     joining: NotRequired[bool]
     """Whether this tracker waits to become a member."""
     votes: NotRequired[bool]

@@ -144,6 +144,7 @@ def test_a_hello_with_an_odd_field_is_refused_and_no_more(key: str) -> None:
         "software": [""],
         "raft": [""],
         "boot": [],
+        "history": [None],
     }
     for value in ODD:
         if any(type(value) is type(one) and value == one for one in fits.get(key, ())):

@@ -189,6 +189,7 @@ NOT_HELLO: dict[str, bytes] = {
     "an array for a type": wire.encode({"type": ("append_entries",), "term": 9}, 999),
     "an extension": b"\x00\x00\x00\x06\x81\xa1a\xd4\x05\x00",
 }
+CAUSES = {"another cluster": "other name", "no cluster": "other name", "not a member": "no member"}
 
 
 @pytest.mark.parametrize("name", NOT_HELLO)
@@ -203,7 +204,13 @@ def test_who_does_not_say_a_proper_hello_is_cut_off(
             other.writer.write(NOT_HELLO[name])
             if name == "tls":  # in its own words
                 assert await other.reader.readexactly(len(TLS_REFUSAL)) == TLS_REFUSAL
-            if name == "not a member":  # it is ignored until its time for a hello is over
+            if name in CAUSES:  # it is told why, and ignored until its time for a hello is over
+                said = await other.hear()
+                assert (said["type"], said["cause"], said["birth"]) == (
+                    "refused",
+                    CAUSES[name],
+                    "-",
+                )
                 await until(lambda: "is refused" in caplog.text)
                 acceptor = links._port._acceptor
                 over = replace(acceptor.admission.limits, hello_s=0.0)

@@ -61,7 +61,7 @@ class Host:
         return self.index
 
     def trackers(self) -> list[str]:
-        return []
+        return ["127.0.0.1:1"]
 
     def refusal(self) -> bytes | None:
         return REFUSAL if self.busy else None
@@ -168,7 +168,7 @@ def test_a_reply_that_came_packed_is_the_frame_that_its_map_would_be() -> None:
         assert wire.decode_body(packed[2]) == {"id": 2**62, "ok": ok, "at": (7, 300)}
         host.index = 12  # the members changed
         first, second, _ = await bodies(host, client, wire.pack(ok))
-        assert wire.decode_body(first)["trackers"] == (12, ())
+        assert wire.decode_body(first)["trackers"] == (12, ("127.0.0.1:1",))
         assert "trackers" not in wire.decode_body(second)
 
     with_clients(1, {}, story)
@@ -347,11 +347,11 @@ def test_members_are_told_unasked_to_who_takes_it_and_to_nobody_else(features: o
         client.send({"id": 1, "op": "lookup", "name": "a"})
         told = await client.reply()
         if features == ["members"]:
-            assert told == {"trackers": (7, ())}
+            assert told == {"trackers": (7, ("127.0.0.1:1",))}
             told = await client.reply()
             assert "trackers" not in told
         else:
-            assert told["trackers"] == (7, ())
+            assert told["trackers"] == (7, ("127.0.0.1:1",))
         assert told["id"] == 1
         client.writer.close()
         server.close()

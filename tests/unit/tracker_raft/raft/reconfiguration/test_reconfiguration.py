@@ -43,6 +43,10 @@ class Lines:
         self.allowed: AllowedNodes | None = None
         self.at: dict[str, str] = {}
         """Who is elsewhere than here."""
+        self.newest = dict.fromkeys(("n2", "n3", "n4"), NEWEST)
+
+    def newest_version(self, node: str) -> int:
+        return self.newest[node] if self.linked(node) else 0
 
     def linked(self, node: str) -> bool:
         return node in self.connected
@@ -240,6 +244,16 @@ def test_the_version_of_the_cluster_can_forbid_it(case: Case) -> None:
     assert case.membership.index == 0 and case.driver.journal.last_index == 2
 
 
+def test_an_old_version_allows_a_change_that_all_who_remain_can_read(case: Case) -> None:
+    """Broken: an emptied founder holds the version down, and the version forbids its removal."""
+    case.acknowledged("n2", "n3")
+    case.version = case.links.newest["n3"] = OLDEST
+    with pytest.raises(Unsupported, match="'members' needs 2"):
+        case.remove("n2")
+    case.remove("n3")
+    assert case.membership.in_force.voters == ("n1", "n2")
+
+
 # -- a node is an id, not an address ---------------------------------------------------------------
 
 THERE = "10.0.0.2:1"
@@ -289,7 +303,7 @@ def test_a_move_waits_for_its_turn(case: Case) -> None:
     case.watch()
     assert case.membership.index == 0, "the leader has not begun yet"
     case.acknowledged("n2", "n3")
-    case.version = OLDEST
+    case.version = case.links.newest["n3"] = OLDEST
     case.watch()
     assert case.membership.index == 0, "the release before cannot read it"
     case.version = NEWEST
