@@ -800,6 +800,7 @@ class Peer:
             fresh=fresh,
             offline=self.is_offline(fresh, offline),
             moves_on=True,
+            expected=_content_of(name_or_id),
         )
         with cancellable(cancel, progress, self._closing) as (token, report):
             request = dataclasses.replace(request, cancel=token, progress=report)
@@ -1377,6 +1378,11 @@ def opener_of(peer: Peer) -> Opener:
 
 def _asked(wanted: Reference | bytes) -> str:
     return asked_text(wanted) if isinstance(wanted, bytes) else reference_of(wanted)
+
+
+def _content_of(wanted: Reference | bytes) -> bytes | None:
+    """Return the content id of a record, or None for a name or an id."""
+    return None if isinstance(wanted, str | bytes | os.PathLike) else record_of(wanted).content
 
 
 def _with_rates(limits: PeerLimits, settings: Settings) -> PeerLimits:
