@@ -87,6 +87,8 @@ class NodeReport:
     is_guest: bool = False
     """Whether this member of a local cluster was started by somebody else, as a test's
     ``TrackerNode`` is. The cluster only asks it, and never signals it."""
+    has_endpoint: bool = True
+    """Whether its address for clients is known. If not, ``place`` has its Raft address there."""
 
     @property
     def node(self) -> str:
@@ -141,7 +143,7 @@ class NodeReport:
             "id": self.node,
             "role": self.role,
             "pid": self.pid,
-            "endpoint": str(self.place.endpoint),
+            "endpoint": str(self.place.endpoint) if self.has_endpoint else None,
             "raft": str(self.place.raft),
             "http": self.get("http"),
             "term": self.get("term"),
@@ -161,6 +163,7 @@ class NodeReport:
             "clients_max": self.get("clients_max"),
             "identity": self.get("identity"),
             "certificate_ends": self.get("certificate_ends"),
+            "certificate_key": self.get("certificate_key"),
             "authorities": self.get("authorities"),
             "refused": self.get("refused"),
             "cluster_version": self.get("cluster_version"),
@@ -268,9 +271,18 @@ def _leads_unseen(report: NodeReport, reports: Sequence[NodeReport]) -> bool:
 
 
 def majority_runs(reports: Sequence[NodeReport]) -> bool:
-    """Whether enough trackers run to elect a leader. Paused ones and learners do not count."""
+    """Whether enough trackers run to elect a leader. Paused ones and learners do not count, and a
+    voter that has come back with an empty directory counts as down."""
     voters = [report for report in reports if report.get("votes") is not False]
-    return 2 * sum(report.alive and not report.paused for report in voters) > len(voters)
+    running = sum(report.alive and not report.paused for report in voters)
+    return 2 * running > len(voters) + len(emptied(reports))
+
+
+def emptied(reports: Sequence[NodeReport]) -> list[str]:
+    """Return the trackers that wait to join, although another one counts them as voters."""
+    naming = (report for report in reports if report.get("members"))
+    voters = set[str]().union(*(_voters(report, reports) for report in naming))
+    return [one.node for one in reports if one.get("joining") and one.node in voters]
 
 
 def _voters(leader: NodeReport, reports: Sequence[NodeReport]) -> set[str]:
@@ -295,6 +307,9 @@ def with_all_members(
             why = silent.get(place.endpoint, "it is not known at this address")
             linked = linked_with(place.node, reports)
             found[place.node] = NodeReport(place, None, problem=why, linked_with=linked)
+    for place in () if leading is None else _unannounced(leading):
+        why = f"it has not connected from {place.raft}"
+        found.setdefault(place.node, NodeReport(place, None, problem=why, has_endpoint=False))
     return [found[node] for node in sorted(found)]
 
 
@@ -312,6 +327,15 @@ def _members(report: NodeReport) -> Iterator[NodePlace]:
         with suppress(KeyError, TypeError, P2PError):  # it never announced its client address
             endpoint, raft = Address.parse(str(row["endpoint"])), Address.parse(str(row["raft"]))
             yield NodePlace(str(row["node"]), endpoint, raft)
+
+
+def _unannounced(report: NodeReport) -> Iterator[NodePlace]:
+    """Yield the members of which ``report`` has only the Raft address."""
+    for row in report.get("members") or ():
+        with suppress(KeyError, TypeError, P2PError):
+            if not row["endpoint"]:
+                raft = Address.parse(str(row["raft"]))
+                yield NodePlace(str(row["node"]), raft, raft)
 
 
 def linked_with(node: str, reports: Sequence[NodeReport]) -> tuple[str, ...]:

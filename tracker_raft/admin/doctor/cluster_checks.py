@@ -12,6 +12,7 @@ from tracker_raft.cluster.status import (
     NodeReport,
     changes_of,
     divergences,
+    emptied,
     impaired,
     last_backup_s,
     leader_of,
@@ -97,6 +98,8 @@ def _members(reports: Sequence[NodeReport]) -> Iterator[Diagnosis]:
     for node, why in troubled.items():
         logs = f"'journalctl -u p2p-tracker', 'kubectl logs {node}' or 'p2p-cluster logs {node}'"
         advice = f"See its log ({logs}), and restart it"
+        if report := next((one for one in reports if one.node == node and one.shut_out), None):
+            advice = _for_refused(report)
         if any(one.node == node and one.get("disk_hangs_ms") for one in reports):
             advice = "Check its volume, and 'dmesg' there. The tracker resumes when the disk does"
         if any(one.node == node and blocking_tls.COMPARE in str(one.problem) for one in reports):
@@ -111,8 +114,30 @@ def _members(reports: Sequence[NodeReport]) -> Iterator[Diagnosis]:
         yield warning("members", "there are 2 trackers", "1, 3 or 5", advice)
 
 
+def _for_refused(report: NodeReport) -> str:
+    """Return advice for a tracker that the leader refuses."""
+    if blocking_tls.COMPARE in str(report.shut_out):
+        return CORRECT_CLOCK
+    if not report.get("joining"):
+        return "Its log names the remedy"
+    return f"'p2p-cluster replace-node {report.node} {report.place.endpoint}' makes it a member"
+
+
 def _leader(reports: Sequence[NodeReport]) -> Diagnosis:
     leader, changes = leader_of(reports), changes_of(reports)
+    answering = [report for report in reports if report.reachable]
+    if answering and all(report.role == "joining" for report in answering):
+        advice = (
+            "No running tracker is a member yet. Start all that are listed, with the same list; "
+            "the log of each says what it waits for"
+        )
+        return problem("leader", "there is none", "a founded cluster", advice)
+    if leader is None and (empty := emptied(reports)) and not majority_runs(reports):
+        advice = (
+            f"An empty directory has no vote: {', '.join(empty)}. Start a majority with their own "
+            f"directories. If those are lost, keep a survivor's data with 'p2p-cluster recover DIR'"
+        )
+        return problem("leader", "there is none", "a leader with a majority", advice)
     if leader is None and majority_runs(reports):
         advice = (
             "Enough trackers run to elect one, so try again in a moment. If there is still none, "
@@ -156,8 +181,11 @@ def _links(reports: Sequence[NodeReport]) -> Iterator[Diagnosis]:
         elif moves := moves_between(*both):
             moved |= moves
             continue
+        elif any(pair & {*(report.get("refused") or ())} for report in both):
+            advice = "The log of the refused tracker names the remedy"
         else:
-            firewall = "Open the trackers' port (7001) in the firewalls between them"
+            ports = ", ".join(sorted({str(report.place.raft.port) for report in both}))
+            firewall = f"Open the trackers' port ({ports}) in the firewalls between them"
             advice = _advice([report.place.raft for report in both], firewall)
         yield problem("links", found, "a connection between all trackers", advice)
     if moved:

@@ -197,6 +197,7 @@ def test_status_says_null_for_what_only_a_silent_node_knows() -> None:
         "clients_max": None,
         "identity": None,
         "certificate_ends": None,
+        "certificate_key": None,
         "authorities": None,
         "refused": None,
         "cluster_version": None,
@@ -309,12 +310,14 @@ def test_who_does_not_do_its_part_is_named() -> None:
             [leads, said(2, disk_full=True), said(3), said(5)], {place(4).endpoint: "refused"}
         )
     )
-    assert [report.node for report in reports] == ["n1", "n2", "n3", "n4", "n5"]
+    assert [report.node for report in reports] == ["n1", "n2", "n3", "n4", "n5", "n6"]
+    assert reports[-1].to_json()["endpoint"] is None
     assert [report.role for report in reports][:3] == ["leader", "follower", "refused"]
     assert degraded(reports) == {
         "n2": "has a full disk: it accepts no writes and cannot lead",
         "n3": "is refused: has lost its memory",
         "n4": "is down (refused)",
+        "n6": "is down (it has not connected from 10.0.0.1:106)",
     }
     assert degraded([leads, said(5)]) == {}
     cut_off = [leads, said(2, links=["n1"]), said(3, links=["n2"], leader=None), said(4)]
@@ -324,7 +327,7 @@ def test_who_does_not_do_its_part_is_named() -> None:
         said(1, leader=None, applied=3, members=members[:1]),
         said(2, leader=None, applied=9, members=members),
     ]
-    assert [*degraded(with_all_members(left, {}))] == ["n3", "n4", "n5"]
+    assert [*degraded(with_all_members(left, {}))] == ["n3", "n4", "n5", "n6"]
 
 
 # -- how nodes are started -------------------------------------------------------------------------
