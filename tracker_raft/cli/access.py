@@ -449,7 +449,7 @@ def rotate_ca(mode: str | None, timeout_s: float, trackers: str | None, as_json:
         if mode != RotateMode.FINISH:
             echo(
                 f"saved authorities are out of date now: run '{APP} save-authorities FILE', and "
-                f"take a backup",
+                f"take a backup. The secret has changed too: '{APP} show-secret' prints it",
                 err=True,
             )
 

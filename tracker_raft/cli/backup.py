@@ -40,7 +40,8 @@ authorities_option = click.option(
     "--authorities",
     type=click.Path(exists=True, path_type=Path),
     metavar="FILE",
-    help="Restore with the authorities of 'save-authorities', so that no host has to join again. "
+    help="Restore with the file of 'save-authorities' or of the cluster's secret, so that no host "
+    "has to join again. "
     "In a directory, the newest ones that match the backup are used.",
 )
 

@@ -104,6 +104,10 @@ def _next_steps(data_dir: Path, done: RecoveredCluster) -> list[str]:
             f"--cluster {done.cluster}' and take a backup; 'restore --one-node' creates the other "
             f"nodes from it"
         )
+        lines.append(
+            "if the trackers have a secret, instead empty the other directories, and start all as "
+            "usual"
+        )
     return lines
 
 

@@ -263,8 +263,9 @@ class Authorities:
             return
         machine = self._replica.machine
         files = Issuer.of(found.trackers, found.clients).files()
-        for node in machine.rollover.lacking(self._links.connected):
-            if machine.rollover.may_hold(node, self._links.key_of(node)):
+        for node in self._links.connected:
+            key = self._links.key_of(node)  # a member with a new directory has a new key
+            if key not in wanted.holders.split() and machine.rollover.may_hold(node, key):
                 self._links.send(node, {"type": "authorities", "files": files})
         self._links.flush()
 

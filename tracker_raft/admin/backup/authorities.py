@@ -17,6 +17,7 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final
@@ -28,7 +29,7 @@ from tracker_raft.identity import authority, credentials, own_clusters, signer_t
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.issuer import Issuer
 from tracker_raft.identity.principal import AccessRole
-from tracker_raft.identity.secret import ClusterSecret
+from tracker_raft.identity.secret import ClusterSecret, read_secret
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol.backup_format import MAGIC, BackupHead
@@ -212,13 +213,17 @@ def packed(saved: SavedAuthorities) -> bytes:
 
 
 def read_authorities(path: Path) -> SavedAuthorities:
-    """Read a file of saved authorities. Raises :class:`Damaged`, :class:`Unsupported` or
-    :class:`LocalError`."""
+    """Read a file of saved authorities, or one with the cluster's secret. Raises :class:`Damaged`,
+    :class:`Unsupported` or :class:`LocalError`."""
     try:
         with path.open("rb") as file:
-            data = file.read(BYTES_MAX)
+            data, written_s = file.read(BYTES_MAX), os.fstat(file.fileno()).st_mtime
     except OSError as error:
         raise LocalError(f"{path} cannot be read: {error.strerror or error}") from error
+    with suppress(BadRequest):
+        secret = read_secret(data)
+        made = datetime.fromtimestamp(written_s, UTC).isoformat(timespec="seconds")
+        return SavedAuthorities(made, secret.issuer, secret.former, "", (), secret.trust)
     try:
         value = json.loads(data)
         if value["kind"] != KIND:

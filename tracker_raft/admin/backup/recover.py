@@ -25,6 +25,8 @@ from tracker_raft.cluster import Cluster, identities
 from tracker_raft.cluster.state import LAYOUT_NAME, Layout
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound, P2PError, Unsupported
 from tracker_raft.identity import own_clusters
+from tracker_raft.identity.credentials import DIRECTORY, Credentials
+from tracker_raft.identity.secret import MARKER
 from tracker_raft.raft.log.directory import Directory
 from tracker_raft.raft.log.head import NAME as HEAD_NAME
 from tracker_raft.raft.log.head import NAME_NEW as HEAD_NAME_NEW
@@ -152,6 +154,8 @@ class Recovery:
         if self._layout is not None:
             places = [self._directory / node for node in self._layout.ids]
         kept: list[Path] = []
+        if self._layout is None:
+            self._revoke_lost_trackers()
         try:
             kept.extend(_set_aside(place, stamp) for place in places if place.is_dir())
             for place in places:
@@ -170,6 +174,14 @@ class Recovery:
         index = next_era(self._state.machine.applied, name)
         nodes = self._layout.ids if self._layout is not None else (self.evidence.node,)
         return RecoveredCluster(name, nodes, index, tuple(kept), self.evidence)
+
+    def _revoke_lost_trackers(self) -> None:
+        """With a secret, the other trackers return under their ids with new keys. So revoke their
+        old ones."""
+        own = Credentials.found(self._source / DIRECTORY)
+        if own is not None and (own.directory / MARKER).exists():
+            machine = self._state.machine
+            machine._tables.access.revoke_other_trackers([own.principal.key], machine.time_ms)
 
     def _refound(self, place: Path, name: str) -> None:
         """Turn the node directory ``place`` into one of the new cluster ``name``. The new snapshot

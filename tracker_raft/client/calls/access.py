@@ -101,10 +101,7 @@ class AccessCalls:
     def certificates(self, *, deadline_s: Duration | None = None) -> Iterator[KeyState]:
         """Iterate over all keys that have a certificate or were revoked. ``deadline_s`` applies to
         each page."""
-        call = partial(self.call, deadline_s=deadline_s)
-        make = partial(commands.Keys, limit=KEYS_PAGE)
-        for _, page in pages(call, make, "keys", _key_of, lambda one: (one.key,)):
-            yield from page
+        yield from all_keys(partial(self.call, deadline_s=deadline_s))
 
     def revoke(self, key: str, *, deadline_s: Duration | None = None) -> None:
         """Refuse the key with this :attr:`KeyState.key` from now on, and end the join tokens that
@@ -155,6 +152,13 @@ def _line_of(row: dict[str, Any]) -> OpenJoinLine:
     role, name = AccessRole(row["role"]), str(row["name"])
     maker = str(row.get("maker", ""))
     return OpenJoinLine(bytes_of(row, "token"), role, name, count_of(row, "uses"), left_s, maker)
+
+
+def all_keys(call: Callable[[commands.Operation], Reply]) -> Iterator[KeyState]:
+    """Read all keys, with one ``call`` for each page."""
+    make = partial(commands.Keys, limit=KEYS_PAGE)
+    for _, page in pages(call, make, "keys", _key_of, lambda one: (one.key,)):
+        yield from page
 
 
 def _key_of(row: dict[str, Any]) -> KeyState:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+from tracker_raft.client.calls.access import all_keys
 from tracker_raft.client.calls.decode import address_of, count_of, flag_of
 from tracker_raft.client.calls.leadership import (
     AGAIN,
@@ -23,7 +24,7 @@ from tracker_raft.client.transport.requester import Requester
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, NotFound, NoTracker, P2PError, Unavailable
 from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import Operation
+from tracker_raft.protocol.commands import AccessRole, Operation
 from tracker_raft.protocol.plain_words import in_words
 from tracker_raft.support.arguments import (
     Duration,
@@ -219,6 +220,26 @@ def _require_same_cluster(address: Address, status: dict[str, Any], leader: dict
         )
 
 
+def _revoke_former_keys(
+    requester: Requester, status: dict[str, Any], deadline: Deadline, report: Progress
+) -> None:
+    """Revoke the keys of earlier directories of the member with this ``status``. 'rotate-ca' needs
+    each member to have one key.
+
+    Nothing is revoked for a member that came with a join token. A revocation also ends the token of
+    the old key, which other trackers may still need.
+    """
+    if not (own := status.get("certificate_key")):
+        return
+    keys = all_keys(lambda operation: requester.call(operation, deadline))
+    named = [one for one in keys if (one.role, one.name) == (AccessRole.TRACKER, status["node"])]
+    if not any(one.key == own and one.line for one in named):
+        for one in named:
+            if one.key != own and not one.revoked:
+                requester.call(commands.Revoke(one.key), deadline)
+                report(f"the key of the old {one.name} is revoked")
+
+
 def _add(requester: Requester, address: Address, deadline: Deadline, report: Progress) -> str:
     try:
         status = _status(requester, address, deadline)
@@ -244,6 +265,7 @@ def _add(requester: Requester, address: Address, deadline: Deadline, report: Pro
     operation = commands.AddNode(node, birth, str(status["raft"]), str(status["endpoint"]))
     _change(requester, operation, deadline, report)
     report(f"{node} is added as a learner")
+    _revoke_former_keys(requester, status, deadline, report)
     shown = None
     while True:
         try:
