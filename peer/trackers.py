@@ -18,6 +18,7 @@ from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import (
     BadRequest,
     Busy,
+    Contended,
     Internal,
     NoLeader,
     NotFound,
@@ -61,7 +62,7 @@ def _takes_zone(peers: Callable[..., object]) -> bool:
 def is_outage(error: BaseException) -> bool:
     """Whether ``error`` says only that the trackers were slow or absent."""
     kinds = NoTracker, NoLeader, Busy, ShuttingDown, OutcomeUnknown
-    return isinstance(error, kinds) and not isinstance(error, Internal)
+    return isinstance(error, kinds) and not isinstance(error, Internal | Contended)
 
 
 def had_outage(trackers: Trackers, within_s: float) -> bool:

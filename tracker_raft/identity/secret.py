@@ -57,11 +57,12 @@ class ClusterSecret:
         return PREFIX + base64.urlsafe_b64encode(packed).decode().rstrip("=")
 
     def admit(self, directory: Path, node: str, trust: SignerTrust | None) -> None:
-        """Make the credentials of tracker ``node``, with a new key. ``trust`` replaces the secret's
-        own choice. Raises :class:`LocalError`."""
+        """Make the credentials of tracker ``node``, with a new key. ``trust`` can make the
+        secret's own choice stricter. Raises :class:`LocalError`."""
+        trust = trust if trust is SignerTrust.PINNED else self.trust
         more = {
             credentials.FORMER: credentials.former_file(one.hex() for one in self.former),
-            signer_trust.FILE_NAME: (trust or self.trust).file,
+            signer_trust.FILE_NAME: trust.file,
             MARKER: b"",
         }
         self.issuer.admit(directory, node, more=more)
@@ -87,8 +88,8 @@ def new_secret() -> str:
 
 def read_secret(given: str | bytes | os.PathLike[str]) -> ClusterSecret:
     """Parse a secret, or read it from the file at a path. Raises :class:`BadRequest`."""
-    if isinstance(given, str | bytes):
-        return _parsed(given, "the secret")
+    if not isinstance(given, os.PathLike):
+        return _parsed(given if isinstance(given, str) else bytes(given), "the secret")
     path = Path(given)
     if FAMILY in str(path) and len(str(path)) > 300:
         raise BadRequest("--secret-file is the secret itself; expected the path of its file")
@@ -131,6 +132,6 @@ def _mistake(text: str) -> str:
         return "was made by a newer release; upgrade this tracker"
     if SCHEME in text:
         return "is a join token; give it to --join instead"
-    if len(text) < 300 and os.path.isfile(text):  # noqa: PTH113 it raises for no text
-        return "is the name of a file; give that as a Path, or to --secret-file"
+    if len(text) < 300 and ("/" in text or os.path.isfile(text)):  # noqa: PTH113 it never raises
+        return "looks like the name of a file; give that as a Path, or to --secret-file"
     return f"is not that of a cluster, and no password can serve as one; {_EXPECTED}"

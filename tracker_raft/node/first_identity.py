@@ -73,6 +73,14 @@ def is_blank(data_dir: Path) -> bool:
     return not data_dir.is_dir() or unused.is_blank(data_dir)
 
 
+def _had_identity(data_dir: Path) -> bool:
+    """Whether a cluster with identity has used the directory."""
+    # Imported here: it loads the consensus code.
+    from tracker_raft.raft.startup.unused import use_of
+
+    return (use := use_of(data_dir)) is not None and use.had_identity
+
+
 def _require_fitting(data_dir: Path, *, by_secret: bool) -> None:
     """Raise :class:`LocalError` if a certificate from a token or a secret would cut a used
     directory off from its own cluster, or put it into another."""
@@ -129,7 +137,11 @@ def choose_trust(
     if own.signer_trust is trust:
         return
     data_dir = config.data_dir
-    if is_blank(data_dir) if config.by_secret else line is None and not _was_started(data_dir):
+    if config.by_secret:  # an empty directory may also wait for a cluster that pins
+        may_choose = trust is SignerTrust.PINNED and is_blank(data_dir)
+    else:
+        may_choose = line is None and not _was_started(data_dir) and not _had_identity(data_dir)
+    if may_choose:
         own.keep_signer_trust(trust)
     else:
         log.warning(

@@ -4,7 +4,8 @@ Rules
 -----
 * Refusals count only if the refusing trackers leave this one no majority. A tracker with a history
   ignores those of trackers that have none.
-* An empty tracker that is refused as no member waits to be added.
+* An empty tracker that is refused as no member waits to be added. If those refusals end and no
+  member has accepted it, it is a founder again.
 * A tracker that waits to be added is never shut out for being unknown, or for having a new
   directory: ``add-node`` and ``replace-node`` need it to run.
 * Every other lasting refusal needs new settings or another directory, so it shuts the tracker out.
@@ -68,6 +69,7 @@ class Standing:
         self._now = now
         self._heard: dict[str, tuple[HeardRefusal, float]] = {}
         self._shut_out_s: float | None = None
+        self._named_s: float | None = None
         self._reported = ""
         self._timer: asyncio.TimerHandle | None = None
         links.on_refused = self._refused
@@ -89,9 +91,9 @@ class Standing:
             self._shut_out_s = None
         self._heard[node] = refusal, now_s
         if is_blank and refusal.cause is Cause.OTHER_NAME and refusal.firm:
-            self._host.rename(refusal.cluster)
+            self._consider_name(refusal.cluster, now_s)
         if is_blank and not self._links.allowed.joining and self._blocking({Cause.NO_MEMBER}):
-            self._replica.wait_to_join()
+            self._replica.wait_to_join(True)
             self._look_later(0.0)
         if refusals := self._shutting_out():
             self._shut_out_s = now_s if self._shut_out_s is None else self._shut_out_s
@@ -99,6 +101,19 @@ class Standing:
             if now_s - self._shut_out_s >= LASTING_S and reason != self._reported:
                 self._reported = reason
                 self._host.shut_out(reason)
+
+    def _consider_name(self, cluster: str, now_s: float) -> None:
+        """Take the name ``cluster``, unless a tracker with a history answers to the present one.
+        The others get a moment to do so."""
+        self._named_s = now_s if self._named_s is None else self._named_s
+        is_known = any(one.firm and one.cause in _WAITS for one in self._current().values())
+        if now_s - self._named_s >= LOOK_S and not is_known and not self._has_met_history():
+            self._host.rename(cluster)
+
+    def _has_met_history(self) -> bool:
+        """Whether it is linked with a tracker that has a history, or is too old to say."""
+        stated = map(self._links.history_of, self._links.connected)
+        return any(history is None or history.firm for history in stated)
 
     @property
     def _is_blank(self) -> bool:
@@ -171,8 +186,10 @@ class Standing:
             call = f"{command.replace('-', '_')}({', '.join(map(repr, words))})"
             return f"{call} of a member's client"
         config = self._config
-        place = ("--data-dir", str(config.data_dir)) if config.identity else ()
-        return f"'{command_line(command, *words, '--trackers', member.endpoint, *place)}'"
+        place = ("--trackers", member.endpoint)
+        if config.identity is not None:
+            place = ("--data-dir", str(config.data_dir))
+        return f"'{command_line(command, *words, *place)}'"
 
     def _why_shut_out(self, refusals: dict[str, HeardRefusal]) -> str:
         first = next(iter(refusals.values()))
@@ -196,6 +213,12 @@ class Standing:
                     "Give all founders the same list. A directory that has met another founder "
                     "keeps its first list, so empty it if it has no data"
                 )
+            case Cause.OTHER_NAME if not self._is_blank:
+                return (
+                    f"If {config.data_dir} was restored or recovered, keep it: it may have the "
+                    f"only copy. {self._way_of_the_others()}. Otherwise correct the addresses of "
+                    f"the other trackers, or move it aside"
+                )
             case Cause.OTHER_NAME:
                 return (
                     f"Correct the addresses of the other trackers, or start it with --cluster "
@@ -214,6 +237,16 @@ class Standing:
             f"'recover' makes a cluster of it. Otherwise move it aside, and start with {way_in}"
         )
 
+    def _way_of_the_others(self) -> str:
+        """Say how the other trackers come to the cluster of this one."""
+        config = self._config
+        if config.by_secret:
+            return "Start the others with empty directories"
+        return (
+            f"Start it without --member. Start the others with --cluster {config.cluster} and "
+            f"empty directories, and add them with --join and 'add-node'"
+        )
+
     def _look_later(self, after_s: float) -> None:
         if self._timer is not None:
             self._timer.cancel()
@@ -222,6 +255,10 @@ class Standing:
     def _look(self) -> None:
         """Log why this tracker waits, whenever that has changed, until it is a member."""
         if not self._links.allowed.joining:
+            return
+        may_found = self._is_blank and not self._config.joining and not self._has_met_history()
+        if may_found and not self._blocking({Cause.NO_MEMBER}):
+            self._replica.wait_to_join(False)
             return
         if self._is_blank and not self._shutting_out():
             why = self.why_waiting()

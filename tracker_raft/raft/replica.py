@@ -270,10 +270,10 @@ class Replica:
         self._reconfiguration.remove(node, deadline_s, done)
         self.kick()
 
-    def wait_to_join(self) -> None:
-        """Stop being a founder, and wait to be added to the cluster of the listed members. The log
-        must be empty."""
-        self._steps.guarded(self._applier.wait_to_join)
+    def wait_to_join(self, waits: bool) -> None:
+        """Stop being a founder, and wait to be added to the cluster of the listed members; or be a
+        founder again. The log must be empty."""
+        self._steps.guarded(lambda: self._applier.wait_to_join(waits))
 
     def transfer_leadership(self, target: str | None, patience_s: float, done: Done) -> None:
         """Transfer this node's leadership to ``target``, or with None to the member that is most up

@@ -63,6 +63,9 @@ class FetchRequest:
     """Whether the caller of ``path`` locks the version in the store for as long as it reads."""
     moves_on: bool = False
     """Whether a name or tag may turn to its next version (:mod:`peer.fetching.moving_on`)."""
+    expected: bytes | None = None
+    """The content id in the record that the caller gave. A name that is removed and published again
+    begins at version 1, so the record's ``NAME@vN`` may have other files by now."""
 
     def __post_init__(self) -> None:
         """Reject empty texts and options that contradict each other. An empty text usually comes

@@ -204,7 +204,7 @@ class Membership:
         self.history = History()
         """This node's statement about its history."""
         listed = () if config.joining else config.founded or config.members
-        self._founding = IndexedConfiguration(
+        self._founding = self._as_set = IndexedConfiguration(
             0, bootstrap_configuration((one.node, str(one.raft)) for one in listed)
         )
         self._placed = [start or self._founding]
@@ -218,11 +218,11 @@ class Membership:
         committed."""
         self._gone: dict[tuple[str, int], ClusterMember] = {}
 
-    def wait_to_join(self) -> None:
-        """Give up the voters of the settings, because they are a cluster without this node. The log
-        must be empty."""
-        self._joining = True
-        self._founding = IndexedConfiguration(0, Configuration())
+    def wait_to_join(self, waits: bool) -> None:
+        """Give up the voters of the settings, because they are a cluster without this node, or take
+        them again. The log must be empty."""
+        self._joining = waits
+        self._founding = IndexedConfiguration(0, Configuration()) if waits else self._as_set
         self.restarted(None)
 
     @property
@@ -438,5 +438,6 @@ def removal(node: str, source: str) -> str:
     return (
         f"node {node!r} was removed from the cluster (says {source}). Its directory is of no use "
         f"to it any more: to come back it needs an empty one, and --join with a new join token. "
-        f"With the cluster's secret, or without an identity, it needs 'add-node' instead of a token"
+        f"With the cluster's secret, or without an identity, it needs no token, but 'add-node', or "
+        f"'replace-node' if its id is a member again"
     )

@@ -64,7 +64,8 @@ def lost_memory(node: str) -> Refusal:
     """Return the refusal for a ``node`` that came back with a new data directory."""
     return Refusal(
         f"node {node!r} has lost its memory: its directory was made anew, and is not the one that "
-        f"is known here. It must not vote; remove it and add a new member",
+        f"is known here. It must not vote. Mount its volume if that is missing; otherwise use "
+        f"'replace-node', or remove it and add a new member",
         cause=Cause.LOST_MEMORY,
     )
 

@@ -24,6 +24,7 @@ FORMAT = 1
 NAME = "members.history"
 NAME_NEW = "members.history.new"
 _CRC = struct.Struct(">I")
+_ADVICE = "nothing was changed. Delete that file, and the tracker starts from its log"
 
 
 class Origin(StrEnum):
@@ -72,7 +73,7 @@ class StoredHistory:
 def _read(data: bytes) -> tuple[str, str, Origin]:
     body = data[_CRC.size :]
     if len(data) < _CRC.size or _CRC.unpack_from(data) != (zlib.crc32(body),):
-        raise Damaged(f"{NAME}: {len(data)} bytes that do not have their CRC; nothing was changed")
+        raise Damaged(f"{NAME}: {len(data)} bytes that do not have their CRC; {_ADVICE}")
     try:
         fields = msgpack.unpackb(body)
         if fields["format"] != FORMAT:
@@ -82,4 +83,4 @@ def _read(data: bytes) -> tuple[str, str, Origin]:
             )
         return str(fields["birth"]), str(fields["mark"]), Origin(fields["role"])
     except (ValueError, TypeError, KeyError, msgpack.UnpackException) as error:
-        raise Damaged(f"{NAME}: is not a history; nothing was changed") from error
+        raise Damaged(f"{NAME}: is not a history; {_ADVICE}") from error

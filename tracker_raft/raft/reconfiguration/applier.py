@@ -77,10 +77,10 @@ class ConfigurationApplier:
         self._changed()
         self._stop_if_removed()
 
-    def wait_to_join(self) -> None:
-        """Drop the voters of the settings (:meth:`Membership.wait_to_join`)."""
+    def wait_to_join(self, waits: bool) -> None:
+        """Drop the voters of the settings, or take them again (:meth:`Membership.wait_to_join`)."""
         self._engine.step_down()
-        self.membership.wait_to_join()
+        self.membership.wait_to_join(waits)
         self._changed()
 
     def _changed(self) -> None:

@@ -5,10 +5,13 @@ import shutil
 from contextlib import closing
 
 import pytest
+from advice import typed
 from instances import Instances, names, publish, voters, waits_because
 from waiting import LIMIT_S, wait_until
 
-from tracker_raft import BadRequest, LocalError
+import peer
+from tracker_raft import BadRequest, LocalError, NotFound, SignerTrust
+from tracker_raft.admin.backup.recover import Recovery
 from tracker_raft.raft.membership import stored_history
 
 pytestmark = pytest.mark.full
@@ -85,6 +88,60 @@ def test_a_newcomer_with_a_longer_list_waits_for_add_node(service, caplog):
     a.client.add_node(service.listen("e"))
     assert names(d) == names(e) == names(service.start("d", "abcde")) == ["old"]
     assert voters(a) == "abcde"
+
+
+def test_a_founder_goes_on_once_the_other_has_the_list_too(service):
+    """Broken: it waits for ever to be added to a cluster that is gone."""
+    names(service.start("b"))
+    a = service.start("a", "ab")
+    waits_because(a, "add_node")
+    service.lose_disk("b")
+    publish(service.start("b", "ab"), "one")
+    assert names(a) == ["one"]
+
+
+def test_a_recovered_directory_is_never_told_to_be_emptied(service, tmp_path):
+    a, _, _ = service.found("abc")
+    publish(a, "old")
+    service.close()
+    service.lose_disk("bc")
+    with Recovery(tmp_path / "a") as recovery:
+        name = recovery.recover().cluster
+    service.start("b", "abc"), service.start("c", "abc")
+    with pytest.raises(LocalError, match=f"only copy. .* others with cluster='{name}' and empty"):
+        service.start("a", "abc").wait_ready(LIMIT_S)
+    service.lose_disk("bc")
+    a = service.start("a")
+    b = service.start("b", cluster=name, join=service.listen("a"))
+    a.client.add_node(service.listen("b"))
+    assert names(b) == ["old"]
+
+
+def test_a_restart_of_the_founder_keeps_a_later_choice_of_trust(service, tmp_path):
+    a = service.start("a", secure=True, trust="cluster")
+    wait_until(lambda: [*a.client.certificates()], "the log has its key")
+    typed("trust", "pinned", "--data-dir", tmp_path / "a")
+    assert service.start("a", trust="cluster").identity.signer_trust is SignerTrust.PINNED
+
+
+def test_status_counts_a_founder_that_has_never_come(service):
+    a, _ = service.start("a", "abc"), service.start("b", "abc")
+    publish(a, "one")
+    said = typed("status", "--trackers", service.listen("a"), status=3)
+    assert f"c is down (it has not connected from {service.raft('c')})" in said
+
+
+def test_a_record_never_fetches_what_was_published_in_its_place(service, tmp_path):
+    (a,) = service.found("a")
+    for text in ("one", "two"):
+        (tmp_path / text).write_text(text)
+    with peer.Peer(a) as host:
+        record = host.share(tmp_path / "one", "notes").record
+        a.client.remove("notes")
+        assert host.share(tmp_path / "two", "notes").record.versioned == record.versioned
+        with pytest.raises(NotFound, match="removed and published again"):
+            host.fetch(record, tmp_path / "copy")
+    assert not (tmp_path / "copy").exists()
 
 
 def test_an_emptied_founder_fails_and_can_be_replaced(service):

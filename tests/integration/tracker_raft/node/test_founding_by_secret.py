@@ -1,10 +1,13 @@
 """One configuration with a secret founds a cluster, and serves it through its whole life."""
 
 import logging
+import os
+import subprocess
+import sys
 from contextlib import closing
 
 import pytest
-from advice import follow
+from advice import follow, typed
 from instances import Instances, names, publish, voters, waits_because
 from waiting import LIMIT_S, wait_until
 
@@ -19,6 +22,14 @@ pytestmark = pytest.mark.full
 def service(tmp_path):
     with closing(Instances(tmp_path, secret=new_secret())) as instances:
         yield instances
+
+
+def rotate(service, *options):
+    """Replace the authorities, once the log has the key of each tracker."""
+    for one in service.running.values():
+        key, certificates = one.identity.principal.key, one.client.certificates
+        wait_until(lambda key=key, read=certificates: key in {k.key for k in read()}, "it is known")
+    return typed("rotate-ca", *options, "--data-dir", service.directory / "a")
 
 
 def test_the_founding_waits_for_all_and_a_majority_is_enough_after_it(service, caplog):
@@ -76,8 +87,23 @@ def test_lost_disks_found_no_second_cluster_and_recover_keeps_the_data(service, 
     service.start("c", "abc")
     assert [names(one) for one in service.running.values()] == [["one"]] * 3
     assert service.running["a"].client.status()["cluster"] == name
+    rotate(service, "--now")
     service.stop("c")
     publish(service.running["a"], "two")
+
+
+def test_a_backup_and_the_secret_restore_the_cluster(service, tmp_path):
+    a, _, _ = service.found("abc")
+    publish(a, "one")
+    (tmp_path / "secret").write_text(service.common["secret"])
+    typed("backup", tmp_path / "backup", "--data-dir", tmp_path / "a")
+    service.lose_disk("abc")
+    typed(
+        *("restore", tmp_path / "backup", "--one-node", "--id", "b", "--cluster", "second"),
+        *("--data-dir", tmp_path / "b", "--authorities", tmp_path / "secret"),
+    )
+    assert [names(one) for one in service.found("abc")] == [["one"]] * 3
+    rotate(service, "--now")
 
 
 def test_only_the_calls_change_the_voters(service, caplog):
@@ -115,7 +141,7 @@ def test_lists_that_differ_found_nothing(service):
 def test_after_a_rotation_only_an_empty_directory_needs_the_present_secret(service, tmp_path):
     a, _, _ = service.found("abc")
     publish(a, "one")
-    follow(f"'p2p-cluster rotate-ca --now --data-dir {tmp_path / 'a'}'", "rotate-ca")
+    assert "show-secret" in rotate(service, "--now")
     assert names(service.start("b", "abc")) == ["one"]
     service.lose_disk("c")
     with pytest.raises(LocalError, match="from before a 'rotate-ca'"):
@@ -123,6 +149,71 @@ def test_after_a_rotation_only_an_empty_directory_needs_the_present_secret(servi
     c = service.start("c", "abc", secret=secret_of(tmp_path / "a"))
     a.client.replace_node("c", service.listen("c"))
     assert names(c) == ["one"]
+
+
+def test_a_replacement_with_the_old_secret_gets_the_new_authorities(service, tmp_path):
+    """Broken: the key of its lost directory stands for it, and the rotation's end cuts it off."""
+    a, _, _ = service.found("abc")
+    rotate(service)
+    lost = service.running["c"].identity.principal.key
+    service.lose_disk("c")
+    c = service.start("c", "abc")
+    a.client.replace_node("c", service.listen("c"))
+    assert [one.key for one in a.client.certificates() if one.revoked] == [lost]
+    present = secret_of(tmp_path / "a")
+    wait_until(lambda: secret_of(tmp_path / "c") == present, "c has the new authorities")
+    rotate(service, "--finish")
+    rotate(service, "--now")
+    publish(c, "one")
+
+
+def test_an_option_does_not_loosen_the_secret_of_a_cluster_that_pins(service, tmp_path):
+    service.found("a", trust="pinned")
+    for _ in range(2):
+        b = service.start("b", "ab", secret=secret_of(tmp_path / "a"), trust="cluster")
+        assert b.identity.signer_trust is SignerTrust.PINNED
+
+
+def test_status_and_doctor_name_what_is_missing(service, tmp_path):
+    def doctor():
+        return typed("doctor", "--data-dir", tmp_path / "a", status=1)
+
+    a, _ = service.start("a", "abc"), service.start("b", "abc")
+    assert "Start all that are listed" in doctor()
+    service.start("c", "abc")
+    publish(a, "one")
+    service.lose_disk("c")
+    c = service.start("c", "abc")
+    waits_because(c, "replace_node")
+    wait_until(lambda: "replace-node c" in doctor(), "the leader has refused c")
+    assert "firewall" not in doctor()
+    follow(doctor(), "replace-node c")
+    assert names(c) == ["one"]
+    service.lose_disk("bc")
+    for node in "bc":
+        waits_because(service.start(node, "abc"), "replace_node")
+    assert "An empty directory has no vote: b, c" in doctor()
+
+
+def test_the_command_logs_advice_that_works_as_printed(service, tmp_path):
+    a, _, _ = service.found("abc")
+    publish(a, "one")
+    service.lose_disk("c")
+    words = ["--id", "c", "--data-dir", tmp_path / "c", "--listen", service.listen("c")]
+    words += [f"--member={node}={service.raft(node)}" for node in "abc"]
+    with (
+        (log := tmp_path / "log").open("w") as output,
+        subprocess.Popen(
+            [sys.executable, "-m", "peer", "node", "--http", "off", *words],
+            env={**os.environ, "P2P_NODE_SECRET": service.common["secret"]},
+            stderr=output,
+        ) as node,
+    ):
+        try:
+            wait_until(lambda: "replace-node c" in log.read_text(), "it names the command")
+            assert "c votes" in follow(log.read_text(), "replace-node c")
+        finally:
+            node.kill()
 
 
 def test_a_cluster_of_join_tokens_takes_its_secret_and_stays_pinned(tmp_path):

@@ -40,7 +40,7 @@ MISTAKES = {
     "only the prefix": (PREFIX, "copy the whole line again"),
     "a newer one": (SECRET.replace("-1.", "-2.", 1), "newer release"),
     "a join token": (f"{SCHEME}10.0.0.1:7000/abc", "give it to --join"),
-    "a path as text": (__file__, "is the name of a file"),
+    "a path as text": ("~/cluster.secret", "the name of a file"),
     "itself as a path": (Path(SECRET), "is the secret itself"),
     "a missing file": (Path("/nowhere/secret"), "No such file"),
     "binary data": (b"\xff\x00\x80", "is not that of a cluster"),
