@@ -103,11 +103,12 @@ class Standing:
                 self._host.shut_out(reason)
 
     def _consider_name(self, cluster: str, now_s: float) -> None:
-        """Take the name ``cluster``, unless a tracker with a history answers to the present one.
-        The others get a moment to do so."""
+        """Take the name ``cluster`` if more trackers with a history have it than have the present
+        one. They get a moment to answer."""
         self._named_s = now_s if self._named_s is None else self._named_s
-        is_known = any(one.firm and one.cause in _WAITS for one in self._current().values())
-        if now_s - self._named_s >= LOOK_S and not is_known and not self._has_met_history():
+        names = [one.cluster for one in self._current().values() if one.firm]
+        is_ahead = names.count(cluster) > names.count(self._config.cluster)
+        if now_s - self._named_s >= LOOK_S and is_ahead and not self._has_met_history():
             self._host.rename(cluster)
 
     def _has_met_history(self) -> bool:
@@ -230,7 +231,7 @@ class Standing:
                     "the present one, which 'p2p-cluster show-secret --data-dir DIR' prints for "
                     "the directory of a member"
                 )
-            case Cause.OTHER_AUTHORITY:
+            case Cause.OTHER_AUTHORITY | Cause.REVOKED:
                 return f"Start it with an empty directory and {way_in}"
         return (
             f"If the others have lost their data, {config.data_dir} may have the only copy, and "

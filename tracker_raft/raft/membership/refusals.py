@@ -23,6 +23,7 @@ class Cause(StrEnum):
     OTHER_HISTORY = "other history"
     OTHER_NAME = "other name"
     OTHER_AUTHORITY = "other authority"
+    REVOKED = "revoked"
 
 
 @dataclass(frozen=True, slots=True)

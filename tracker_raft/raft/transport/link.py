@@ -18,7 +18,7 @@ from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.membership import attested
 from tracker_raft.raft.membership.identity import NOT_SAID, NodeHello, OtherCluster, client_refused
 from tracker_raft.raft.membership.refusals import Cause, Refusal
-from tracker_raft.raft.transport.link_tls import is_secure
+from tracker_raft.raft.transport.link_tls import RevokedTracker, is_secure
 from tracker_raft.raft.transport.probes import ProbeHost
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.net import tcp
@@ -233,8 +233,13 @@ class TrackerLink(asyncio.BufferedProtocol):
             raise BadRequest(f"node {hello.node!r} answered, expected {self.expected!r}")
         if hello.node == self.links.config.node:
             raise BadRequest("this very node says hello")
-        if self._transport is not None:
-            self.links.tls.require(self._transport, hello.node)
+        try:
+            if self._transport is not None:
+                self.links.tls.require(self._transport, hello.node)
+        except RevokedTracker as error:
+            self.tell_refused(Refusal(error.message, cause=Cause.REVOKED))
+            self._ignore_more(error.message)
+            return
         if (refusal := self.links.judge(hello, dialled=self.expected is not None)) is not None:
             self._refuse(hello, refusal)
             return

@@ -18,6 +18,10 @@ from tracker_raft.support.net.blocking_tls import date_refusal, is_outdated
 from tracker_raft.support.net.raft_port import RAFT_PROTOCOL
 
 
+class RevokedTracker(BadRequest):
+    """The other side has a tracker's certificate whose key is revoked."""
+
+
 class LinkTls:
     """Mutual TLS between trackers. Without credentials, links are in the clear and nothing is
     checked."""
@@ -63,7 +67,7 @@ class LinkTls:
         if other.role is not AccessRole.TRACKER or other.name != node:
             raise BadRequest(f"expected the certificate of tracker {node}, found that of {other}")
         if self._is_revoked(other.key):
-            raise BadRequest(f"the certificate of {other} was revoked")
+            raise RevokedTracker(f"the certificate of {other} was revoked")
 
     def is_current(self, transport: asyncio.BaseTransport, node: str) -> bool:
         """Return whether the link with ``node`` can stay. It can if all authorities that were

@@ -167,6 +167,19 @@ def test_a_replacement_with_the_old_secret_gets_the_new_authorities(service, tmp
     publish(c, "one")
 
 
+def test_a_directory_that_returns_after_its_replacement_is_told_so(service, tmp_path):
+    a, _, c = service.found("abc")
+    wait_until(lambda: len([*a.client.certificates()]) == 3, "the log has all keys")
+    service.stop("c")
+    (tmp_path / "c").rename(tmp_path / "old")
+    c = service.start("c", "abc")
+    a.client.replace_node("c", service.listen("c"))
+    with pytest.raises(LocalError, match=r"was revoked\. Start it with an empty directory"):
+        service.start("c", "abc", data_dir=tmp_path / "old").wait_ready(LIMIT_S)
+    publish(c := service.start("c", "abc"), "one")
+    assert names(c) == ["one"]
+
+
 def test_an_option_does_not_loosen_the_secret_of_a_cluster_that_pins(service, tmp_path):
     service.found("a", trust="pinned")
     for _ in range(2):
