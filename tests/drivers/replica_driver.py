@@ -6,6 +6,7 @@ import asyncio
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -70,13 +71,12 @@ class Node:
         self.writer = ThreadWriter(loop.call_soon_threadsafe)
         self.replica = Replica(
             config,
-            recovered=self.recovered,
+            recovered=replace(self.recovered, stored_history=stored.history),
             storage=self.storage,
             writer=self.writer,
             links=self.links,
             scheduler=loop,
             on_fatal=self.fatal.append,
-            history=stored.history,
         )
         self.links.owner = self.replica
 

@@ -145,7 +145,7 @@ class SimNode:
         boundary = SimBoundary(process, cluster.defects)
         self.replica = Replica(
             config,
-            recovered=recovered,
+            recovered=replace(recovered, stored_history=self.history),
             storage=self.disk,
             writer=SimWriter(cluster.world, process, self.disk, cluster.at_once),
             links=links,
@@ -153,7 +153,6 @@ class SimNode:
             on_fatal=self._failed,
             boundary=boundary,
             wall_ms=lambda: 1_700_000_000_000 + round(process.time() * 1000),
-            history=self.history,
         )
         links.owner = self.replica
         self.watches = Watches(process, self.replica, WireLimits(), boundary)

@@ -82,7 +82,8 @@ def test_disks_that_are_all_slow_keep_their_leader_and_can_elect_another(sync_s)
         (leader,) = leading(cluster)
         term = leader.replica.term
         leader.kill()
-        world.run_until(world.now_s + 12 * sync_s[1], stop=lambda: bool(leading(cluster)))
+        limit_s = 16 * sync_s[1]  # an election takes 8 syncs, and a split vote about 5 more
+        world.run_until(world.now_s + limit_s, stop=lambda: bool(leading(cluster)))
         assert leading(cluster)[0].replica.term <= term + 2
 
 

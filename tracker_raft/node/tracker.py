@@ -176,7 +176,7 @@ class Tracker:
                 log.warning("journal: cut off %d bytes of a torn write", cut_bytes)
             replica = self._replica = Replica(
                 config,
-                recovered=recovered,
+                recovered=replace(recovered, stored_history=stored.history),
                 storage=storage,
                 writer=writer,
                 links=links,
@@ -184,7 +184,6 @@ class Tracker:
                 on_fatal=self._failed,
                 boundary=self.boundary,
                 wall_ms=lambda: real_time.time_ns() // 1_000_000,
-                history=stored.history,
             )
             parts.callback(replica.close)
             links.owner = replica

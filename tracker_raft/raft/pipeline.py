@@ -14,7 +14,6 @@ from tracker_raft.raft.election.transfer import LeadershipTransfer
 from tracker_raft.raft.engine.engine import Engine, Role
 from tracker_raft.raft.proposals.proposals import Proposals
 from tracker_raft.raft.reconfiguration.applier import ConfigurationApplier
-from tracker_raft.raft.reconfiguration.history_keeper import HistoryKeeper
 from tracker_raft.raft.transport.outgoing import Outgoing
 from tracker_raft.raft.wakeups import StepKind, StepScheduler
 
@@ -32,7 +31,6 @@ class LogPipeline:
         elections: ElectionDriver,
         transfer: LeadershipTransfer,
         applier: ConfigurationApplier,
-        history: HistoryKeeper,
         steps: StepScheduler,
     ) -> None:
         self._engine = engine
@@ -41,7 +39,6 @@ class LogPipeline:
         self._elections = elections
         self._transfer = transfer
         self._applier = applier
-        self._history = history
         self._steps = steps
         self._heartbeat_s = timing.heartbeat_s
 
@@ -65,8 +62,6 @@ class LogPipeline:
             if full:
                 self._elections.ticked()
             if full or engine.raftLastApplied != applied:
-                if self._history.is_open:
-                    self._history.step()
                 self._applier.step()
                 proposals.note_leadership(now_s, full=full)
             proposals.answer_reads(now_s)

@@ -42,7 +42,6 @@ from tracker_raft.raft.engine.engine import Engine, Role
 from tracker_raft.raft.interfaces import Links, Scheduler
 from tracker_raft.raft.log.directory import DiskWriter, Storage
 from tracker_raft.raft.membership.members import IndexedConfiguration, membership_at_start
-from tracker_raft.raft.membership.stored_history import StoredHistory
 from tracker_raft.raft.pipeline import LogPipeline
 from tracker_raft.raft.proposals.admission import AdmissionControl
 from tracker_raft.raft.proposals.logical_clock import ReadingClock
@@ -92,11 +91,9 @@ class Replica:
         on_fatal: Callable[[str], None],
         boundary: Boundary | None = None,
         wall_ms: Callable[[], int] = int,
-        history: StoredHistory | None = None,
     ) -> None:
         """Build the replica's parts from the ``recovered`` state, and request the first step.
-        ``wall_ms`` gives the Unix time that dates new versions. By default they get no date.
-        ``history`` is the file for the history of this directory. By default none is kept."""
+        ``wall_ms`` gives the Unix time that dates new versions. By default they get no date."""
         self.config = config
         self.boundary = boundary or Boundary(scheduler.time)
         self.machine = recovered.machine
@@ -109,7 +106,7 @@ class Replica:
         self._on_fatal = on_fatal
         self._closed = False
         self.membership = membership_at_start(config, journal, recovered.members)
-        self.membership.history = recovered.history(history)
+        self.membership.history = recovered.history()
         self._disk_hangs_s = 0.0
         self._timeout = timeout = ElectionTimeout(config.timing.election_timeout_s)
         self._steps = steps = StepScheduler(scheduler, timeout, self)
@@ -128,10 +125,11 @@ class Replica:
         self.snapshots = SnapshotManager(
             config, self, storage, writer, journal, links, scheduler, durable=recovered.snapshot
         )
-        self._history = HistoryKeeper(config, self.membership, engine, journal, links, history)
+        stored = recovered.stored_history
+        self._history = HistoryKeeper(config, self.membership, engine, journal, links, stored)
         listeners = self._elections, self._proposals, self._divergence, self._history
         self._applier = ConfigurationApplier(
-            config, self.membership, engine, journal, links, listeners
+            config, self.membership, engine, journal, links, listeners, self._history
         )
         self._reconfiguration = Reconfiguration(
             config, engine, self.membership, links, self._transfer, timeout, self, scheduler.time
@@ -175,7 +173,6 @@ class Replica:
             self._elections,
             self._transfer,
             self._applier,
-            self._history,
             self._steps,
         )
 

@@ -20,7 +20,9 @@ from tracker_raft.testing.resources import Usage
 PERIOD_S = 1.0
 SETTLES_S = 30.0
 POLL_S = 0.05
-FILES = frozenset({"lock", "journal", "members", "snapshot", DIRECTORY, f".{DIRECTORY}.lock"})
+FILES = frozenset(
+    {"lock", "journal", "members", "members.history", "snapshot", DIRECTORY, f".{DIRECTORY}.lock"}
+)
 """The files that a tracker's directory may have, besides its log segments."""
 
 

@@ -181,7 +181,8 @@ def secret_of(data_dir: str | os.PathLike[str]) -> str:
         NotFound: The directory is not that of a tracker with identity.
 
     Example:
-        >>> secret = secret_of("n1")
+        >>> with Cluster.up(1) as cluster:
+        ...     secret = secret_of(cluster.data_dir)
     """
     saved = authorities_in(Path(data_dir).expanduser().absolute())
     return ClusterSecret(saved.issuer, saved.former, saved.trust).text()

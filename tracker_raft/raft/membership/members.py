@@ -134,6 +134,11 @@ class AllowedNodes:
         if members:
             return lost_memory(hello.node)
         reason = f"node {hello.node!r} is not a member; 'add-node' makes it one"
+        if hello.history is not None and hello.history.firm:
+            reason = (
+                f"node {hello.node!r} is not a member as far as {self.node!r} knows, and has data. "
+                f"If this lasts, give each the directory of the cluster that you want to keep"
+            )
         return Refusal(reason, cause=Cause.NO_MEMBER)
 
     def _judge_list(self, hello: NodeHello) -> Refusal | None:

@@ -23,6 +23,7 @@ from tracker_raft.raft.log.journal import LogEntry, SegmentJournal
 from tracker_raft.raft.membership import attested
 from tracker_raft.raft.membership.attested import Attested
 from tracker_raft.raft.membership.members import IndexedConfiguration, Membership
+from tracker_raft.raft.reconfiguration.history_keeper import HistoryKeeper
 
 log = logging.getLogger(__name__)
 
@@ -36,7 +37,8 @@ class MembershipListener(Protocol):
 
 class ConfigurationApplier:
     """Passes each change of the members from one replica's log to its engine, links and
-    ``listeners``. The listeners are also called once at construction."""
+    ``listeners``. The listeners are also called once at construction. ``history`` gets each step
+    until it is stored."""
 
     def __init__(
         self,
@@ -46,7 +48,9 @@ class ConfigurationApplier:
         journal: SegmentJournal,
         links: Links,
         listeners: tuple[MembershipListener, ...],
+        history: HistoryKeeper | None = None,
     ) -> None:
+        self._history = history
         self.membership = membership
         self._engine = engine
         self._links = links
@@ -99,6 +103,8 @@ class ConfigurationApplier:
         """Act on a configuration that has become committed. Every step that applied something calls
         this. Raises :class:`Removed` if this node is no member any more."""
         engine = self._engine
+        if self._history is not None and self._history.is_open:
+            self._history.step()
         if self.membership.committed(engine.raftCommitIndex, engine.raftLastApplied):
             log.info("members are settled: %r", self.membership)
             self._stop_if_removed()

@@ -29,6 +29,8 @@ class LoadedState:
     machine: TrackerMachine
     journal: SegmentJournal
     snapshot: Snapshot | None
+    stored_history: StoredHistory | None = None
+    """The file for the directory's history. Without it, a replica stores none."""
 
     @property
     def members(self) -> IndexedConfiguration | None:
@@ -56,9 +58,9 @@ class LoadedState:
         entries = self.journal.entries
         return next((one[0] for one in entries[1:2] if one[1] == 2 and is_members(one[0])), b"")
 
-    def history(self, stored: StoredHistory | None) -> History:
+    def history(self) -> History:
         """Return the history with which this directory starts."""
-        if stored is not None and stored.origin is not None:
+        if (stored := self.stored_history) is not None and stored.origin is not None:
             return History(stored.mark, firm=True)
         if self.snapshot is not None and not self.snapshot.term:  # all restore the same state
             restored = f"{self.journal.identity.cluster} {self.machine.state_hash}"

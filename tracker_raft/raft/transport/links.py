@@ -378,14 +378,13 @@ class TcpLinks:
         if self.allowed.joining:
             return self._judge_for_joining(hello, dialled=dialled)
         member = self.allowed.in_force.configuration.member(node)
+        is_known = self._known.storage_ids.get(node, storage_id) == storage_id
         if member is None or member.storage_id:
-            return None
+            # After a restart, the founders' list counts as the committed one, and has no ids.
+            is_listed = self.allowed.settled.index or (member and member.is_of(storage_id))
+            return None if is_listed or is_known else lost_memory(node)
         if hello.probe:
-            return (
-                None
-                if self._known.storage_ids.get(node, storage_id) == storage_id
-                else lost_memory(node)
-            )
+            return None if is_known else lost_memory(node)
         try:
             self._known.check(node, storage_id)
         except OSError as error:
