@@ -357,9 +357,13 @@ class Site:
 
     def _reasons(self, tracker: Tracker) -> list[str]:
         """The refusals in its status. A stranger's directory may call nobody here, and only refuse
-        the callers, so for a used directory their status counts too."""
-        own = [*self.status.get(tracker, {}).get("refused", {}).values()]
-        if tracker.disk.history is None:
+        the callers, so for a used directory their status counts too. So it does for an empty one
+        whose listed members are all gone."""
+        status = self.status.get(tracker, {})
+        own = [*status.get("refused", {}).values()]
+        listed = {row["raft"] for row in status.get("members", ())} - {tracker.entry[1]}
+        are_gone = listed and listed.isdisjoint(one.entry[1] for one in self.status)
+        if tracker.disk.history is None and not are_gone:
             return own
         return own + [
             said["refused"][row["node"]]

@@ -386,7 +386,10 @@ def empties_a_member(operator: Operator) -> None:
     stopped = group.members if operator.maybe() else [tracker]
     operator.stop(*stopped)
     _, lost = site.take_disk(tracker)
-    operator.start(*stopped)
+    is_last = bool(tracker.usual.join)  # it needs a cluster that answers
+    operator.start(*(one for one in stopped if not (is_last and one is tracker)))
+    if is_last:
+        site.start(tracker)
     operator.check_the_rest(group, tracker)
     (outcome,) = operator.judge([tracker], REPLACE)
     operator.check_the_rest(group, tracker)

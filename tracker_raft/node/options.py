@@ -130,7 +130,7 @@ class NodeOptions:
             return None
         if self.join is not None:
             raise BadRequest(
-                "a secret and --join cannot be combined: with the secret, give --member instead"
+                "a secret and --join cannot be combined; omit --join, and give --member instead"
             )
         if self.insecure:
             raise BadRequest("a secret and --insecure cannot be combined; omit one of them")

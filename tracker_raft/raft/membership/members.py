@@ -50,7 +50,13 @@ from tracker_raft.raft.membership.configuration import (
 )
 from tracker_raft.raft.membership.history import History
 from tracker_raft.raft.membership.identity import NodeHello
-from tracker_raft.raft.membership.refusals import Cause, Refusal, lost_memory, other_history
+from tracker_raft.raft.membership.refusals import (
+    Cause,
+    Refusal,
+    lost_memory,
+    no_member,
+    other_history,
+)
 from tracker_raft.raft.membership.stored_history import Origin
 from tracker_raft.support.structs import dataclass
 
@@ -133,13 +139,8 @@ class AllowedNodes:
             return None
         if members:
             return lost_memory(hello.node)
-        reason = f"node {hello.node!r} is not a member; 'add-node' makes it one"
-        if hello.history is not None and hello.history.firm:
-            reason = (
-                f"node {hello.node!r} is not a member as far as {self.node!r} knows, and has data. "
-                f"If this lasts, give each the directory of the cluster that you want to keep"
-            )
-        return Refusal(reason, cause=Cause.NO_MEMBER)
+        has_data = hello.history is not None and hello.history.firm
+        return no_member(hello.node, self.node, has_data=has_data, own_has_data=self.history.firm)
 
     def _judge_list(self, hello: NodeHello) -> Refusal | None:
         """Return a refusal if this node and the sender were started with different members, and

@@ -12,6 +12,7 @@ from tracker_raft.raft.membership.history import History
 from tracker_raft.support.structs import dataclass
 
 REASON_MAX = 500
+KEEP_ONE = "If this lasts, give each the directory of the cluster that you want to keep"
 
 
 class Cause(StrEnum):
@@ -69,6 +70,19 @@ def lost_memory(node: str) -> Refusal:
         f"'replace-node', or remove it and add a new member",
         cause=Cause.LOST_MEMORY,
     )
+
+
+def no_member(node: str, own: str, *, has_data: bool, own_has_data: bool) -> Refusal:
+    """Return the refusal for a ``node`` that is in no list of members that ``own`` holds."""
+    reason = f"node {node!r} is not a member; 'add-node' makes it one"
+    if has_data and own_has_data:
+        reason = f"node {node!r} is not a member as far as {own!r} knows, and has data. {KEEP_ONE}"
+    elif has_data:
+        reason = (
+            f"node {node!r} is not a member in the settings of {own!r}, which has no data. Start "
+            f"{own!r} with --join and the address of a present member, and use 'replace-node'"
+        )
+    return Refusal(reason, cause=Cause.NO_MEMBER)
 
 
 def other_history(node: str, own: str) -> Refusal:

@@ -109,7 +109,8 @@ class StoredMembers:
                 f"{', '.join(sorted(new))}; nothing was started. A longer list adds no voter: the "
                 f"others would found a second cluster, without this one's data. Start it as "
                 f"before, without them. Then start each of the others with an empty directory and "
-                f"--join, and add it with 'add-node'"
+                f"--join, and add it with 'add-node'. Or, if {config.data_dir} is of another "
+                f"cluster, put the right directory back"
             )
         is_known = self.logged is not None or founders or self.is_alone
         is_as_founded = listed in (founders, {config.node}) and not config.by_secret

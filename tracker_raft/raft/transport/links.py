@@ -35,7 +35,14 @@ from tracker_raft.raft.membership.history import History
 from tracker_raft.raft.membership.identity import NOT_SAID, NodeHello
 from tracker_raft.raft.membership.known_identities import KnownIdentities
 from tracker_raft.raft.membership.members import AllowedNodes, Membership, TrustedNodes
-from tracker_raft.raft.membership.refusals import Cause, HeardRefusal, Refusal, lost_memory, plain
+from tracker_raft.raft.membership.refusals import (
+    KEEP_ONE,
+    Cause,
+    HeardRefusal,
+    Refusal,
+    lost_memory,
+    plain,
+)
 from tracker_raft.raft.transport import precedence, probes
 from tracker_raft.raft.transport.link import LinkOwner, TrackerLink
 from tracker_raft.raft.transport.link_tls import LinkTls, is_of_another_authority
@@ -421,8 +428,9 @@ class TcpLinks:
 
     def note_tls_error(self, node: str, reason: str, error: ssl.SSLError) -> None:
         """Record that the handshake with ``node`` has failed. ``reason`` begins the text."""
-        self.note_refusal(node, reason := f"{reason}: {explain(error)}")
-        if is_of_another_authority(error):
+        reason, is_foreign = f"{reason}: {explain(error)}", is_of_another_authority(error)
+        self.note_refusal(node, f"{reason}. {KEEP_ONE}" if is_foreign else reason)
+        if is_foreign:
             self.on_refused(node, HeardRefusal(Cause.OTHER_AUTHORITY, reason))
 
     def note_refusal(self, node: str, reason: str, *, joins: bool = False) -> None:
