@@ -95,6 +95,10 @@ class Proposals:
         """Propose the waiting operations if this node leads, or else forward them to the leader.
         Without a leader they keep waiting."""
         if self._engine.leads and self._leading:
+            if not self._transfer.paused:
+                self._proposer.leave_first_version(now_s)
+            if self._proposer.leaves_first_version:
+                return
             if not (self._transfer.paused or self._proposer.gathers(now_s)):
                 self._proposer.propose(now_s)
             self.forwarding.ask_term(tuple(self._engine.voters), self._round_after_s)
@@ -107,7 +111,8 @@ class Proposals:
         was just committed."""
         if not (self._leading and self.queue.waiting) or self._transfer.paused:
             return False
-        return self._engine.leads and not self._proposer.gathers(now_s)
+        proposer = self._proposer
+        return self._engine.leads and not (proposer.gathers(now_s) or proposer.leaves_first_version)
 
     def note_leadership(self, now_s: float, *, full: bool) -> None:
         """Begin to propose once this leader has applied the no-op of its term. In a ``full`` step,

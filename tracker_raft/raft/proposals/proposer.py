@@ -16,7 +16,7 @@ from tracker_raft.raft.proposals.pending import At, Reply
 from tracker_raft.raft.proposals.queue import Batch, ProposalQueue
 from tracker_raft.raft.proposals.write_log import SLOW_S
 from tracker_raft.support.histogram import Histogram
-from tracker_raft.versions import META_SINCE, NEWEST, RAISE_VERSION
+from tracker_raft.versions import META_SINCE, NEWEST, OLDEST, RAISE_VERSION
 
 log = logging.getLogger(__name__)
 
@@ -91,6 +91,17 @@ class Proposer:
         """Advance logical time to ``now_s``. One call counts at most a second, so call this in
         every full step."""
         self._clock.stamp_ms(now_s)
+
+    def leave_first_version(self, now_s: float) -> None:
+        """Raise a cluster that is at its first version, if its members allow that."""
+        if self._host.machine.version == OLDEST and not self._raising:
+            self._raise_version(OLDEST, self._clock.stamp_ms(now_s))
+
+    @property
+    def leaves_first_version(self) -> bool:
+        """Whether that entry is under way. Requests wait for it, or those that came before the
+        founding would be refused as too new."""
+        return self._raising and self._host.machine.version == OLDEST
 
     def gathers(self, now_s: float) -> bool:
         """Return whether the waiting operations should wait for more, so that they share one

@@ -14,6 +14,7 @@ from waiting import LIMIT_S, wait_until
 import peer
 from tracker_raft import LocalError, SignerTrust, new_secret, secret_of
 from tracker_raft.admin.backup.recover import Recovery
+from tracker_raft.testing import placeholder
 
 pytestmark = pytest.mark.full
 
@@ -46,6 +47,16 @@ def test_the_founding_waits_for_all_and_a_majority_is_enough_after_it(service, c
     publish(b, "two")
     assert names(c) == ["one", "two"]
     assert service.common["secret"][20:60] not in caplog.text + repr(b) + repr(vars(b))
+
+
+@pytest.mark.parametrize("node", "ac")
+def test_a_call_that_waits_for_the_founding_gets_the_newest_features(service, node):
+    """Broken: it runs before the cluster's version rises, and is told to upgrade the trackers."""
+    for one in "abc":
+        service.start(one, "abc")
+    client = service.running[node].client
+    done = client.publish("one", **placeholder("one"), meta={"by": node}, deadline_s=LIMIT_S)
+    assert done.file.meta == {"by": node} and done.file.signature
 
 
 def test_instances_accept_each_others_versions(service, tmp_path):
