@@ -32,7 +32,8 @@ STATUS_KEYS = [
     *("id", "role", "pid", "endpoint", "raft", "http", "term", "commit", "applied", "state_hash"),
     *("snapshot", "log_entries", "log_bytes", "leader_silent_ms"),
     *("election_timeout_ms", "leader_changes", "disk_full", "disk_hangs_ms", "lacks_descriptors"),
-    *("open_files_max", "clients_max", "identity", "certificate_ends", "authorities", "refused"),
+    *("open_files_max", "clients_max", "identity", "certificate_ends", "certificate_key"),
+    *("authorities", "refused"),
     *("cluster_version", "software"),
     *("alive", "paused", "reachable", "lag"),
 ]
