@@ -16,7 +16,7 @@ from tracker_raft.raft.startup.stored_members import StoredMembers
 SEEDS = [
     pytest.param(range(2), id="first"),
     pytest.param(range(2, 20), marks=pytest.mark.full, id="more"),
-    pytest.param(range(20, 300), marks=pytest.mark.slow, id="many"),
+    pytest.param(range(20, 300), marks=pytest.mark.extended, id="many"),
 ]
 
 
