@@ -7,4 +7,5 @@
 * :mod:`history`: what a tracker states about its log's origin; :mod:`stored_history` keeps it
 * :mod:`refusals`: why a tracker is not linked
 * :mod:`known_identities`: the storage ids of other nodes, kept on disk
+* :mod:`checked_files`: the form of the files that keep those ids and the history
 """

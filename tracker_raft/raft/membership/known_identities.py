@@ -21,19 +21,13 @@ lock out a healthy member.
 
 from __future__ import annotations
 
-import struct
-import zlib
-
-import msgpack
-
-from tracker_raft.errors import BadRequest, Damaged, LocalError, Unsupported
+from tracker_raft.errors import BadRequest, Damaged, LocalError
 from tracker_raft.raft.log.directory import Storage
+from tracker_raft.raft.membership.checked_files import MALFORMED, fields_of, replace_file
 from tracker_raft.raft.membership.refusals import lost_memory
 
 FORMAT = 1
 NAME = "members"
-NAME_NEW = "members.new"
-_CRC = struct.Struct(">I")
 
 
 class KnownIdentities:
@@ -67,31 +61,17 @@ class KnownIdentities:
             raise BadRequest(lost_memory(node).reason)
 
     def _keep(self, storage_ids: dict[str, str]) -> None:
-        if NAME_NEW in self._storage.names():
-            self._storage.delete(NAME_NEW)
         fields: dict[str, object] = {"format": FORMAT, "births": dict(sorted(storage_ids.items()))}
         if self.founding:
             fields["founding"] = self.founding
-        body = msgpack.packb(fields)
-        self._storage.write(NAME_NEW, 0, _CRC.pack(zlib.crc32(body)) + body)
-        self._storage.sync(NAME_NEW)
-        self._storage.rename(NAME_NEW, NAME)
-        self._storage.sync_names()
+        replace_file(self._storage, NAME, fields)
         self.storage_ids = storage_ids
 
 
 def _read(data: bytes) -> tuple[dict[str, str], tuple[str, ...]]:
-    body = data[_CRC.size :]
-    if len(data) < _CRC.size or _CRC.unpack_from(data) != (zlib.crc32(body),):
-        raise Damaged(f"{NAME}: {len(data)} bytes that do not have their CRC; nothing was changed")
     try:
-        fields = msgpack.unpackb(body)
-        if fields["format"] != FORMAT:
-            raise Unsupported(
-                f"{NAME}: format {fields['format']!r}, this version reads {FORMAT}; "
-                f"nothing was changed"
-            )
+        fields = fields_of(NAME, data, FORMAT, "nothing was changed")
         storage_ids = {str(node): str(storage_id) for node, storage_id in fields["births"].items()}
         return storage_ids, tuple(str(member) for member in fields.get("founding", ()))
-    except (ValueError, TypeError, KeyError, AttributeError, msgpack.UnpackException) as error:
+    except MALFORMED as error:
         raise Damaged(f"{NAME}: is not a list of members; nothing was changed") from error

@@ -11,19 +11,14 @@ ignores the file, and its ``recover`` deletes it with the other files that begin
 
 from __future__ import annotations
 
-import struct
-import zlib
 from enum import StrEnum
 
-import msgpack
-
-from tracker_raft.errors import Damaged, LocalError, Unsupported
+from tracker_raft.errors import Damaged, LocalError
 from tracker_raft.raft.log.directory import Storage
+from tracker_raft.raft.membership.checked_files import MALFORMED, fields_of, replace_file
 
 FORMAT = 1
 NAME = "members.history"
-NAME_NEW = "members.history.new"
-_CRC = struct.Struct(">I")
 _ADVICE = "nothing was changed. Delete that file, and the tracker starts from its log"
 
 
@@ -58,29 +53,14 @@ class StoredHistory:
 
     def keep(self, mark: str, origin: Origin) -> None:
         """Write the file durably. Raises ``OSError``."""
-        storage = self._storage
-        if NAME_NEW in storage.names():
-            storage.delete(NAME_NEW)
         fields = {"format": FORMAT, "birth": self._storage_id, "mark": mark, "role": origin.value}
-        body = msgpack.packb(fields)
-        storage.write(NAME_NEW, 0, _CRC.pack(zlib.crc32(body)) + body)
-        storage.sync(NAME_NEW)
-        storage.rename(NAME_NEW, NAME)
-        storage.sync_names()
+        replace_file(self._storage, NAME, fields)
         self.mark, self.origin = mark, origin
 
 
 def _read(data: bytes) -> tuple[str, str, Origin]:
-    body = data[_CRC.size :]
-    if len(data) < _CRC.size or _CRC.unpack_from(data) != (zlib.crc32(body),):
-        raise Damaged(f"{NAME}: {len(data)} bytes that do not have their CRC; {_ADVICE}")
     try:
-        fields = msgpack.unpackb(body)
-        if fields["format"] != FORMAT:
-            raise Unsupported(
-                f"{NAME}: format {fields['format']!r}, this version reads {FORMAT}; "
-                f"nothing was changed"
-            )
+        fields = fields_of(NAME, data, FORMAT, _ADVICE)
         return str(fields["birth"]), str(fields["mark"]), Origin(fields["role"])
-    except (ValueError, TypeError, KeyError, msgpack.UnpackException) as error:
+    except MALFORMED as error:
         raise Damaged(f"{NAME}: is not a history; {_ADVICE}") from error
