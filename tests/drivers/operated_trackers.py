@@ -32,7 +32,7 @@ from tracker_raft.protocol import commands, wire
 HOST = "127.0.0.1"
 POLL_S = 0.05
 ELECTION_TIMEOUT_MS = 500
-"""A story has dozens of elections. One that nobody wanted changes no verdict: all is repeated."""
+"""Short, as a story has dozens of elections. An extra one is harmless: requests are repeated."""
 KEPT = "P2P_PORTS", "P2P_AGENT", ENVIRONMENT
 """The variables of ``conftest.py``. Any other could select the cluster of who runs the tests."""
 
@@ -356,9 +356,8 @@ class Site:
             assert tracker.runs, f"{tracker} must serve, and has ended: {tracker.said()[-1000:]}"
 
     def _reasons(self, tracker: Tracker) -> list[str]:
-        """The refusals in its status. A stranger's directory may call nobody here, and only refuse
-        the callers, so for a used directory their status counts too. So it does for an empty one
-        whose listed members are all gone."""
+        """The refusals in its status. A tracker may dial none of the running ones, and only refuse
+        their calls. So their status counts too, if it has data or its listed members are gone."""
         status = self.status.get(tracker, {})
         own = [*status.get("refused", {}).values()]
         listed = {row["raft"] for row in status.get("members", ())} - {tracker.entry[1]}

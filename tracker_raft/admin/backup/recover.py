@@ -177,7 +177,7 @@ class Recovery:
 
     def _revoke_lost_trackers(self) -> None:
         """With a secret, the other trackers return under their ids with new keys. So revoke their
-        old ones."""
+        old ones, whose certificates would stay valid, as a restore does."""
         own = Credentials.found(self._source / DIRECTORY)
         if own is not None and (own.directory / MARKER).exists():
             machine = self._state.machine

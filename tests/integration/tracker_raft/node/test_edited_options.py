@@ -124,6 +124,24 @@ def test_a_restart_of_the_founder_keeps_a_later_choice_of_trust(service, tmp_pat
     assert service.start("a", trust="cluster").identity.signer_trust is SignerTrust.PINNED
 
 
+def test_without_a_secret_neither_a_new_member_nor_recover_revokes_a_key(service, tmp_path):
+    """Broken: the revocation also ends a join token that another tracker still needs."""
+    a = service.start("a", secure=True)
+    a.wait_ready(LIMIT_S)
+    token = a.invite("tracker", uses=3)
+    service.start("b", join=token).wait_ready(LIMIT_S)
+    a.client.remove_node("b")
+    service.lose_disk("b")
+    for node in "bc":
+        service.start(node, join=token).wait_ready(LIMIT_S)
+    keys = sorted((one.name, one.revoked) for one in a.client.certificates())
+    assert keys == [(node, False) for node in "abbc"]
+    service.close()
+    with Recovery(tmp_path / "a") as recovery:
+        recovery.recover()
+    assert [one for one in service.start("a").client.certificates() if one.revoked] == []
+
+
 def test_status_counts_a_founder_that_has_never_come(service):
     a, _ = service.start("a", "abc"), service.start("b", "abc")
     publish(a, "one")

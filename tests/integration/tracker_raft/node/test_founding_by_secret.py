@@ -89,6 +89,7 @@ def test_lost_disks_found_no_second_cluster_and_recover_keeps_the_data(service, 
     *_, c = service.found("abc")
     publish(c, "one")
     assert names(c) == ["one"]
+    wait_until(lambda: len([*c.client.certificates()]) == 3, "the log has all keys")
     service.lose_disk("ab")
     for one in (service.start("a", "abc"), service.start("b", "abc")):
         waits_because(one, "use 'recover'")
@@ -98,6 +99,8 @@ def test_lost_disks_found_no_second_cluster_and_recover_keeps_the_data(service, 
     service.start("c", "abc")
     assert [names(one) for one in service.running.values()] == [["one"]] * 3
     assert service.running["a"].client.status()["cluster"] == name
+    keys = service.running["c"].client.certificates()
+    assert sorted(one.name for one in keys if one.revoked) == ["a", "b"]
     rotate(service, "--now")
     service.stop("c")
     publish(service.running["a"], "two")
